@@ -1,10 +1,10 @@
 //! Volume claims, as `volume` and `node` show them.
 
-use crate::listing::{Format, Layout, Row, natural_order, row};
-use crate::session::Session;
 use api_types::starling::VolumeClaim;
 use api_types::volume::{Volume, VolumeList};
 use client::{Error, Result};
+use commands::listing::{Format, Layout, Row, natural_order, row};
+use commands::session::Session;
 
 /// The query parameter with which a manager adds the claims to its volume list. Other daemons ignore it.
 pub(crate) const WITH_CLAIMS: (&str, &str) = ("claims", "1");

@@ -1,13 +1,15 @@
 //! Shell completion. The shell calls this binary, which knows its commands and queries the daemon for names.
 
-use crate::console::Console;
-use crate::{FAILURE, program, registry};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args, Command, ValueHint};
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use clap_complete::env::Shells;
 use client::{Client, Environment, Error, Result};
+use commands::FAILURE;
+use commands::console::Console;
+use commands::program;
+use commands::registry;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::time::Duration;

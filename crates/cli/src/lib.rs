@@ -4,56 +4,30 @@
 //! The binary calls [`run`] for everything except `daemon` and `supervisor`.
 #![forbid(unsafe_code)]
 
-pub mod build;
 mod claims;
 pub mod completion;
-pub mod compose;
-mod confirm;
-pub mod console;
-pub mod container;
 pub mod context;
 mod docker;
-pub mod image;
-pub mod inspect;
-pub mod listing;
 pub mod manual;
 pub mod network;
 pub mod node;
-pub mod parse;
-pub mod plan;
-pub mod pretty;
-pub mod program;
-pub mod progress_lines;
-mod project;
-pub mod reference;
-pub mod registry;
-pub mod resolver;
-pub mod secret_or_config;
-pub mod service;
-pub mod session;
-pub mod stack;
 pub mod swarm;
 pub mod system;
-pub mod table;
-pub mod tasks;
-pub mod template;
-pub mod times;
 mod usage;
 pub mod volume;
-pub mod wait;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use client::{Client, Environment, Error, Host, Result};
-use console::Console;
-use session::Session;
+use commands::console::Console;
+use commands::parse::{self, read_as_docker};
+use commands::session::Session;
+use commands::{FAILURE, build, container, image, program, registry, secret_or_config, service};
+use deploy::{compose, stack};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-pub use notation::units;
 pub use usage::usage_error;
 
-/// The exit code of a failed command, as in Docker.
-const FAILURE: i32 = 1;
 /// The exit code of a dry run that predicts a failure.
 const WOULD_FAIL: i32 = 3;
 /// The exit code for an unknown flag or an invalid flag value, as in Docker's client.
@@ -298,23 +272,6 @@ fn without_defaults(update: Command) -> Command {
             None => arg,
         }
     })
-}
-
-/// Parses flags as Docker does: the last of a repeated flag wins, and the next word is its value, even `-1`.
-fn read_as_docker(command: Command) -> Command {
-    command
-        .args_override_self(true)
-        .mut_args(|arg| {
-            let takes_next_word = arg.get_action().takes_values()
-                && !arg.is_positional()
-                && !arg.is_require_equals_set();
-            if takes_next_word {
-                arg.allow_hyphen_values(true)
-            } else {
-                arg
-            }
-        })
-        .mut_subcommands(read_as_docker)
 }
 
 /// Runs a command line that starts with the binary's name, and returns the exit code. `daemon` describes the command

@@ -1,9 +1,10 @@
 //! Manual pages, generated from the same texts as `--help`. They are included in packages.
 
-use crate::{FAILURE, program};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
+use commands::FAILURE;
+use commands::program;
 use std::io;
 use std::path::{Path, PathBuf};
 

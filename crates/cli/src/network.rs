@@ -6,13 +6,13 @@ mod connect;
 pub use change::{CreateArgs, PruneArgs, RmArgs};
 pub use connect::{ConnectArgs, DisconnectArgs};
 
-use crate::inspect::{InspectFormat, inspect};
-use crate::listing::{Format, Layout, Row, natural_order, row};
-use crate::session::{Session, filter_query, filters, object};
-use crate::table::short_id;
 use api_types::network::Network;
 use clap::{Args, Subcommand};
 use client::Result;
+use commands::inspect::{InspectFormat, inspect};
+use commands::listing::{Format, Layout, Row, natural_order, row};
+use commands::session::{Session, filter_query, filters, object};
+use commands::table::short_id;
 
 const LAYOUT: Layout = Layout {
     headings: &[
@@ -159,6 +159,9 @@ fn network_row(network: &Network, no_trunc: bool) -> Row {
         ("Internal", network.internal.to_string().into()),
         ("Labels", labels.collect::<Vec<_>>().join(",").into()),
         ("Label", serde_json::json!(network.labels)),
-        ("CreatedAt", crate::image::go_time(network.created).into()),
+        (
+            "CreatedAt",
+            commands::image::go_time(network.created).into(),
+        ),
     ])
 }

@@ -1,8 +1,9 @@
 //! Error messages and exit codes for invalid command lines.
 
-use crate::program;
-use crate::{BAD_FLAG, FAILURE};
+use crate::BAD_FLAG;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use commands::FAILURE;
+use commands::program;
 use std::io::Write;
 
 /// Docker commands that are not implemented yet, and must not be reported as typos.
@@ -149,6 +150,12 @@ fn parent(err: &clap::Error) -> String {
 mod tests {
     use super::*;
     use crate::command;
+
+    #[test]
+    fn the_command_tree_is_sound() {
+        <crate::Cli as clap::CommandFactory>::command().debug_assert();
+        command().debug_assert();
+    }
 
     #[test]
     fn bad_values_are_reported_as_docker_does() {

@@ -1,15 +1,15 @@
 //! `volume`: manages this host's volumes and the swarm's volume claims.
 
 use crate::claims::{self, WITH_CLAIMS};
-use crate::confirm::confirmed;
-use crate::inspect::{InspectFormat, inspect};
-use crate::listing::{Format, Layout, Row, natural_order, row};
-use crate::parse::lists::{key_value, label, map};
-use crate::session::{Session, filter_query, filters, object};
-use crate::units::human_size;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use commands::confirm::confirmed;
+use commands::inspect::{InspectFormat, inspect};
+use commands::listing::{Format, Layout, Row, natural_order, row};
+use commands::parse::lists::{key_value, label, map};
+use commands::session::{Session, filter_query, filters, object};
+use notation::units::human_size;
 
 const LAYOUT: Layout = Layout {
     headings: &[

@@ -4,8 +4,8 @@
 #[allow(dead_code, reason = "one test needs only a part of it")]
 mod daemon;
 
-use cli::console::Console;
 use client::Environment;
+use commands::console::Console;
 use daemon::{json, start};
 use std::io::{self, Write};
 use std::process::Command;

@@ -76,15 +76,37 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("client", &["notation", "api-types"]),
     (
+        "commands",
+        &[
+            "notation",
+            "rooted",
+            "dockerfile",
+            "buildkit",
+            "compose",
+            "api-types",
+            "client",
+        ],
+    ),
+    (
+        "deploy",
+        &[
+            "notation",
+            "dockerfile",
+            "compose",
+            "api-types",
+            "client",
+            "commands",
+        ],
+    ),
+    (
         "cli",
         &[
             "notation",
             "rooted",
             "api-types",
-            "dockerfile",
-            "buildkit",
-            "compose",
             "client",
+            "commands",
+            "deploy",
         ],
     ),
 ];

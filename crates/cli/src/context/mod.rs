@@ -5,11 +5,11 @@ mod store;
 pub(crate) use store::{ContextOwner, Store};
 
 use crate::docker::Choice;
-use crate::inspect::{InspectFormat, inspect};
-use crate::listing::{Format, Layout, natural_order, row};
-use crate::session::Session;
 use clap::{Args, Subcommand};
 use client::{DEFAULT_CONTEXT, Error, Host, Result, Tls};
+use commands::inspect::{InspectFormat, inspect};
+use commands::listing::{Format, Layout, natural_order, row};
+use commands::session::Session;
 use store::Context;
 
 const LAYOUT: Layout = Layout {

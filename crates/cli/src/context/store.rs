@@ -1,9 +1,9 @@
 //! Contexts on disk in Docker's format: `contexts/meta/HASH/meta.json` and `contexts/tls/HASH/docker/*.pem`, where HASH
 //! is the SHA-256 of the name.
 
-use crate::program;
-use crate::registry::ConfigFile;
 use client::{Error, Host, Result, Tls, text};
+use commands::program;
+use commands::registry::ConfigFile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::fs::{self, DirBuilder, OpenOptions};

@@ -1,11 +1,11 @@
 //! `network create`, `rm` and `prune`.
 
-use crate::confirm::confirmed;
-use crate::parse::lists::{key_value, label, map};
-use crate::session::{Session, filter_query, filters, object};
 use api_types::network::{CreateRequest, CreateResponse, Ipam, IpamConfig, PruneReport};
 use clap::Args;
 use client::{Error, Result};
+use commands::confirm::confirmed;
+use commands::parse::lists::{key_value, label, map};
+use commands::session::{Session, filter_query, filters, object};
 use ipnet::IpNet;
 use std::net::IpAddr;
 

@@ -1,10 +1,10 @@
 //! `network connect` and `disconnect`.
 
-use crate::parse::lists::{key_value, map};
-use crate::session::{Session, object};
 use api_types::network::{ConnectRequest, DisconnectRequest, EndpointIpamConfig, EndpointSettings};
 use clap::Args;
 use client::Result;
+use commands::parse::lists::{key_value, map};
+use commands::session::{Session, object};
 
 /// Flags of `network connect`.
 #[derive(Debug, Clone, Default, Args)]

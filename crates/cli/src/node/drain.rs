@@ -1,18 +1,18 @@
 //! `node drain`: moves tasks off nodes and optionally waits until they are gone.
 
 use super::{DrainArgs, post, read, set_drain, write};
-use crate::progress_lines::ProgressLines;
-use crate::resolver::Resolver;
-use crate::service::ended;
-use crate::session::Session;
-use crate::table::ellipsis;
-use crate::tasks::{slot, slot_name};
-use crate::wait::poll;
 use api_types::Filters;
 use api_types::starling::Drain;
 use api_types::swarm::Node;
 use api_types::task::Task;
 use client::{DRY_RUN, Error, Result};
+use commands::progress_lines::ProgressLines;
+use commands::resolver::Resolver;
+use commands::service::ended;
+use commands::session::Session;
+use commands::table::ellipsis;
+use commands::tasks::{slot, slot_name};
+use commands::wait::poll;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -3,13 +3,6 @@
 mod drain;
 mod pretty;
 
-use crate::inspect::{InspectFormat, Pretty, inspect_pretty};
-use crate::listing::{Format, Layout, Row, natural_order, row};
-use crate::parse::lists::label;
-use crate::plan::PlanFlags;
-use crate::session::{Session, filter_query, filters, object};
-use crate::table::capitalized;
-use crate::tasks::{self, PsFlags, node_id};
 use api_types::Filters;
 use api_types::starling::{Change, Drain};
 use api_types::swarm::{Node, TlsInfo};
@@ -17,6 +10,13 @@ use api_types::system::Info;
 use api_types::task::Task;
 use clap::{Args, Subcommand};
 use client::{DRY_RUN, Error, Result};
+use commands::inspect::{InspectFormat, Pretty, inspect_pretty};
+use commands::listing::{Format, Layout, Row, natural_order, row};
+use commands::parse::lists::label;
+use commands::plan::PlanFlags;
+use commands::session::{Session, filter_query, filters, object};
+use commands::table::capitalized;
+use commands::tasks::{self, PsFlags, node_id};
 
 const LAYOUT: Layout = Layout {
     headings: &[
@@ -128,13 +128,13 @@ pub struct DrainArgs {
     #[arg(long)]
     pub wait: bool,
     /// Maximum number of tasks moved simultaneously per node, 0 for all (default 0)
-    #[arg(long, value_name = "N", value_parser = crate::parse::unsigned)]
+    #[arg(long, value_name = "N", value_parser = commands::parse::unsigned)]
     pub parallelism: Option<u64>,
     /// Whether a task stops before or after its replacement starts (default stop-first)
     #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
     pub order: Option<String>,
     /// Maximum time to wait, e.g. 10m (default: no limit)
-    #[arg(long, value_name = "DURATION", value_parser = crate::units::parse_positive_duration, requires = "wait")]
+    #[arg(long, value_name = "DURATION", value_parser = notation::units::parse_positive_duration, requires = "wait")]
     pub timeout: Option<i64>,
     #[command(flatten)]
     pub(crate) plan: PlanFlags,

@@ -1,11 +1,11 @@
 //! The human-readable format of a node, with Docker's headings.
 
-use crate::image::go_time;
-use crate::pretty::{Sheet, pair};
-use crate::table::capitalized;
-use crate::units::binary_size;
 use api_types::swarm::Node;
 use bytes::Bytes;
+use commands::image::go_time;
+use commands::pretty::{Sheet, pair};
+use commands::table::capitalized;
+use notation::units::binary_size;
 use std::collections::BTreeMap;
 
 pub(super) fn node(bytes: &Bytes) -> Result<String, api_types::DecodeError> {

@@ -1,12 +1,12 @@
 //! `swarm doctor`: diagnoses problems between hosts and suggests fixes.
 
-use crate::session::Session;
-use crate::table::{align, capitalized};
-use crate::template::{Missing, Template, unescape};
 use api_types::starling::{Diagnosis, Finding};
 use bytes::Bytes;
 use clap::Args;
 use client::{Error, Result};
+use commands::session::Session;
+use commands::table::{align, capitalized};
+use commands::template::{Missing, Template, unescape};
 use serde_json::Value;
 
 const PATH: &str = "/swarm/doctor";

@@ -3,14 +3,14 @@
 mod doctor;
 mod token;
 
-use crate::parse::csv;
-use crate::session::{Session, object};
-use crate::units::parse_positive_duration;
 use api_types::starling::Change;
 use api_types::swarm::{ExternalCa, InitRequest, JoinRequest, Node, Spec, Swarm, UnlockKey};
 use api_types::system::Info;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use commands::parse::csv;
+use commands::session::{Session, object};
+use notation::units::parse_positive_duration;
 
 const DEFAULT_LISTEN_ADDRESS: &str = "0.0.0.0:2377";
 const DEFAULT_PORT: &str = "2377";

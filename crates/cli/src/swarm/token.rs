@@ -1,14 +1,14 @@
 //! `swarm token`: named join tokens that assign node labels.
 
 use super::join_command;
-use crate::listing::{Format, Layout, Row, natural_order, row};
-use crate::parse::lists::{label, map};
-use crate::session::{Session, object};
 use api_types::starling::Token;
 use api_types::swarm::{Node, Swarm};
 use api_types::system::Info;
 use clap::{Args, Subcommand};
 use client::Result;
+use commands::listing::{Format, Layout, Row, natural_order, row};
+use commands::parse::lists::{label, map};
+use commands::session::{Session, object};
 
 const LAYOUT: Layout = Layout {
     headings: &[

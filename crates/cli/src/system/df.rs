@@ -1,19 +1,19 @@
 //! `system df`.
 
-use crate::build::cache;
-use crate::container::{self, container_row};
-use crate::listing::{Format, Layout, Row, row};
-use crate::session::Session;
-use crate::table::short_id;
-use crate::template::Missing;
-use crate::units::{human_duration, human_size};
 use api_types::usage::DiskUsage;
 use api_types::volume::Volume;
 use api_types::{Timestamp, image};
 use clap::Args;
 use client::Result;
+use commands::build::cache;
+use commands::container::{self, container_row};
+use commands::listing::{Format, Layout, Row, row};
+use commands::prune::size;
+use commands::session::Session;
+use commands::table::short_id;
+use commands::template::Missing;
+use notation::units::human_duration;
 
-const SIZE_DIGITS: usize = 4;
 const TOTALS: Layout = Layout {
     headings: &[
         ("Type", "TYPE"),
@@ -104,15 +104,6 @@ pub(crate) async fn df(session: &mut Session, args: &DfArgs) -> Result<()> {
     match usage.build_cache.as_deref() {
         None | Some([]) => Ok(()),
         Some(records) => session.console.line(cache::table(records)?),
-    }
-}
-
-/// Formats a size. The daemon reports -1 for an unknown size.
-pub(crate) fn size(bytes: i64) -> String {
-    if bytes < 0 {
-        "N/A".to_owned()
-    } else {
-        human_size(bytes, SIZE_DIGITS)
     }
 }
 

@@ -1,7 +1,7 @@
 //! `system dial-stdio`: connects stdin and stdout to the daemon. `ssh://` runs it on the remote host.
 
-use crate::session::Session;
 use client::{Error, Result};
+use commands::session::Session;
 use tokio::io::{AsyncWriteExt, copy, split, stdin, stdout};
 
 /// Relays data until the daemon closes its side of the connection.

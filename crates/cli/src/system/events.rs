@@ -1,13 +1,13 @@
 //! `events`.
 
 use super::version::template;
-use crate::console::while_read;
-use crate::session::{Session, filter_query, filters};
-use crate::template::{Missing, Template};
 use api_types::Timestamp;
 use api_types::events::Event;
 use clap::Args;
 use client::{Error, Lines, Result};
+use commands::console::while_read;
+use commands::session::{Session, filter_query, filters};
+use commands::template::{Missing, Template};
 use http::Method;
 
 /// Flags of `events`.
@@ -20,10 +20,10 @@ pub struct EventsArgs {
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
     /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
-    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
     pub since: Option<String>,
     /// Show entries before a timestamp or relative time
-    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
     pub until: Option<String>,
     /// Resume after this event index, as shown by '--format json'; no event is lost or repeated
     #[arg(long, value_name = "N", conflicts_with = "since")]

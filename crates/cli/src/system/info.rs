@@ -1,13 +1,13 @@
 //! `info`.
 
 use super::version::template;
-use crate::session::Session;
-use crate::template::Missing;
-use crate::units::{binary_size, human_duration};
 use api_types::swarm::ClusterInfo;
 use api_types::system::Info;
 use clap::Args;
 use client::Result;
+use commands::session::Session;
+use commands::template::Missing;
+use notation::units::{binary_size, human_duration};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,10 +1,9 @@
 //! Engine-wide commands: `info`, `version`, `events`, and `inspect` for any object.
 
-pub(crate) mod df;
+mod df;
 mod dial;
 mod events;
 mod info;
-pub(crate) mod prune;
 mod version;
 
 pub use dial::dial_stdio;
@@ -12,11 +11,12 @@ pub use events::{EventsArgs, events};
 pub use info::{InfoArgs, info};
 pub use version::{VersionArgs, version};
 
-use crate::inspect::InspectFormat;
-use crate::secret_or_config::{CONFIGS, SECRETS};
-use crate::session::Session;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use commands::inspect::InspectFormat;
+use commands::prune;
+use commands::secret_or_config::{CONFIGS, SECRETS};
+use commands::session::Session;
 
 /// The object types that `inspect` tries, in this order.
 const KINDS: [&str; 9] = [
@@ -76,7 +76,7 @@ pub struct InspectArgs {
 
 /// Prints low-level information on any object.
 pub async fn inspect(session: &mut Session, args: &InspectArgs) -> Result<()> {
-    crate::inspect::inspect(
+    commands::inspect::inspect(
         session,
         &args.names,
         &args.format,
@@ -93,17 +93,17 @@ async fn find(session: &mut Session, name: &str, args: &InspectArgs) -> Result<b
             continue;
         }
         let found = match kind {
-            "container" => crate::container::inspect_one(session, name, args.size).await,
-            "image" => crate::image::inspect_one(session, name).await,
+            "container" => commands::container::inspect_one(session, name, args.size).await,
+            "image" => commands::image::inspect_one(session, name).await,
             "volume" => crate::volume::inspect_one(session, name).await,
-            "secret" => crate::secret_or_config::inspect_one(session, SECRETS, name).await,
-            "config" => crate::secret_or_config::inspect_one(session, CONFIGS, name).await,
+            "secret" => commands::secret_or_config::inspect_one(session, SECRETS, name).await,
+            "config" => commands::secret_or_config::inspect_one(session, CONFIGS, name).await,
             "network" => crate::network::inspect_one(session, name).await,
-            "service" => crate::service::inspect_one(session, name).await,
+            "service" => commands::service::inspect_one(session, name).await,
             "task" => {
                 session
                     .client
-                    .get_bytes(&crate::session::object("/tasks", name, "")?, &[])
+                    .get_bytes(&commands::session::object("/tasks", name, "")?, &[])
                     .await
             }
             _ => crate::node::inspect_one(session, name).await,

@@ -1,10 +1,10 @@
 //! `version`.
 
-use crate::session::Session;
-use crate::template::{Missing, Template, unescape};
 use api_types::system::VersionInfo;
 use clap::Args;
 use client::Result;
+use commands::session::Session;
+use commands::template::{Missing, Template, unescape};
 use serde_json::{Value, json};
 
 /// Flags of `version`.
@@ -51,7 +51,7 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
 /// of the engine component.
 fn with_own_version(mut server: VersionInfo) -> VersionInfo {
     let engine = server.components.iter().find(|it| it.name == "Engine");
-    if let Some(engine) = engine.filter(|_| server.platform.name == crate::plan::OUR_PLATFORM) {
+    if let Some(engine) = engine.filter(|_| server.platform.name == commands::plan::OUR_PLATFORM) {
         server.version.clone_from(&engine.version);
     }
     server

@@ -53,7 +53,7 @@ fn bodies_are_those_of_docker() {
     });
     let mut compared = 0;
     for (line, expected) in lines {
-        let words = cli::parse::words::split(line).unwrap();
+        let words = commands::parse::words::split(line).unwrap();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let ran = run(&daemon, &words);
         assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{line}");

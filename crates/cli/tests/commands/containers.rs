@@ -52,7 +52,7 @@ fn bodies_are_those_of_docker() {
     };
     for (line, expected) in captures {
         for group in ["", "container"] {
-            let words = cli::parse::words::split(&format!("{group} {line}")).unwrap();
+            let words = commands::parse::words::split(&format!("{group} {line}")).unwrap();
             let ran = run(
                 &daemon,
                 &words.iter().map(String::as_str).collect::<Vec<_>>(),

@@ -11,8 +11,8 @@ mod services;
 mod slots;
 mod waits;
 
-use cli::console::Console;
 use client::Environment;
+use commands::console::Console;
 use daemon::{Answer, Daemon, Request, error, json, start};
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,8 +2,8 @@
 
 use super::daemon::{Answer, error, json, start};
 use super::{Output, SERVICE, ok, run};
-use cli::console::Console;
 use client::Environment;
+use commands::console::Console;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

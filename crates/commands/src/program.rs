@@ -1,0 +1,75 @@
+//! The name that the binary was invoked as. `docker` and `docker-compose` may be symlinks to it.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::sync::OnceLock;
+
+/// The binary's own name.
+pub const STARLING: &str = "starling";
+/// The name under which users and scripts know these commands.
+pub const DOCKER: &str = "docker";
+/// The name of the older, standalone Compose binary.
+pub const COMPOSE: &str = "docker-compose";
+
+static NAME: OnceLock<&'static str> = OnceLock::new();
+
+/// Determines the name from the first word of the command line, and stores it for the rest of the process.
+pub fn called_as(first: Option<&OsStr>) -> &'static str {
+    let name = of(first);
+    NAME.get_or_init(|| name)
+}
+
+fn of(first: Option<&OsStr>) -> &'static str {
+    let file = first.and_then(|first| Path::new(first).file_name());
+    let known = [DOCKER, COMPOSE].into_iter();
+    let mut known = known.filter(|name| file == Some(OsStr::new(name)));
+    known.next().unwrap_or(STARLING)
+}
+
+/// The name for messages and help.
+pub fn name() -> &'static str {
+    NAME.get().copied().unwrap_or(STARLING)
+}
+
+/// Replaces `starling` in the commands of a text with the name that the binary was invoked as.
+pub fn rename(text: &str) -> String {
+    rename_to(text, name())
+}
+
+/// Like [`rename`], but with the given name.
+pub fn rename_to(text: &str, name: &str) -> String {
+    if name == STARLING {
+        return text.to_owned();
+    }
+    if name == COMPOSE {
+        return text.replace("starling compose", name);
+    }
+    text.replace("starling ", &format!("{name} "))
+}
+
+/// Returns the version in the format that scripts parse.
+pub fn docker_version() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    let product = if name() == COMPOSE { COMPOSE } else { "Docker" };
+    format!("{product} version {version}, build {STARLING}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_are_known_by_their_last_part() {
+        for (first, name) in [
+            ("docker", DOCKER),
+            ("/usr/bin/docker", DOCKER),
+            ("./docker-compose", COMPOSE),
+            ("/opt/docker/starling", STARLING),
+            ("starling-0.2", STARLING),
+            ("", STARLING),
+        ] {
+            assert_eq!(of(Some(OsStr::new(first))), name, "{first}");
+        }
+        assert_eq!(of(None), STARLING);
+    }
+}

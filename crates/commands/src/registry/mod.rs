@@ -1,0 +1,179 @@
+//! Registry credentials, stored as Docker's client does: in `config.json` or in a helper that it names. They are only
+//! sent to the daemon, and never appear in a message.
+
+mod file;
+mod helper;
+mod login;
+mod prompt;
+
+pub use login::{LoginArgs, LogoutArgs, login, logout};
+
+use crate::reference::Reference;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE;
+use client::{Error, Result};
+pub use file::ConfigFile;
+use helper::Helper;
+use serde::Serialize;
+use std::fmt;
+use std::path::Path;
+
+/// The key of the default registry in `config.json`.
+const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
+
+/// The value of `X-Registry-Auth` without credentials: an empty object.
+pub(crate) const NONE: &str = "e30=";
+
+/// The credentials for a registry.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Credentials {
+    username: String,
+    password: String,
+    /// Used instead of a password.
+    identity_token: String,
+    registry_token: String,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "Credentials of {:?}", self.username)
+    }
+}
+
+/// Credentials in the API's format.
+#[derive(Serialize)]
+struct Sent<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    username: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    password: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    serveraddress: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    identitytoken: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    registrytoken: &'a str,
+}
+
+impl Credentials {
+    fn is_empty(&self) -> bool {
+        *self == Credentials::default()
+    }
+
+    fn sent_to<'a>(&'a self, registry: &'a str) -> Sent<'a> {
+        Sent {
+            username: &self.username,
+            password: &self.password,
+            serveraddress: registry,
+            identitytoken: &self.identity_token,
+            registrytoken: &self.registry_token,
+        }
+    }
+}
+
+/// Extracts `localhost:5000` from `https://localhost:5000/v1/`.
+fn host_name(address: &str) -> &str {
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    rest.split('/').next().unwrap_or(rest)
+}
+
+/// The key under which a registry's credentials are kept.
+fn key(server: Option<&str>) -> &str {
+    match server.map(host_name) {
+        None | Some("" | "docker.io" | "index.docker.io") => DEFAULT_REGISTRY_KEY,
+        Some(host) => host,
+    }
+}
+
+fn find(file: &ConfigFile, registry: &str) -> Result<Credentials> {
+    match file.helper(registry) {
+        Some(name) => Helper::new(name).get(registry),
+        None => Ok(file.get(registry)),
+    }
+}
+
+/// Returns the `X-Registry-Auth` value for an image, which is an empty object if its registry has no credentials.
+pub fn header(directory: Option<&Path>, reference: &Reference) -> Result<String> {
+    let Some(directory) = directory else {
+        return Ok(NONE.to_owned());
+    };
+    let registry = key(reference.domain());
+    let credentials = find(&ConfigFile::read(directory)?, registry)?;
+    if credentials.is_empty() {
+        return Ok(NONE.to_owned());
+    }
+    let json = serde_json::to_vec(&credentials.sent_to(registry))
+        .map_err(|err| Error::Failed(format!("cannot encode the credentials: {err}")))?;
+    Ok(URL_SAFE.encode(json))
+}
+
+/// Returns the username and password for a registry that a build contacts. An identity token has no username.
+pub(crate) fn for_build(directory: Option<&Path>, host: &str) -> Result<(String, String)> {
+    let Some(directory) = directory else {
+        return Ok(Default::default());
+    };
+    let registry = key(Some(host).filter(|host| *host != "registry-1.docker.io"));
+    let found = find(&ConfigFile::read(directory)?, registry)?;
+    Ok(match found.identity_token.is_empty() {
+        true => (found.username, found.password),
+        false => (String::new(), found.identity_token),
+    })
+}
+
+/// Returns the registries that may have stored credentials, for completion.
+pub fn known(directory: &Path) -> Vec<String> {
+    let Ok(file) = ConfigFile::read(directory) else {
+        return Vec::new();
+    };
+    let kept = file.helper("").map(|name| Helper::new(name).list());
+    let mut all = file.registries();
+    all.extend(kept.and_then(Result::ok).unwrap_or_default());
+    all.sort();
+    all.dedup();
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decoded(directory: Option<&Path>, image: &str) -> String {
+        let header = header(directory, &Reference::parse(image).unwrap()).unwrap();
+        String::from_utf8(URL_SAFE.decode(header).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn of_the_images_registry() {
+        let directory = std::env::temp_dir().join(format!("starling-auth-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let write = |json: &str| std::fs::write(directory.join("config.json"), json).unwrap();
+        write(r#"{"auths":{"localhost:5000":{"auth":"bWU6c2U6Y3JldA=="}}}"#);
+        let there = Some(directory.as_path());
+        assert_eq!(
+            decoded(there, "localhost:5000/a/b:1"),
+            r#"{"username":"me","password":"se:cret","serveraddress":"localhost:5000"}"#
+        );
+        assert_eq!(decoded(there, "nginx"), "{}");
+        write(r#"{"auths":{"https://index.docker.io/v1/":{"auth":"bWU6","identitytoken":"t"}}}"#);
+        assert_eq!(
+            decoded(there, "docker.io/library/nginx"),
+            r#"{"username":"me","serveraddress":"https://index.docker.io/v1/","identitytoken":"t"}"#
+        );
+        std::fs::remove_dir_all(&directory).unwrap();
+        assert_eq!(decoded(there, "nginx"), "{}");
+        assert_eq!(decoded(None, "nginx"), "{}");
+    }
+
+    #[test]
+    fn registries_have_one_key() {
+        for (typed, expected) in [
+            (None, DEFAULT_REGISTRY_KEY),
+            (Some("docker.io"), DEFAULT_REGISTRY_KEY),
+            (Some("https://index.docker.io/v1/"), DEFAULT_REGISTRY_KEY),
+            (Some("https://r.example:5000/v2/"), "r.example:5000"),
+            (Some("localhost:5000"), "localhost:5000"),
+        ] {
+            assert_eq!(key(typed), expected);
+        }
+    }
+}

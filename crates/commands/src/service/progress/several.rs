@@ -1,0 +1,258 @@
+//! Waits for all services of a stack concurrently, with a progress line for each.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use api_types::task::Task;
+
+use super::{Snapshot, Wait, Watch, crashed, given_up, nowhere, snapshot};
+use crate::progress_lines::ProgressLines;
+use crate::session::Session;
+use crate::wait::poll;
+use client::{Error, Result};
+
+/// The number of failures in one slot after which a service counts as stuck. The count restarts whenever another
+/// service comes up, since many applications exit until their database is available.
+const MAX_FAILURES: usize = 5;
+/// How long a task may find no node. A task that is replaced frees its resources within the usual grace period of 10 s.
+const NO_NODE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a service may report that its dependency has failed, since the leader may not have seen the fix yet.
+const STALE_PATIENCE: Duration = Duration::from_secs(2);
+
+enum State {
+    InProgress(String),
+    /// The service is waiting for a dependency.
+    Held(String),
+    /// The service can only recover if another service starts.
+    Stuck(String),
+    Done(&'static str),
+}
+
+struct Member {
+    watch: Watch,
+    is_written: bool,
+    /// Whether, at the first poll, the service was rolling back or had rolled back to the spec that is now requested.
+    was_rolled_back: Option<bool>,
+    /// The tasks that were seen to exit, or `None` before the first poll.
+    ended: Option<BTreeSet<String>>,
+    /// The slot of each failure.
+    failures: Vec<(i64, String)>,
+    no_node_since: Option<Instant>,
+    paused_since: Option<Instant>,
+}
+
+/// Returns whether a service has a slot whose task has exited and will not be replaced.
+pub async fn has_given_up(session: &Session, name: &str) -> Result<bool> {
+    Ok(snapshot(session, name).await?.given_up.is_some())
+}
+
+/// Returns whether a service that is not a job has nevertheless completed.
+pub async fn has_completed(session: &Session, name: &str) -> Result<bool> {
+    Ok(is_complete(&snapshot(session, name).await?).unwrap_or(false))
+}
+
+/// Returns whether the service is a one-shot with no more tasks to start. Fails if some tasks succeeded and others did
+/// not.
+fn is_complete(snapshot: &Snapshot) -> Result<bool> {
+    let finished = given_up::finished(&snapshot.service, &snapshot.tasks);
+    if !finished.iter().any(|it| it.status.state == "complete") {
+        return Ok(false);
+    }
+    if let Some(task) = finished.iter().find(|it| it.status.state != "complete") {
+        return Err(Error::Failed(given_up::reason(&snapshot.service, task)));
+    }
+    let wanted = || snapshot.tasks.iter().filter(|it| given_up::is_wanted(it));
+    let replicated = snapshot.service.spec.mode.replicated.as_ref();
+    let replicas = replicated.and_then(|it| it.replicas).unwrap_or(0);
+    Ok((finished.len() + wanted().count()) as u64 >= replicas
+        && wanted().all(|it| it.status.state == "running"))
+}
+
+/// Waits until every service is running or has completed, or one fails. Each name is paired with whether the service
+/// was just created or updated.
+pub async fn wait_for_all(
+    session: &mut Session,
+    services: impl Iterator<Item = (&str, bool)>,
+    quiet: bool,
+) -> Result<()> {
+    let member = |(name, is_written)| Member {
+        watch: Watch::new(Wait::new(name, true)),
+        is_written,
+        was_rolled_back: None,
+        ended: None,
+        failures: Vec::new(),
+        no_node_since: None,
+        paused_since: None,
+    };
+    let mut open: Vec<Member> = services.map(member).collect();
+    let mut progress_lines = ProgressLines::default();
+    let end = poll(session, async |session: &mut Session| {
+        let (mut stuck, mut can_progress, mut at) = (Vec::new(), false, 0);
+        while let Some(member) = open.get_mut(at) {
+            let name = member.watch.wait.name.clone();
+            let state = member.state(session).await.map_err(|err| match err {
+                Error::Failed(why) => Error::Failed(format!("{name}: {why}")),
+                other => other,
+            })?;
+            can_progress |= matches!(state, State::InProgress(_) | State::Done(_));
+            if let State::Stuck(why) = &state {
+                stuck.push(format!("{name}: {why}"));
+            }
+            let text = match &state {
+                State::InProgress(text) | State::Held(text) | State::Stuck(text) => {
+                    at += 1;
+                    text.as_str()
+                }
+                State::Done(text) => {
+                    open.remove(at);
+                    open.iter_mut().for_each(|other| other.failures.clear());
+                    text
+                }
+            };
+            if !quiet {
+                progress_lines.set(&mut session.console, &name, text)?;
+            }
+        }
+        if !can_progress && !stuck.is_empty() {
+            return Err(Error::Failed(format!(
+                "{}\nThe swarm keeps retrying.",
+                stuck.join("\n")
+            )));
+        }
+        Ok(open.is_empty().then_some(()))
+    });
+    if end.await?.is_none() {
+        session
+            .console
+            .line("Operation continuing in background.")?;
+        return Err(Error::Detached);
+    }
+    Ok(())
+}
+
+/// Returns whether a condition has held for at least `patience`.
+fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
+    *since = is_so.then(|| since.unwrap_or_else(Instant::now));
+    since.is_some_and(|it| it.elapsed() >= patience)
+}
+
+impl Member {
+    async fn state(&mut self, session: &mut Session) -> Result<State> {
+        let mut snapshot = snapshot(session, &self.watch.wait.name).await?;
+        // The outcome of an earlier update is irrelevant to this deploy.
+        if let Some(status) = snapshot
+            .service
+            .update_status
+            .as_mut()
+            .filter(|_| !self.is_written)
+        {
+            let is_earlier = *self
+                .was_rolled_back
+                .get_or_insert(status.state.starts_with("rollback"));
+            match (status.state.as_str(), is_earlier) {
+                ("rollback_started", true) => "updating".clone_into(&mut status.state),
+                ("completed", _) | ("rollback_completed", true) => {
+                    snapshot.service.update_status = None
+                }
+                _ => {}
+            }
+        }
+        let status = snapshot.service.update_status.clone().unwrap_or_default();
+        let is_held = status.message.starts_with("waits for ");
+        if lasts(
+            &mut self.paused_since,
+            is_held && status.state == "paused",
+            STALE_PATIENCE,
+        ) {
+            return Err(Error::Failed(status.message));
+        }
+        if is_held {
+            return Ok(State::Held(status.message));
+        }
+        if is_complete(&snapshot)? {
+            return Ok(State::Done("completed"));
+        }
+        // The service's other tasks are still in progress.
+        snapshot
+            .given_up
+            .take_if(|it| it.status.state == "complete");
+        let end = self.watch.judge(session, &snapshot)?.transpose()?;
+        if end.is_some()
+            || (self.watch.converged
+                && !self.is_written
+                && status.state.is_empty()
+                && crashed::newest(&snapshot).is_none())
+        {
+            return Ok(State::Done(if snapshot.service.job_status.is_some() {
+                "completed"
+            } else {
+                "converged"
+            }));
+        }
+        if self.watch.lacks_tasks()
+            && let Some(why) = nowhere::reason(session, &snapshot.service).await?
+        {
+            return Err(Error::Failed(why));
+        }
+        Ok(self.progress(&snapshot))
+    }
+
+    fn progress(&mut self, snapshot: &Snapshot) -> State {
+        let is_job = snapshot.service.job_status.is_some();
+        let has_failed = |task: &&Task| {
+            matches!(
+                (task.status.state.as_str(), is_job),
+                ("failed" | "rejected", _) | ("complete", false)
+            )
+        };
+        let failed = || snapshot.tasks.iter().filter(has_failed);
+        let seen = self
+            .ended
+            .get_or_insert_with(|| failed().map(|it| it.id.clone()).collect());
+        for task in failed().filter(|it| seen.insert(it.id.clone())) {
+            let (slot, node) = given_up::slot(&snapshot.service, task);
+            self.failures.push((slot, node.to_owned()));
+        }
+        if self.watch.converged {
+            return State::InProgress("verifying that tasks are stable".to_owned());
+        }
+        let wanted = || snapshot.tasks.iter().filter(|it| given_up::is_wanted(it));
+        let unplaced = wanted()
+            .map(|it| &it.status.err)
+            .find(|it| it.starts_with("no suitable node"));
+        let is_overdue = lasts(
+            &mut self.no_node_since,
+            unplaced.is_some(),
+            NO_NODE_PATIENCE,
+        );
+        self.failures.sort();
+        let keeps_failing = self
+            .failures
+            .chunk_by(|a, b| a == b)
+            .any(|it| it.len() >= MAX_FAILURES);
+        let running = wanted().filter(|it| it.status.state == "running").count();
+        let replicas = snapshot
+            .service
+            .spec
+            .mode
+            .replicated
+            .as_ref()
+            .and_then(|it| it.replicas);
+        let count = format!(
+            "{running} of {} tasks run",
+            replicas.unwrap_or(wanted().count() as u64)
+        );
+        match (
+            unplaced,
+            crashed::newest(snapshot).filter(|_| !self.failures.is_empty()),
+        ) {
+            (Some(why), _) if is_overdue => State::Stuck(why.clone()),
+            (_, Some(why)) if keeps_failing => {
+                State::Stuck(format!("its tasks keep exiting: {why}"))
+            }
+            (Some(why), _) => State::InProgress(format!("{count}: {why}")),
+            (_, Some(why)) => State::InProgress(format!("{count}: {why}")),
+            (None, None) => State::InProgress(count),
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! `service rollback` and `service history`: earlier revisions of a spec.
+
+use super::progress::{self, Wait};
+use super::update;
+use crate::listing::{Format, Layout, Row, row};
+use crate::parse::flag;
+use crate::plan::{PlanFlags, changed};
+use crate::session::{Session, object};
+use crate::{program, reference};
+use api_types::Timestamp;
+use api_types::starling::Revision;
+use clap::Args;
+use client::{DRY_RUN, Error, Result};
+use notation::units::human_duration;
+
+/// Flags of `service rollback`.
+#[derive(Debug, Clone, Default, Args)]
+#[command(
+    after_help = "Examples:\n  starling service rollback web           to the spec before the last update\n  starling service rollback --to 3 web    to revision 3, see 'service history'"
+)]
+pub struct RollbackArgs {
+    /// The service
+    #[arg(value_name = "SERVICE")]
+    pub service: String,
+    /// Roll back to this revision (default: the spec before the last update)
+    #[arg(long, value_name = "N")]
+    pub to: Option<u64>,
+    /// Exit immediately instead of waiting for the service to converge
+    #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
+    pub detach: Option<bool>,
+    /// Suppress progress output
+    #[arg(short = 'q', long)]
+    pub quiet: bool,
+    #[command(flatten)]
+    pub(crate) plan: PlanFlags,
+}
+
+/// Flags of `service history`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct HistoryArgs {
+    /// The service
+    #[arg(value_name = "SERVICE")]
+    pub service: String,
+    /// Do not truncate output
+    #[arg(long)]
+    pub no_trunc: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
+}
+
+const LAYOUT: Layout = Layout {
+    headings: &[
+        ("ID", "REVISION"),
+        ("Number", "REVISION"),
+        ("Current", ""),
+        ("Rollback", ""),
+        ("CreatedAt", "CREATED AT"),
+        ("Created", "CREATED"),
+        ("Cause", "CAUSE"),
+        ("Image", "IMAGE"),
+        ("Spec", "SPEC"),
+    ],
+    table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}\t{{.Image}}",
+};
+
+/// Rolls back a service and waits until it converges.
+pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Result<()> {
+    let service = update::read(session, &args.service).await?;
+    let revision = args.to.map(|number| number.to_string());
+    let mut query = vec![("rollback", "previous")];
+    query.extend(revision.as_deref().map(|number| ("revision", number)));
+    if args.plan.dry_run {
+        query.push(DRY_RUN);
+        let answer = update::post(session, &service, &query).await?;
+        let of = match args.to {
+            Some(number) => format!("a rollback of {} to revision {number}", args.service),
+            None => format!("a rollback of {}", args.service),
+        };
+        return args
+            .plan
+            .write(session, &answer, &of, |_| String::new())
+            .await;
+    }
+    if !args.quiet {
+        print_target(session, args).await;
+    }
+    update::write(session, &service, &query).await?;
+    session.console.line(&args.service)?;
+    if args.detach == Some(true) {
+        return Ok(());
+    }
+    progress::wait(session, Wait::new(&args.service, args.quiet).of_rollback()).await
+}
+
+/// Further changes to a spec are only counted.
+const MAX_CHANGES: usize = 5;
+
+/// Prints the target revision before the rollback. Prints nothing if the daemon has no history, like Docker's.
+async fn print_target(session: &Session, args: &RollbackArgs) {
+    let Ok(revisions) = read(session, &args.service).await else {
+        return;
+    };
+    for line in destination(&revisions, &args.service, args.to) {
+        session.console.line_err(line);
+    }
+}
+
+fn destination(revisions: &[Revision], service: &str, to: Option<u64>) -> Vec<String> {
+    let is_it = |revision: &&Revision| match to {
+        Some(number) => revision.number == number,
+        None => revision.rollback.is_some(),
+    };
+    let Some(revision) = revisions.iter().find(is_it) else {
+        return Vec::new();
+    };
+    let target = format!("revision {} ({})", revision.number, image(revision));
+    let rollback = revision.rollback.as_ref().filter(|_| to.is_none());
+    let diff = rollback.map_or(&[][..], |rollback| &rollback.diff);
+    let is_current = revisions.last().is_some_and(|last| last == revision);
+    let mut lines = vec![if is_current && to.is_none() {
+        format!("{service} stays at {target}; its last change is reverted:")
+    } else {
+        format!("{service} goes back to {target}")
+    }];
+    let shown = diff.iter().take(MAX_CHANGES);
+    lines.extend(shown.map(|difference| format!("  {}", changed(difference))));
+    if let Some(more) = diff.len().checked_sub(MAX_CHANGES).filter(|more| *more > 0) {
+        lines.push(format!("  and {more} more"));
+    }
+    lines
+}
+
+fn image(revision: &Revision) -> String {
+    let container = revision.spec.task_template.container_spec.as_ref();
+    reference::display(container.map_or("", |container| &container.image))
+}
+
+async fn read(session: &Session, service: &str) -> Result<Vec<Revision>> {
+    let path = object("/services", service, "/history")?;
+    session.client.get(&path, &[]).await
+}
+
+/// Lists the revisions, the current one last.
+pub(super) async fn history(session: &mut Session, args: &HistoryArgs) -> Result<()> {
+    let revisions = read(session, &args.service).await?;
+    let last = revisions.len();
+    let now = Timestamp::now();
+    let rows = revisions
+        .iter()
+        .enumerate()
+        .map(|(index, revision)| revision_row(revision, index + 1 == last, args.no_trunc, now))
+        .collect::<Result<_>>()?;
+    args.format.write(session, &LAYOUT, rows)?;
+    let target = revisions.iter().find(|it| it.rollback.is_some());
+    if let Some(target) = target.filter(|_| session.console.terminal && args.format.is_table()) {
+        let stays = revisions.last() == Some(target);
+        let what = match stays {
+            true => "reverts the last change within revision",
+            false => "goes to revision",
+        };
+        let (program, service, number) = (program::name(), &args.service, target.number);
+        let line = format!("'{program} service rollback {service}' {what} {number}");
+        session.console.line(line)?;
+    }
+    Ok(())
+}
+
+fn revision_row(revision: &Revision, current: bool, no_trunc: bool, now: Timestamp) -> Result<Row> {
+    let container = revision.spec.task_template.container_spec.as_ref();
+    let image = match container {
+        Some(container) if no_trunc => container.image.clone(),
+        _ => image(revision),
+    };
+    let spec =
+        serde_json::to_value(&revision.spec).map_err(|err| Error::Transport(err.to_string()))?;
+    Ok(row([
+        ("ID", revision.number.into()),
+        ("Number", revision.number.into()),
+        ("Current", current.into()),
+        ("Rollback", revision.rollback.is_some().into()),
+        (
+            "CreatedAt",
+            crate::image::go_time(revision.created_at).into(),
+        ),
+        (
+            "Created",
+            format!("{} ago", human_duration(now.since(revision.created_at))).into(),
+        ),
+        ("Cause", revision.cause.clone().into()),
+        ("Image", image.into()),
+        ("Spec", spec),
+    ]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api_types::starling::{Difference, Rollback};
+    use serde_json::json;
+
+    #[test]
+    fn a_rollback_says_where_it_goes() {
+        let revision = |number: u64, changes: usize| {
+            let mut revision = Revision {
+                number,
+                ..Revision::default()
+            };
+            let container = &mut revision.spec.task_template.container_spec;
+            container.get_or_insert_default().image = format!("app:{number}@sha256:aa");
+            let change = Difference {
+                path: "Mode.Replicated.Replicas".into(),
+                old: json!(5),
+                new: json!(3),
+            };
+            revision.rollback = (changes > 0).then(|| Rollback {
+                diff: vec![change; changes],
+            });
+            revision
+        };
+        let check = |revisions: &[Revision], to: Option<u64>, expected: &[&str]| {
+            assert_eq!(destination(revisions, "web", to), expected);
+        };
+        let change = "  ~ Mode.Replicated.Replicas: 5 -> 3";
+        let back = "web goes back to revision 1 (app:1)";
+        check(&[revision(1, 1), revision(2, 0)], None, &[back, change]);
+        check(&[revision(1, 0), revision(2, 1)], Some(1), &[back]);
+        let stays = "web stays at revision 2 (app:2); its last change is reverted:";
+        check(&[revision(1, 0), revision(2, 1)], None, &[stays, change]);
+        let many = destination(&[revision(1, 7), revision(2, 0)], "web", None);
+        assert_eq!(
+            (many.len(), many.last().unwrap().as_str()),
+            (7, "  and 2 more")
+        );
+        check(&[revision(1, 0)], None, &[]);
+        check(&[revision(1, 0)], Some(2), &[]);
+    }
+
+    #[test]
+    fn the_last_one_is_current() {
+        let now = Timestamp::new(1_000_000, 0);
+        let revision = |number: u64, cause: &str, image: &str| {
+            let mut revision = Revision {
+                number,
+                created_at: Timestamp::new(999_990, 0),
+                cause: cause.into(),
+                ..Revision::default()
+            };
+            let container = &mut revision.spec.task_template.container_spec;
+            container.get_or_insert_default().image = image.into();
+            revision
+        };
+        let rows = vec![
+            revision_row(&revision(1, "create", "a:1@sha256:aa"), false, false, now).unwrap(),
+            revision_row(&revision(2, "update", "a:2"), true, false, now).unwrap(),
+        ];
+        let text = Format::default().render(&LAYOUT, rows).unwrap();
+        assert_eq!(
+            text,
+            "REVISION   CREATED          CAUSE     IMAGE\n1          10 seconds ago   create    a:1\n2 *        10 seconds ago   update    a:2\n"
+        );
+    }
+}

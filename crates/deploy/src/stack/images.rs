@@ -1,0 +1,82 @@
+//! Resolves the digests of a stack's images. Each image is looked up once, and all lookups run concurrently.
+
+use std::collections::BTreeMap;
+
+use compose::stack::{Found, IMAGE, Image, Stack};
+use futures_util::future::join_all;
+
+use super::{DeployArgs, Resolve};
+use client::{Error, Result};
+use commands::reference::Reference;
+use commands::service::spec::{self, lookup_image, retry_with_credentials};
+use commands::session::Session;
+
+pub(super) async fn resolve(
+    session: &Session,
+    args: &DeployArgs,
+    stack: &Stack,
+    found: &mut Found,
+) -> Result<()> {
+    let mut asked = BTreeMap::<String, (Reference, Vec<&String>)>::new();
+    for service in &stack.services {
+        let image = Reference::parse(service.labels.get(IMAGE).map_or("", String::as_str));
+        let image = image
+            .map_err(|why| Error::Failed(format!("service {}: {why}", service.name)))?
+            .with_default_tag();
+        let name = image.to_string();
+        let is_new = found.same_image(&service.name, &name).is_none();
+        if args.resolve_image == Resolve::Always
+            || (args.resolve_image == Resolve::Changed && is_new)
+        {
+            asked
+                .entry(name.clone())
+                .or_insert((image, Vec::new()))
+                .1
+                .push(&service.name);
+        }
+        found.images.insert(
+            service.name.clone(),
+            Image {
+                name,
+                platforms: Vec::new(),
+            },
+        );
+    }
+    let answers = join_all(
+        asked
+            .values()
+            .map(|(image, _)| lookup_image(session, image)),
+    )
+    .await;
+    for ((name, (image, services)), answer) in asked.into_iter().zip(answers) {
+        let (answer, needs_credentials) = retry_with_credentials(session, &image, answer).await;
+        session.client.forget_registry_auth();
+        if needs_credentials
+            && !args.with_registry_auth
+            && services.iter().any(|it| found.service(it).is_none())
+        {
+            session.console.line_err(spec::needs_login(&name));
+        }
+        let is_pinned = |service: &&String| {
+            found
+                .same_image(service, &name)
+                .is_some_and(|it| it.contains('@'))
+        };
+        match answer {
+            Ok(answer) => {
+                let (name, platforms) = spec::pinned(image, answer);
+                let image = Image { name, platforms };
+                found
+                    .images
+                    .extend(services.into_iter().map(|it| (it.clone(), image.clone())));
+            }
+            Err(err) if services.iter().all(is_pinned) => {
+                session.console.line_err(format!(
+                    "image {name} could not be looked up ({err}): it keeps its current digest"
+                ));
+            }
+            Err(err) => session.console.line_err(spec::not_pinned(&image, &err)),
+        }
+    }
+    Ok(())
+}

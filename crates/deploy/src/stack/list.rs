@@ -1,0 +1,72 @@
+//! `stack ls`, `ps` and `services`.
+
+use std::collections::BTreeMap;
+
+use api_types::Filters;
+use api_types::service::Service;
+use compose::stack::NAMESPACE;
+
+use super::{filtered, label};
+use client::{Error, Result};
+use commands::listing::{Format, Layout, natural_order, row};
+use commands::service::{self, ListArgs};
+use commands::session::Session;
+use commands::tasks::{self, PsFlags};
+
+const LAYOUT: Layout = Layout {
+    headings: &[("Name", "NAME"), ("Services", "SERVICES")],
+    table: r"{{.Name}}\t{{.Services}}",
+};
+
+pub(super) async fn stacks(session: &mut Session, format: Option<String>) -> Result<()> {
+    let services: Vec<Service> =
+        filtered(session, "/services", Filters::new().add("label", NAMESPACE)).await?;
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for name in services
+        .iter()
+        .filter_map(|it| it.spec.labels.get(NAMESPACE))
+    {
+        *counts.entry(name).or_default() += 1;
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by(|a, b| natural_order(a.0, b.0));
+    let rows = counts.into_iter().map(|(name, count)| {
+        row([
+            ("Name", name.into()),
+            ("Services", count.to_string().into()),
+        ])
+    });
+    Format {
+        format,
+        quiet: false,
+    }
+    .write(session, &LAYOUT, rows.collect())
+}
+
+pub(super) async fn tasks(session: &mut Session, stack: &str, flags: &PsFlags) -> Result<()> {
+    let mut wanted = Filters::new();
+    wanted.add("label", label(stack)?);
+    let found = service::list::find_tasks(session, wanted, &flags.filter).await?;
+    if found.is_empty() {
+        return Err(Error::Failed(format!("nothing found in stack: {stack}")));
+    }
+    // Unlike `service ps`, Docker truncates these IDs.
+    let mut flags = flags.clone();
+    if std::mem::take(&mut flags.format.quiet) {
+        flags.format.format.get_or_insert("{{.ID}}".to_owned());
+    }
+    tasks::write(session, found, &flags).await
+}
+
+pub(super) async fn services(session: &mut Session, stack: &str, flags: &ListArgs) -> Result<()> {
+    let mut flags = flags.clone();
+    flags.filter.push(format!("label={}", label(stack)?));
+    let found = service::list::find(session, &flags).await?;
+    if found.is_empty() {
+        session
+            .console
+            .line_err(format!("Nothing found in stack: {stack}"));
+        return Ok(());
+    }
+    service::list::write(session, &flags, found)
+}

@@ -1,0 +1,205 @@
+//! `stack`: runs the services of a Compose file in the swarm.
+
+mod deploy;
+mod images;
+mod list;
+mod rebuilt;
+mod remove;
+mod secrets_and_configs;
+mod survey;
+mod trial;
+
+use api_types::Filters;
+use clap::{Args, Subcommand, ValueEnum};
+use compose::Options;
+use compose::stack::NAMESPACE;
+use serde::de::DeserializeOwned;
+
+use crate::project::{self, Source, invalid};
+use client::{Error, Result};
+use commands::service::ListArgs;
+use commands::session::Session;
+use commands::tasks::PsFlags;
+
+/// The subcommands for stacks.
+#[derive(Debug, Clone, Subcommand)]
+pub enum StackCommand {
+    /// Deploy a new stack or update an existing stack
+    #[command(visible_alias = "up")]
+    Deploy(DeployArgs),
+    /// List stacks
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Name}}'
+        #[arg(long)]
+        format: Option<String>,
+    },
+    /// List the tasks of a stack
+    Ps {
+        /// The stack
+        stack: String,
+        /// The filters and output format
+        #[command(flatten)]
+        flags: PsFlags,
+    },
+    /// List the services of a stack
+    Services {
+        /// The stack
+        stack: String,
+        /// The filters and output format
+        #[command(flatten)]
+        flags: ListArgs,
+    },
+    /// Remove one or more stacks, but keep their volumes
+    #[command(visible_aliases = ["remove", "down"])]
+    Rm {
+        /// The stacks
+        #[arg(required = true, value_name = "STACK")]
+        stacks: Vec<String>,
+        /// Exit immediately (default); with --detach=false, wait until the tasks have stopped
+        #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
+        detach: Option<bool>,
+    },
+    /// Print the final config file, after merging and interpolation
+    Config {
+        /// The Compose files
+        #[command(flatten)]
+        files: FileFlags,
+        /// Skip interpolation and print only the merged config
+        #[arg(long)]
+        skip_interpolation: bool,
+    },
+}
+
+/// The flags that name a stack's files.
+#[derive(Debug, Clone, Args)]
+pub struct FileFlags {
+    /// Path to a Compose file, or "-" for STDIN (default: compose.yaml in this or a parent directory)
+    #[arg(short, long, value_name = "FILE", value_delimiter = ',')]
+    compose_file: Vec<String>,
+    /// Environment files to use instead of .env
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<String>,
+    /// Profiles to enable
+    #[arg(long, value_name = "NAME")]
+    profile: Vec<String>,
+}
+
+/// Flags of `stack deploy`.
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop"
+)]
+pub struct DeployArgs {
+    /// The stack
+    stack: String,
+    #[command(flatten)]
+    files: FileFlags,
+    /// Exit immediately (default); with --detach=false, wait for the services to converge
+    #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
+    detach: Option<bool>,
+    /// Prune services that are no longer referenced
+    #[arg(long)]
+    prune: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    quiet: bool,
+    /// When to query the registry to resolve image digests
+    #[arg(long, value_name = "WHEN", default_value = "always")]
+    resolve_image: Resolve,
+    /// Send registry authentication details to swarm agents
+    #[arg(long)]
+    with_registry_auth: bool,
+    /// Only show what would change. The exit code is 3 if a task would find no node or an update would fail
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
+enum Resolve {
+    Always,
+    Changed,
+    Never,
+}
+
+impl FileFlags {
+    fn options(&self, stack: Option<&str>) -> Result<Options> {
+        let source = Source {
+            files: self.compose_file.clone(),
+            project_name: stack.map(str::to_owned),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            ..Source::default()
+        };
+        Ok(Options {
+            is_stack: true,
+            ..source.options(&[])?
+        })
+    }
+}
+
+/// Runs the subcommand.
+pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
+    match command {
+        StackCommand::Deploy(args) => deploy::deploy(session, args).await,
+        StackCommand::Ls { format } => list::stacks(session, format.clone()).await,
+        StackCommand::Ps { stack, flags } => list::tasks(session, stack, flags).await,
+        StackCommand::Services { stack, flags } => list::services(session, stack, flags).await,
+        StackCommand::Rm { stacks, detach } => {
+            remove::remove(session, stacks, *detach == Some(false)).await
+        }
+        StackCommand::Config {
+            files,
+            skip_interpolation,
+        } => {
+            let options = Options {
+                no_interpolation: *skip_interpolation,
+                ..files.options(None)?
+            };
+            let document = match skip_interpolation {
+                true => project::merged(session, &options)?,
+                false => project::load(session, &options)
+                    .map_err(invalid)?
+                    .document(),
+            };
+            session.console.write(document.to_yaml().as_bytes())
+        }
+    }
+}
+
+/// Returns the `label` filter value that matches a stack.
+fn label(stack: &str) -> Result<String> {
+    match stack.trim_matches([' ', '"', '\'']).is_empty() {
+        true => Err(Error::usage(format!("invalid stack name: {stack:?}"))),
+        false => Ok(format!("{NAMESPACE}={stack}")),
+    }
+}
+
+async fn filtered<T: DeserializeOwned>(
+    session: &Session,
+    path: &str,
+    filters: &Filters,
+) -> Result<Vec<T>> {
+    session
+        .client
+        .get(path, &[("filters", &filters.to_json())])
+        .await
+}
+
+/// Lists the objects at `path` that belong to a stack.
+async fn parts<T: DeserializeOwned>(session: &Session, path: &str, stack: &str) -> Result<Vec<T>> {
+    filtered(session, path, Filters::new().add("label", label(stack)?)).await
+}
+
+/// Returns a `map_err` callback that names the object that the daemon rejected.
+fn about(kind: &str, name: &str) -> impl FnOnce(Error) -> Error {
+    move |err| match err {
+        Error::Api { message, .. } => {
+            let why = message
+                .split_once(" desc = ")
+                .map_or(message.as_str(), |it| it.1);
+            Error::Failed(format!("{kind} {name}: {why}"))
+        }
+        other => other,
+    }
+}

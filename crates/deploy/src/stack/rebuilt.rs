@@ -1,0 +1,87 @@
+//! Detects unpinned images whose tag now points to another image. The specs do not show this, but this host's
+//! containers do.
+
+use notation::reference::never_a_short_id;
+use std::collections::BTreeMap;
+
+use api_types::container::Summary;
+use api_types::image::Image;
+use api_types::swarm::Node;
+use compose::stack::Found;
+
+use super::{DeployArgs, Resolve, label};
+use client::Result;
+use commands::session::{Session, object};
+
+/// The container label that holds the ID of a task's service.
+const SERVICE: &str = "com.docker.swarm.service.id";
+
+/// Records the affected services in `found` if this host is the only node. Other nodes would start their old copies
+/// again.
+pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Found) -> Result<()> {
+    let mut users = BTreeMap::<&str, Vec<_>>::new();
+    for (service, image) in &found.images {
+        if found
+            .same_image(service, &image.name)
+            .is_some_and(|it| !it.contains('@'))
+        {
+            users
+                .entry(&image.name)
+                .or_default()
+                .extend(found.services.iter().find(|it| it.spec.name == *service));
+        }
+    }
+    if users.is_empty() {
+        return Ok(());
+    }
+    let filters = api_types::Filters::new()
+        .add("label", label(&args.stack)?)
+        .to_json();
+    let query = [("all", "1"), ("filters", &filters)];
+    let containers: Vec<Summary> = session.client.get("/containers/json", &query).await?;
+    for (name, mut services) in users {
+        let image: Image = match session
+            .client
+            .get(&object("/images", &never_a_short_id(name), "/json")?, &[])
+            .await
+        {
+            Err(err) if err.is_not_found() => continue,
+            answer => answer?,
+        };
+        let verdict = |service: &str| is_behind(&containers, service, &image.id);
+        if !services.iter().any(|it| verdict(&it.id) == Some(true)) {
+            continue;
+        }
+        // Keep services without a container, such as a migration whose container was pruned.
+        services.retain(|it| verdict(&it.id) != Some(false));
+        let names = Vec::from_iter(services.iter().map(|it| it.spec.name.clone()));
+        let (news, list) = (
+            format!("image {name} has changed on this host"),
+            names.join(", "),
+        );
+        let nodes: Vec<Node> = session.client.get("/nodes", &[]).await?;
+        if nodes.len() == 1 && args.resolve_image == Resolve::Always {
+            session
+                .console
+                .line_err(format!("{news}, which counts as a change of {list}"));
+            found.rebuilt.extend(names);
+        } else {
+            session.console.line_err(format!(
+                "WARNING: {news}, but that does not update {list}: push it to a registry, or load it on each node and use `service update --force`"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a service runs, or last ran, another image, or `None` if it has no container on this host.
+/// `containers` are sorted newest first.
+fn is_behind(containers: &[Summary], service: &str, image: &str) -> Option<bool> {
+    let mut own = containers
+        .iter()
+        .filter(|it| it.labels.get(SERVICE).is_some_and(|id| id == service));
+    Some(
+        own.next()?.image_id != image
+            || own.any(|it| it.state == "running" && it.image_id != image),
+    )
+}

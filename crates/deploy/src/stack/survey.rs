@@ -1,0 +1,91 @@
+//! Finds which parts of a stack exist in the swarm and which are missing, without changing anything.
+
+use api_types::network::{CreateRequest, Network};
+use api_types::service::Service;
+use api_types::system::VersionInfo;
+use compose::stack::{Found, Stack, is_predefined};
+
+use super::secrets_and_configs::SecretsAndConfigs;
+use super::{DeployArgs, images, parts, rebuilt};
+use crate::project::{self, invalid};
+use client::{Error, Result};
+use commands::service::{progress, spec};
+use commands::session::Session;
+
+pub(super) struct Survey {
+    pub(super) found: Found,
+    /// The networks to create.
+    pub(super) networks: Vec<CreateRequest>,
+    pub(super) secrets_and_configs: SecretsAndConfigs,
+}
+
+pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) -> Result<Survey> {
+    // Other daemons would execute a dry run for real.
+    let daemon: VersionInfo = session.client.get("/version", &[]).await?;
+    if daemon.platform.name != commands::plan::OUR_PLATFORM || daemon.version.starts_with("0.1.") {
+        return Err(Error::usage(
+            "`stack deploy` needs a daemon of Starling 0.2 or later: use Docker's client with this one",
+        ));
+    }
+    let mut found = Found {
+        services: parts(session, "/services", &stack.name).await?,
+        ..Found::default()
+    };
+    for service in &found.services {
+        if let Some(why) = stalled(session, service).await? {
+            found.stalled.insert(service.spec.name.clone(), why);
+        }
+    }
+    let networks = networks(session, stack, &mut found).await?;
+    let secrets_and_configs = SecretsAndConfigs::survey(session, stack, &mut found).await?;
+    images::resolve(session, args, stack, &mut found).await?;
+    rebuilt::notice(session, args, &mut found).await?;
+    Ok(Survey {
+        found,
+        networks,
+        secrets_and_configs,
+    })
+}
+
+/// Returns why a service cannot make progress unless it is updated again.
+async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
+    if service.job_status.is_some() {
+        let has_failed = progress::has_given_up(session, &service.id).await?;
+        return Ok(has_failed.then_some("its last run has failed"));
+    }
+    let status = service.update_status.clone().unwrap_or_default();
+    // A held service resumes by itself, and a one-shot pauses its update simply by exiting.
+    let is_paused = status.state.ends_with("paused")
+        && !status.message.starts_with("waits for ")
+        && !progress::has_completed(session, &service.id).await?;
+    Ok(is_paused.then_some("its update is paused"))
+}
+
+async fn networks(
+    session: &Session,
+    stack: &Stack,
+    found: &mut Found,
+) -> Result<Vec<CreateRequest>> {
+    let all: Vec<Network> = session.client.get("/networks", &[]).await?;
+    let (mut missing, mut warnings) = (Vec::new(), Vec::new());
+    for wanted in &stack.networks {
+        match wanted.find(&all, &mut warnings).map_err(invalid)? {
+            Some(id) => drop(found.networks.insert(wanted.request.name.clone(), id)),
+            None => missing.push(wanted.request.clone()),
+        }
+    }
+    project::warn(session, &warnings);
+    for name in stack
+        .services
+        .iter()
+        .flat_map(|it| &it.task_template.networks)
+        .map(|it| &it.target)
+    {
+        if is_predefined(name) && !found.networks.contains_key(name) {
+            found
+                .networks
+                .insert(name.clone(), spec::network_id(session, name).await?);
+        }
+    }
+    Ok(missing)
+}

@@ -1,0 +1,124 @@
+//! Dry-runs a deploy. Each service is tested separately against the current state of the swarm.
+
+use client::{DRY_RUN, Error, Result};
+use std::collections::BTreeMap;
+
+use api_types::starling::DryRunPlan as Outcome;
+use compose::stack::{Action, DeployPlan, Step};
+
+use super::deploy::send;
+use super::survey::Survey;
+use super::{DeployArgs, about};
+use commands::plan;
+use commands::session::Session;
+
+/// The path of the difference with which a dry run reports changed credentials.
+const CREDENTIALS: &str = "RegistryAuth";
+
+/// The dry run results of the services that must be written, by name.
+pub(super) type Outcomes = BTreeMap<String, Outcome>;
+
+/// Fails with the first change that the daemon would reject.
+pub(super) async fn try_all(
+    session: &Session,
+    args: &DeployArgs,
+    survey: &Survey,
+    plan: &DeployPlan,
+) -> Result<Outcomes> {
+    for network in &survey.networks {
+        session
+            .client
+            .post("/networks/create", &[DRY_RUN], Some(network))
+            .await
+            .map_err(about("network", &network.name))?;
+    }
+    for write in &survey.secrets_and_configs.writes {
+        write.send(session, &[DRY_RUN]).await?;
+    }
+    let mut outcomes = Outcomes::new();
+    for Step {
+        action,
+        spec,
+        trial,
+    } in &plan.steps
+    {
+        let current = survey.found.service(&spec.name);
+        // Credentials expire, so new ones justify an update, but not another run of a job.
+        let may_renew =
+            args.with_registry_auth && current.is_some_and(|it| it.job_status.is_none());
+        if *action == Action::Keep && !may_renew {
+            continue;
+        }
+        let mut outcome: Outcome = send(session, args, current, trial, &[DRY_RUN]).await?;
+        outcome.diff.retain(|it| it.path == CREDENTIALS);
+        match action {
+            Action::Keep if outcome.diff.is_empty() => continue,
+            Action::Update(differences) => outcome.diff.extend(differences.clone()),
+            _ => {}
+        }
+        outcomes.insert(spec.name.clone(), outcome);
+    }
+    Ok(outcomes)
+}
+
+/// `--dry-run`.
+pub(super) async fn show(
+    session: &mut Session,
+    args: &DeployArgs,
+    survey: &Survey,
+    plan: &DeployPlan,
+    outcomes: &Outcomes,
+) -> Result<()> {
+    let mut text = format!(
+        "Plan for the stack {}; nothing was changed.\n\n",
+        args.stack
+    );
+    for network in &survey.networks {
+        text += &format!("create network {}\n", network.name);
+    }
+    for write in &survey.secrets_and_configs.writes {
+        let (kind, name) = (write.kind.name(), &write.spec.name);
+        text += &match write.current {
+            Some(_) => format!("update {kind} {name}: its labels have changed\n"),
+            None if write.first == *name => format!("create {kind} {name}\n"),
+            None => format!(
+                "create {kind} {name}: the content of {} has changed\n",
+                write.first
+            ),
+        };
+    }
+    for name in plan.orphans.iter().filter(|_| args.prune) {
+        text += &format!("remove service {name}\n");
+    }
+    for Step { action, spec, .. } in &plan.steps {
+        let (name, outcome) = (&spec.name, outcomes.get(&spec.name));
+        text += &match action {
+            Action::Create => format!("create service {name}\n"),
+            Action::Retry(why) => format!("update service {name}: {why}\n"),
+            _ if outcome.is_some() => format!("update service {name}\n"),
+            _ => format!("keep service {name}\n"),
+        };
+        if let Some(outcome) = outcome {
+            let lines = outcome
+                .diff
+                .iter()
+                .map(plan::changed)
+                .chain(outcome.notes.clone());
+            text.extend(lines.map(|line| format!("  {line}\n")));
+            text += &plan::tasks(session, outcome).await?;
+        }
+    }
+    session.console.write(text.as_bytes())?;
+    let failing: Vec<&str> = outcomes
+        .iter()
+        .filter(|it| it.1.fails)
+        .map(|it| it.0.as_str())
+        .collect();
+    match failing.is_empty() {
+        true => Ok(()),
+        false => Err(Error::WouldFail(format!(
+            "would fail to run: {}",
+            failing.join(", ")
+        ))),
+    }
+}
