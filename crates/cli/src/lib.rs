@@ -8,6 +8,7 @@ mod claims;
 pub mod completion;
 pub mod context;
 mod docker;
+mod flag_names;
 pub mod manual;
 pub mod network;
 pub mod node;
@@ -376,6 +377,10 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
         console,
         config: config.clone(),
     };
+    let typed = flag_names::typed(matches);
+    session
+        .client
+        .reword_errors(move |message| flag_names::name_flags(&typed, message));
     let console = &session.console;
     session
         .client

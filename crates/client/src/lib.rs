@@ -60,6 +60,7 @@ pub struct Client {
     /// Whether the credentials are only for image lookups, and must not be stored with services.
     lookup_only: Cell<bool>,
     slow: Slow,
+    reword: Box<dyn Fn(String) -> String>,
     /// The prefix of each path.
     prefix: String,
 }
@@ -75,6 +76,7 @@ impl Client {
             registry_auth: RefCell::new(None),
             lookup_only: Cell::new(false),
             slow: Slow::default(),
+            reword: Box::new(|message| message),
             prefix: String::new(),
         }
     }
@@ -82,6 +84,11 @@ impl Client {
     /// Calls `notify` with a status message when a plain request is slow. An interactive user is notified sooner.
     pub fn notify_when_slow(&self, notify: Notify, is_interactive: bool) {
         self.slow.set(Some(notify), is_interactive);
+    }
+
+    /// Passes the daemon's error messages for plain requests through `reword`.
+    pub fn reword_errors(&mut self, reword: impl Fn(String) -> String + 'static) {
+        self.reword = Box::new(reword);
     }
 
     /// Returns the daemon's address.
@@ -299,7 +306,11 @@ impl Client {
         let exchange = async {
             let response = self.send(request).await?;
             if !response.status().is_success() {
-                return Err(refusal(response).await);
+                let mut err = refusal(response).await;
+                if let Error::Api { message, .. } = &mut err {
+                    *message = (self.reword)(std::mem::take(message));
+                }
+                return Err(err);
             }
             self.drain(response).await
         };
