@@ -11,35 +11,32 @@ const NOT_YET: &[&str] = &[
     "bake",
     "imagetools",
     "checkpoint",
-    "export",
-    "import",
+    "context export",
+    "context import",
     "plugin",
-    "stack",
     "trust",
-    "update",
     "unlock",
     "unlock-key",
     "ca",
+    "volume update",
 ];
 
-/// Suggests an alternative for the most common missing commands.
-fn instead(command: &str) -> Option<&'static str> {
-    Some(match command.rsplit(' ').next()? {
-        "stack" | "compose" => "'starling service create' creates services one by one.",
-        _ => return None,
-    })
+/// Returns whether the last words of a command are in [`NOT_YET`].
+fn is_missing(command: &str) -> bool {
+    let command = format!(" {command}");
+    NOT_YET
+        .iter()
+        .any(|words| command.ends_with(&format!(" {words}")))
 }
 
 /// Prints a command line error or the requested help, and returns the exit code.
 pub fn usage_error(err: &clap::Error) -> i32 {
     let program = program::name();
     if let Some(name) = not_yet(err) {
-        let hint = match instead(&name) {
-            Some(hint) => program::rename(hint),
-            None => format!("Run '{program} --help' to list the available commands."),
-        };
         let name = program::rename(&name);
-        eprintln!("'{name}' is not available yet. {hint}");
+        eprintln!(
+            "'{name}' is not available yet. Run '{program} --help' to list the available commands."
+        );
         return FAILURE;
     }
     if let Some(text) = bad_value(err) {
@@ -123,8 +120,8 @@ fn not_yet(err: &clap::Error) -> Option<String> {
         return None;
     }
     match err.get(ContextKind::InvalidSubcommand) {
-        Some(ContextValue::String(name)) if NOT_YET.contains(&name.as_str()) => {
-            Some(format!("{} {name}", parent(err)))
+        Some(ContextValue::String(name)) => {
+            Some(format!("{} {name}", parent(err))).filter(|it| is_missing(it))
         }
         _ => None,
     }
@@ -197,7 +194,7 @@ mod tests {
             for word in line.split(' ') {
                 match at.find_subcommand(word) {
                     Some(next) => at = next,
-                    None if NOT_YET.contains(&word) => break,
+                    None if is_missing(word) || is_missing(line) => break,
                     None => unknown.push(line),
                 }
             }
@@ -239,11 +236,12 @@ mod tests {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())
         };
-        for typed in ["trust nginx", "swarm ca", "builder bake"] {
+        for typed in ["trust nginx", "swarm ca", "builder bake", "volume update"] {
             let words: Vec<&str> = typed.split(' ').collect();
             let expected = format!("starling {}", typed.trim_end_matches(" nginx"));
             assert_eq!(named(&words), Some(expected));
         }
         assert_eq!(named(&["image", "prnue"]), None);
+        assert_eq!(named(&["image", "export"]), None);
     }
 }

@@ -126,8 +126,9 @@ async fn wait(
 
 fn too_late(left: usize, waiting: &[(String, String)]) -> Error {
     let reasons = waiting.iter().map(|(id, text)| format!("\n  {id}: {text}"));
+    let tasks = if left == 1 { "task" } else { "tasks" };
     Error::Failed(format!(
-        "timed out with {left} tasks remaining; the drain continues{}",
+        "timed out with {left} {tasks} remaining; the drain continues{}",
         reasons.collect::<String>()
     ))
 }

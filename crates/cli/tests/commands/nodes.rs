@@ -55,7 +55,7 @@ fn a_drain_that_takes_too_long_says_what_is_left() {
     assert_eq!(ran.code, 1);
     assert_eq!(
         ran.err,
-        "timed out with 1 tasks remaining; the drain continues\n  web.2: stopping (running)\n"
+        "timed out with 1 task remaining; the drain continues\n  web.2: stopping (running)\n"
     );
     // Without flags it is Docker's drain.
     assert_eq!(
