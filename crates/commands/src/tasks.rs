@@ -41,8 +41,9 @@ pub struct PsFlags {
     /// Do not truncate output
     #[arg(long)]
     pub no_trunc: bool,
+    /// The output format.
     #[command(flatten)]
-    pub(crate) format: Format,
+    pub format: Format,
 }
 
 /// Resolves a filter's value. `node=self` means the current node.

@@ -84,7 +84,7 @@ impl Executor for EngineExecutor {
     }
 
     async fn examine(&self, examination: Examination) -> Option<Symptoms> {
-        let problems = problems::of_host(&self.host, self.tasks.engine(), &self.swarm);
+        let problems = problems::of_host(&*self.host, self.tasks.engine(), &self.swarm);
         let (symptoms, problems) = tokio::join!(self.networks.examine(&examination), problems);
         Some(Symptoms {
             problems: Some(problems),
@@ -108,7 +108,7 @@ impl Executor for EngineExecutor {
             networks: self.networks.names(&task.attachments),
             ingress: self.networks.facts_view().ingress_among(&task.attachments),
         };
-        self.networks.note(task, &config.defaults.dns.nameservers);
+        self.networks.note(task, &config.nameservers);
         self.tasks
             .prepare(task, &context, secrets_and_configs, say)
             .await

@@ -24,6 +24,8 @@ pub struct HostSettings {
     pub exec_root: PathBuf,
     /// The default advertise address; may be empty.
     pub advertise_addr: String,
+    /// The default DNS servers of containers.
+    pub nameservers: Vec<String>,
     /// Whether services may request host devices and privileges.
     pub allow_privileged_services: bool,
 }

@@ -15,33 +15,33 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("allocator", &["model", "store"]),
     ("scheduler", &["model", "store"]),
     ("wire", &["model"]),
-    ("consensus", &["wire"]),
+    ("consensus", &["disk", "wire"]),
     (
         "manager",
         &[
-            "notation",
+            "pki",
+            "leader",
             "model",
+            "notation",
             "store",
             "orchestrator",
             "allocator",
-            "scheduler",
             "wire",
             "consensus",
-            "rooted",
         ],
     ),
     ("agent", &["model", "wire"]),
     ("rooted", &[]),
-    ("sandbox", &["notation", "rooted"]),
+    ("sandbox", &["disk", "notation", "rooted"]),
     ("registry", &["notation"]),
     ("oci", &[]),
     ("dockerfile", &["notation", "oci"]),
-    ("images", &["notation", "rooted", "oci", "registry"]),
-    ("network", &["model"]),
+    ("images", &["disk", "notation", "oci", "registry", "rooted"]),
+    ("network", &["notation", "disk", "model"]),
     (
         "engine",
         &[
-            "notation", "rooted", "model", "sandbox", "images", "network",
+            "disk", "notation", "model", "network", "sandbox", "images", "rooted",
         ],
     ),
     (
@@ -51,6 +51,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "builder",
         &[
+            "disk",
             "notation",
             "rooted",
             "dockerfile",
@@ -60,12 +61,12 @@ const ARROWS: &[(&str, &[&str])] = &[
             "engine",
         ],
     ),
-    ("buildkit", &["rooted", "dockerfile"]),
+    ("buildkit", &["dockerfile", "rooted"]),
     (
         "build-server",
         &[
-            "notation",
             "api-types",
+            "notation",
             "images",
             "engine",
             "builder",
@@ -77,8 +78,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
-            "notation",
             "api-types",
+            "notation",
             "model",
             "dockerfile",
             "images",
@@ -91,6 +92,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "commands",
         &[
+            "disk",
             "notation",
             "rooted",
             "dockerfile",
@@ -114,12 +116,49 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "disk",
             "notation",
             "rooted",
             "api-types",
             "client",
             "commands",
             "deploy",
+        ],
+    ),
+    ("disk", &[]),
+    (
+        "leader",
+        &[
+            "notation",
+            "model",
+            "store",
+            "orchestrator",
+            "allocator",
+            "scheduler",
+        ],
+    ),
+    ("pki", &["disk", "model"]),
+    (
+        "node",
+        &[
+            "disk",
+            "notation",
+            "model",
+            "store",
+            "wire",
+            "consensus",
+            "leader",
+            "pki",
+            "manager",
+            "agent",
+            "rooted",
+            "sandbox",
+            "images",
+            "network",
+            "engine",
+            "executor",
+            "api-types",
+            "api",
         ],
     ),
 ];
@@ -129,6 +168,7 @@ const FREE: &[&str] = &["starling", "cluster-tests", "sim", "tidy"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
+    "leader",
     "notation",
     "model",
     "store",

@@ -128,8 +128,7 @@ pub struct EventReader {
 
 impl EventReader {
     /// Returns the backlog without waiting.
-    #[cfg(test)]
-    pub(crate) fn take_ready(&mut self) -> Vec<Arc<EventBatch>> {
+    pub fn take_ready(&mut self) -> Vec<Arc<EventBatch>> {
         let ready = std::mem::take(&mut self.backlog);
         if let Some(last) = ready.back() {
             self.next = last.index + 1;
