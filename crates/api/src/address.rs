@@ -14,18 +14,18 @@ use std::task::{Context, Poll, ready};
 const CHUNK: usize = 4096;
 
 /// A connection on whose first line quotes and angle brackets are encoded.
-pub(crate) struct Lenient<S> {
+pub(crate) struct LenientConnection<S> {
     inner: S,
     line: FirstLine,
 }
 
-impl<S> Lenient<S> {
-    pub(crate) fn new(inner: S) -> Lenient<S> {
+impl<S> LenientConnection<S> {
+    pub(crate) fn new(inner: S) -> LenientConnection<S> {
         let line = FirstLine {
             ended: false,
             ready: Vec::new(),
         };
-        Lenient { inner, line }
+        LenientConnection { inner, line }
     }
 }
 
@@ -36,7 +36,7 @@ struct FirstLine {
 }
 
 impl FirstLine {
-    fn take_in(&mut self, bytes: &[u8]) {
+    fn append_bytes(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.ended |= *byte == b'\n';
             match byte {
@@ -50,7 +50,7 @@ impl FirstLine {
     }
 }
 
-impl<S: Read + Unpin> Read for Lenient<S> {
+impl<S: Read + Unpin> Read for LenientConnection<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -63,7 +63,7 @@ impl<S: Read + Unpin> Read for Lenient<S> {
             let mut chunk = [MaybeUninit::uninit(); CHUNK];
             let mut chunk = ReadBuf::uninit(&mut chunk);
             ready!(Pin::new(&mut self.inner).poll_read(cx, chunk.unfilled()))?;
-            self.line.take_in(chunk.filled());
+            self.line.append_bytes(chunk.filled());
         }
         let count = self.line.ready.len().min(buf.remaining());
         buf.put_slice(&self.line.ready[..count]);
@@ -72,7 +72,7 @@ impl<S: Read + Unpin> Read for Lenient<S> {
     }
 }
 
-impl<S: Write + Unpin> Write for Lenient<S> {
+impl<S: Write + Unpin> Write for LenientConnection<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -112,8 +112,8 @@ mod tests {
             ended: false,
             ready: Vec::new(),
         };
-        line.take_in(b"POST /a?f={\"x\":[\"y\"]} HT");
-        line.take_in(b"TP/1.1\r\nX: \"q\"\r\n\r\n{\"a\":1}");
+        line.append_bytes(b"POST /a?f={\"x\":[\"y\"]} HT");
+        line.append_bytes(b"TP/1.1\r\nX: \"q\"\r\n\r\n{\"a\":1}");
         assert_eq!(
             String::from_utf8(line.ready).unwrap(),
             "POST /a?f={%22x%22:[%22y%22]} HTTP/1.1\r\nX: \"q\"\r\n\r\n{\"a\":1}"

@@ -57,7 +57,7 @@ pub(crate) fn of_build(headers: &HeaderMap) -> BTreeMap<String, Auth> {
 }
 
 /// The credentials that a client sent for a service.
-pub(crate) enum Sent {
+pub(crate) enum SentCredentials {
     /// No header: the stored credentials stay.
     Nothing,
     /// New credentials, or `None` to clear them. Docker's CLI sends `{}` if it has none.
@@ -65,11 +65,13 @@ pub(crate) enum Sent {
 }
 
 /// The credentials to store with a service.
-pub(crate) fn of_service(headers: &HeaderMap) -> Result<Sent, ApiError> {
+pub(crate) fn of_service(headers: &HeaderMap) -> Result<SentCredentials, ApiError> {
     let Some((text, auth)) = read(headers)? else {
-        return Ok(Sent::Nothing);
+        return Ok(SentCredentials::Nothing);
     };
-    Ok(Sent::Auth(auth.map(|_| RegistryAuth(text.to_owned()))))
+    Ok(SentCredentials::Auth(
+        auth.map(|_| RegistryAuth(text.to_owned())),
+    ))
 }
 
 #[cfg(test)]
@@ -78,7 +80,7 @@ mod tests {
     use base64::prelude::BASE64_URL_SAFE;
     use http::HeaderValue;
 
-    fn sent(json: &str) -> Result<Sent, ApiError> {
+    fn sent(json: &str) -> Result<SentCredentials, ApiError> {
         let mut headers = HeaderMap::new();
         let value = HeaderValue::from_str(&BASE64_URL_SAFE.encode(json)).expect("base64");
         headers.insert(HEADER, value);
@@ -86,22 +88,27 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_kept_as_they_were_sent() {
-        assert!(matches!(of_service(&HeaderMap::new()), Ok(Sent::Nothing)));
-        assert!(matches!(sent("{}"), Ok(Sent::Auth(None))));
+    fn credentials_are_stored_verbatim() {
+        assert!(matches!(
+            of_service(&HeaderMap::new()),
+            Ok(SentCredentials::Nothing)
+        ));
+        assert!(matches!(sent("{}"), Ok(SentCredentials::Auth(None))));
         let json = r#"{"username":"u","password":"p"}"#;
         match sent(json) {
-            Ok(Sent::Auth(Some(auth))) => assert_eq!(auth.0, BASE64_URL_SAFE.encode(json)),
+            Ok(SentCredentials::Auth(Some(auth))) => {
+                assert_eq!(auth.0, BASE64_URL_SAFE.encode(json))
+            }
             _ => panic!("no credentials"),
         }
         assert!(matches!(
             sent(r#"{"auth":"dTpw"}"#),
-            Ok(Sent::Auth(Some(_)))
+            Ok(SentCredentials::Auth(Some(_)))
         ));
         assert!(sent(r#"{"auth":"dQ"}"#).is_err_and(|e| e.status == 400));
         assert!(matches!(
             sent(r#"{"identitytoken":"t"}"#),
-            Ok(Sent::Auth(Some(_)))
+            Ok(SentCredentials::Auth(Some(_)))
         ));
         assert!(sent("[]").is_err_and(|e| e.status == 400));
         let mut headers = HeaderMap::new();

@@ -14,7 +14,7 @@ const REFUSAL: &[u8] = b"HTTP/1.1 4";
 
 /// A connection whose first response may be hyper's rejection. Later responses are left alone, because a client that
 /// has sent one valid request keeps doing so.
-pub(crate) struct Explained<S> {
+pub(crate) struct RejectionRewriter<S> {
     inner: S,
     /// Set once a request has reached the router. Writes pass through unchanged from then on.
     served: Arc<AtomicBool>,
@@ -22,10 +22,10 @@ pub(crate) struct Explained<S> {
     left: Option<Vec<u8>>,
 }
 
-impl<S> Explained<S> {
+impl<S> RejectionRewriter<S> {
     /// The caller sets `served` when it serves the first request.
-    pub(crate) fn new(inner: S, served: Arc<AtomicBool>) -> Explained<S> {
-        Explained {
+    pub(crate) fn new(inner: S, served: Arc<AtomicBool>) -> RejectionRewriter<S> {
+        RejectionRewriter {
             inner,
             served,
             left: None,
@@ -34,7 +34,7 @@ impl<S> Explained<S> {
 }
 
 /// Adds a body to hyper's rejection. Returns `None` if `written` is something else.
-fn explained(written: &[u8]) -> Option<Vec<u8>> {
+fn with_error_body(written: &[u8]) -> Option<Vec<u8>> {
     let line = written.strip_prefix(b"HTTP/1.1 ")?;
     let line = line.split(|byte| *byte == b'\r').next()?;
     let line = std::str::from_utf8(line).ok()?;
@@ -53,7 +53,7 @@ fn explained(written: &[u8]) -> Option<Vec<u8>> {
     Some((head + &body).into_bytes())
 }
 
-impl<S: Write + Unpin> Explained<S> {
+impl<S: Write + Unpin> RejectionRewriter<S> {
     /// If `first` is a rejection or the rest of one, writes the replacement instead of all `length` bytes.
     fn poll_refusal(
         &mut self,
@@ -63,7 +63,7 @@ impl<S: Write + Unpin> Explained<S> {
     ) -> Poll<Option<io::Result<usize>>> {
         if self.left.is_none() && !self.served.load(Ordering::Acquire) && first.starts_with(REFUSAL)
         {
-            self.left = explained(first);
+            self.left = with_error_body(first);
         }
         let Some(left) = &mut self.left else {
             return Poll::Ready(None);
@@ -79,7 +79,7 @@ impl<S: Write + Unpin> Explained<S> {
     }
 }
 
-impl<S: Write + Unpin> Write for Explained<S> {
+impl<S: Write + Unpin> Write for RejectionRewriter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -117,7 +117,7 @@ impl<S: Write + Unpin> Write for Explained<S> {
     }
 }
 
-impl<S: Read + Unpin> Read for Explained<S> {
+impl<S: Read + Unpin> Read for RejectionRewriter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -132,8 +132,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_gets_a_body_that_says_why() {
-        let text = |written: &[u8]| String::from_utf8(explained(written).unwrap()).unwrap();
+    fn a_rejection_gets_an_explanatory_body() {
+        let text = |written: &[u8]| String::from_utf8(with_error_body(written).unwrap()).unwrap();
         let refusal = text(b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\n");
         let (head, body) = refusal.split_once("\r\n\r\n").unwrap();
         assert!(head.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{head}");

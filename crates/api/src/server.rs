@@ -1,12 +1,12 @@
 //! The HTTP server, which serves connections of any transport.
 
-use crate::address::Lenient;
+use crate::address::LenientConnection;
 use crate::backend::{Host, Swarm, Volumes};
 use crate::body::Body;
 use crate::events::EventHub;
 use crate::hijack::Connection;
 use crate::peer::Peer;
-use crate::refusal::Explained;
+use crate::refusal::RejectionRewriter;
 use crate::{router, version};
 use futures_util::{Stream, StreamExt, stream};
 use http::{Request, Response};
@@ -88,8 +88,8 @@ pub async fn serve_connections<C>(
         let api = api.clone();
         let served = Arc::new(AtomicBool::new(false));
         let connection = Connection::new(stream);
-        let stream = Explained::new(
-            Lenient::new(TokioIo::new(connection.clone())),
+        let stream = RejectionRewriter::new(
+            LenientConnection::new(TokioIo::new(connection.clone())),
             Arc::clone(&served),
         );
         let service = service_fn(move |mut request: Request<Incoming>| {

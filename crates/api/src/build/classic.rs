@@ -29,7 +29,7 @@ pub(super) struct Handle {
 }
 
 /// The output of a build, and its unused build arguments.
-type Built = (Exported, Vec<String>);
+type BuildOutput = (Exported, Vec<String>);
 
 pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
     let builds = Builds::of(&call.api)?;
@@ -85,11 +85,11 @@ pub(crate) fn cancel(call: &Call) -> Result<Response<Body>, ApiError> {
     Ok(body::empty(StatusCode::OK))
 }
 
-fn joined(task: Result<Result<Built>, tokio::task::JoinError>) -> Result<Built> {
+fn joined(task: Result<Result<BuildOutput>, tokio::task::JoinError>) -> Result<BuildOutput> {
     task.map_err(Error::because("the build ended unexpectedly"))?
 }
 
-async fn run_build(builds: Builds, call: Call, feed: &Feed) -> Result<Built> {
+async fn run_build(builds: Builds, call: Call, feed: &Feed) -> Result<BuildOutput> {
     let Call {
         api,
         query,
@@ -137,7 +137,7 @@ fn reader(body: RequestBody) -> Reader {
 async fn answer(
     feed: Feed,
     style: Style,
-    built: impl Future<Output = Result<Built>> + Send + 'static,
+    built: impl Future<Output = Result<BuildOutput>> + Send + 'static,
 ) -> Result<Response<Body>, ApiError> {
     let is_text = matches!(style, Style::Text(_));
     let steps = stream::unfold((feed, style), |(feed, mut style)| async move {

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_character_in_two_pieces_stays_whole() {
+    fn a_character_split_across_chunks_is_preserved() {
         let mut half = Vec::new();
         assert_eq!(whole_characters(&mut half, b"a\xe2\x82"), "a");
         assert_eq!(whole_characters(&mut half, b"\xac \xff\n"), "€ \u{fffd}\n");

@@ -204,7 +204,7 @@ pub(crate) fn show(engine: &Engine, view: &ContainerView, shown: &mut json::Cont
     }
     if let Some(shown) = &mut shown.host_config {
         shown.network_mode = mode(config);
-        shown.port_bindings = Some(asked_ports(&networking.ports));
+        shown.port_bindings = Some(requested_ports(&networking.ports));
         shown.publish_all_ports = networking.publish_all;
         shown.links = list(
             networking
@@ -261,7 +261,7 @@ pub(crate) fn summarize(engine: &Engine, view: &ContainerView, summary: &mut jso
     summary.ports = ports(view, place.as_deref());
 }
 
-fn asked_ports(ports: &[PortConfig]) -> PortMap {
+fn requested_ports(ports: &[PortConfig]) -> PortMap {
     let mut map = PortMap::new();
     for asked in ports {
         let host_port = text(asked.published.as_ref().map(|range| match range.len() {

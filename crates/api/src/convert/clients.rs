@@ -30,7 +30,7 @@ fn updated(current: &ServiceSpec, sent: Value, version: Version) -> ServiceSpec 
 }
 
 /// The API's response for the current spec.
-fn answered(current: &ServiceSpec) -> Value {
+fn api_response(current: &ServiceSpec) -> Value {
     serde_json::to_value(service_spec_out(current, false)).expect("JSON")
 }
 
@@ -59,7 +59,7 @@ fn remove(value: &mut Value, path: &str) {
 /// Simulates a client that has no types for `unknown`, changes the image and sends the spec back.
 fn client(unknown: &[&str], version: Version) {
     let current = current();
-    let mut sent = answered(&current);
+    let mut sent = api_response(&current);
     for path in unknown {
         remove(&mut sent, path);
     }
@@ -130,7 +130,7 @@ const AGES: [(u32, &[&str], &[&str]); 7] = [
 ];
 
 #[test]
-fn clients_of_any_age_lose_nothing() {
+fn clients_of_any_api_version_preserve_all_fields() {
     // Docker's CLI reads and sends every field that Docker knows, whichever API version it uses.
     for minor in [24, 37, 40, 41, 44, 46, 50] {
         client(&["Starling"], Version(1, minor));
@@ -146,7 +146,7 @@ fn clients_of_any_age_lose_nothing() {
 
 /// Like docker-py's `update_service(fetch_current_spec=True)`, whose dictionaries contain only the given keys.
 #[test]
-fn clients_made_of_dictionaries_lose_nothing() {
+fn untyped_clients_preserve_all_fields() {
     client(&["Starling", "TaskTemplate.ForceUpdate"], Version(1, 50));
     client(
         &["Starling", "TaskTemplate.ForceUpdate", "Mode"],
@@ -154,7 +154,7 @@ fn clients_made_of_dictionaries_lose_nothing() {
     );
     // Lowercase keys, which Go accepts.
     let current = current();
-    let mut sent = answered(&current);
+    let mut sent = api_response(&current);
     remove(&mut sent, "Starling");
     let template = sent
         .as_object_mut()
@@ -168,7 +168,7 @@ fn clients_made_of_dictionaries_lose_nothing() {
 #[test]
 fn sent_fields_are_applied_as_sent() {
     let current = current();
-    let mut sent = answered(&current);
+    let mut sent = api_response(&current);
     sent["TaskTemplate"]["ForceUpdate"] = json!(0);
     sent["TaskTemplate"]["ContainerSpec"]["CapabilityAdd"] = Value::Null;
     sent["TaskTemplate"]["ContainerSpec"]["OomScoreAdj"] = json!(0);
@@ -180,7 +180,7 @@ fn sent_fields_are_applied_as_sent() {
     let replicas = Some(1);
     assert_eq!(new.mode, Mode::Replicated { replicas });
     // A current client that omits a field that it knows removes it on purpose.
-    let mut sent = answered(&current);
+    let mut sent = api_response(&current);
     for path in ["CapabilityAdd", "Secrets", "Healthcheck", "Sysctls"] {
         remove(&mut sent, &format!("{C}.{path}"));
     }
@@ -198,7 +198,7 @@ fn sent_fields_are_applied_as_sent() {
         0
     );
     // The fields of a removed object are not restored.
-    let mut sent = answered(&current);
+    let mut sent = api_response(&current);
     remove(&mut sent, &format!("{C}.Healthcheck"));
     remove(&mut sent, "UpdateConfig");
     sent["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!([{"Type":"tmpfs","Target":"/b"}]);
@@ -211,7 +211,7 @@ fn sent_fields_are_applied_as_sent() {
 fn additions_are_kept_changed_and_cleared() {
     let current = current();
     let with = |additions: Value| {
-        let mut sent = answered(&current);
+        let mut sent = api_response(&current);
         sent["Starling"] = additions;
         updated(&current, sent, Version(1, 50))
     };
@@ -228,11 +228,11 @@ fn additions_are_kept_changed_and_cleared() {
 }
 
 #[test]
-fn a_stopped_service_that_gets_replicas_has_started() {
+fn scaling_up_clears_the_stopped_state() {
     let mut stopped = current();
     stopped.mode = Mode::Replicated { replicas: Some(0) };
     stopped.stopped = Some(3);
-    let mut sent = answered(&stopped);
+    let mut sent = api_response(&stopped);
     remove(&mut sent, "Starling");
     let same = updated(&stopped, sent.clone(), Version(1, 50));
     assert_eq!(same.stopped, Some(3));
@@ -252,7 +252,7 @@ fn jobs_stay_jobs() {
             r#"{{"Name":"j","TaskTemplate":{{"ContainerSpec":{{"Image":"i"}}}},"Mode":{mode}}}"#
         );
         let current = read(&spec).expect("a good spec");
-        let mut sent = answered(&current);
+        let mut sent = api_response(&current);
         remove(&mut sent, "Mode");
         assert_eq!(updated(&current, sent.clone(), Version(1, 40)), current);
         sent["Mode"] = json!({});

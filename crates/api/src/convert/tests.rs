@@ -34,7 +34,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
 
 /// The spec that the API returns after `text` was sent.
 fn echo(text: &str) -> Value {
-    let spec = read(text).expect("a good spec");
+    let spec = read(text).expect("a valid spec");
     serde_json::to_value(service(&object(spec), None, false).spec).expect("JSON")
 }
 
@@ -47,7 +47,7 @@ fn check_echo(text: &str) {
 }
 
 #[test]
-fn what_dockers_cli_sends_is_echoed() {
+fn specs_from_the_docker_cli_are_echoed() {
     check_echo(
         r#"{"Name":"web","Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:latest@sha256:0123456789012345678901234567890123456789012345678901234567890123","Init":false,"DNSConfig":{}},"Resources":{"Limits":{},"Reservations":{}},"Placement":{"Platforms":[{"Architecture":"amd64","OS":"linux"}]},"ForceUpdate":0},"Mode":{"Replicated":{"Replicas":2}},"EndpointSpec":{"Mode":"vip"}}"#,
     );
@@ -57,7 +57,7 @@ fn what_dockers_cli_sends_is_echoed() {
 }
 
 #[test]
-fn everything_that_a_container_can_be_is_echoed() {
+fn all_container_fields_are_echoed() {
     check_echo(
         r#"{"Name":"all","Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"busybox:1","Hostname":"{{.Service.Name}}","Groups":["7","wheel"],"Privileges":{"CredentialSpec":null,"SELinuxContext":{"Disable":false,"User":"u","Role":"r","Type":"t","Level":"l"},"Seccomp":{"Mode":"custom","Profile":"e30="},"AppArmor":{"Mode":"disabled"},"NoNewPrivileges":false},"Init":true,"TTY":true,"OpenStdin":true,"Mounts":[{"Type":"volume","Source":"v1","Target":"/v","VolumeOptions":{"NoCopy":true,"Labels":{"a":"b"},"Subpath":"s/t","DriverConfig":{"Name":"local","Options":{"type":"tmpfs"}}}},{"Type":"volume","Target":"/w"},{"Type":"bind","Source":"/a","Target":"/b","ReadOnly":true,"Consistency":"cached","BindOptions":{"Propagation":"rprivate","NonRecursive":true,"CreateMountpoint":true,"ReadOnlyNonRecursive":true}},{"Type":"tmpfs","Target":"/t","TmpfsOptions":{"SizeBytes":1,"Mode":1023,"Options":[["noexec"],["uid","7"]]}}],"Healthcheck":{"Test":["CMD-SHELL","true"],"Interval":1000000,"Timeout":2000000,"StartPeriod":3000000,"StartInterval":4000000,"Retries":5},"DNSConfig":{"Nameservers":["1.1.1.1"],"Search":["a"],"Options":["ndots:1"]},"Secrets":[{"File":{"Name":"s","UID":"0","GID":"1","Mode":292},"SecretID":"i","SecretName":"n"}],"Configs":[{"File":{"Name":"/c","UID":"0","GID":"0","Mode":256},"ConfigID":"j","ConfigName":"m"},{"Runtime":{},"ConfigID":"k","ConfigName":"o"}],"Isolation":"default","OomScoreAdj":-5},"Resources":{"Reservations":{"GenericResources":[{"DiscreteResourceSpec":{"Kind":"gpu","Value":2}}]}},"Placement":{"Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.rack"}}]},"ForceUpdate":1,"Runtime":"container"},"Mode":{"Global":{}},"UpdateConfig":{"Parallelism":0,"FailureAction":"rollback","MaxFailureRatio":1,"Order":"start-first"},"Starling":{"ProgressDeadline":120000000000,"DrainPeriod":5000000000,"Devices":[{"HostPath":"/dev/a","ContainerPath":"/dev/b","Permissions":"rw"}],"Privileged":true,"SecretEnv":[{"SecretID":"i","SecretName":"n","Variable":"V"}]}}"#,
     );
@@ -77,9 +77,9 @@ fn everything_that_a_container_can_be_is_echoed() {
 }
 
 #[test]
-fn defaults_are_shown_when_asked_for() {
+fn defaults_are_inserted_on_request() {
     let spec = read(r#"{"Name":"w","TaskTemplate":{"ContainerSpec":{"Image":"i"}}}"#)
-        .expect("a good spec");
+        .expect("a valid spec");
     let shown = serde_json::to_value(service(&object(spec), None, true).spec).expect("JSON");
     let at = |path: &str| shown.pointer(path).cloned().unwrap_or_default();
     assert_eq!(at("/Mode/Replicated/Replicas"), 1);
@@ -99,7 +99,7 @@ fn defaults_are_shown_when_asked_for() {
 }
 
 #[test]
-fn the_host_network_is_kept_by_its_id() {
+fn the_host_network_is_stored_by_id() {
     let spec = echo(
         r#"{"Name":"w","TaskTemplate":{"ContainerSpec":{"Image":"i"},"Networks":[{"Target":"host"}]}}"#,
     );
@@ -116,7 +116,7 @@ fn the_host_network_is_kept_by_its_id() {
     );
 }
 
-/// `template` goes into the container's spec.
+/// Asserts that `spec` is refused with `status` and a message that contains `text`.
 #[track_caller]
 fn check_refused(spec: &str, status: StatusCode, text: &str) {
     let error = read(spec).expect_err(spec);
@@ -277,15 +277,15 @@ fn values_from_windows_files_have_no_carriage_return() {
     let spec = read(
         r#"{"Name":"w","Labels":{"a":"1\r"},"TaskTemplate":{"ContainerSpec":{"Image":"i","Labels":{"b\r":"2\r\n"}},"Placement":{"Constraints":["node.labels.rack==7\r"],"Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.rack\r"}}]},"LogDriver":{"Name":"json-file","Options":{"max-size":"1m\r"}}}}"#,
     )
-    .expect("a good spec");
+    .expect("a valid spec");
     let label = |labels: &model::Labels| labels.clone().into_iter().next();
-    let (task, of_container) = (&spec.task, &spec.task.container.labels);
+    let (task, container_labels) = (&spec.task, &spec.task.container.labels);
     assert_eq!(label(&spec.labels), Some(("a".into(), "1".into())));
-    assert_eq!(label(of_container), Some(("b".into(), "2".into())));
+    assert_eq!(label(container_labels), Some(("b".into(), "2".into())));
     let placement = task.placement.as_ref().expect("a placement");
     assert_eq!(placement.constraints, ["node.labels.rack==7"]);
     assert_eq!(placement.preferences, ["node.labels.rack"]);
-    model::validate::service(&spec).expect("a size");
+    model::validate::service(&spec).expect("a valid log size");
     let sent = |text: &str| api_types::from_json(text.as_bytes()).expect("a spec");
     let warning = |text: &str| super::line_end_warning(&sent(text));
     let message = warning(
@@ -295,7 +295,7 @@ fn values_from_windows_files_have_no_carriage_return() {
     assert!(message.contains("'1', 'node.labels.rack==7'"), "{message}");
     assert_eq!(warning(r#"{"Labels":{"a":"1\r\n2"}}"#), None);
     // A line break inside a value is intentional.
-    let spec = read(r#"{"Name":"w","Labels":{"a":"1\r\n2"}}"#).expect("a good spec");
+    let spec = read(r#"{"Name":"w","Labels":{"a":"1\r\n2"}}"#).expect("a valid spec");
     assert_eq!(spec.labels["a"], "1\r\n2");
 }
 
@@ -305,7 +305,7 @@ fn the_history_marks_the_default_rollback_target() {
         let text = format!(
             r#"{{"Name":"w","TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}},"Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#
         );
-        Arc::new(read(&text).expect("a good spec"))
+        Arc::new(read(&text).expect("a valid spec"))
     };
     let revision = |number, spec: &Arc<model::ServiceSpec>| Revision {
         number,

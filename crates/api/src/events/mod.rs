@@ -27,12 +27,12 @@ const CHANNEL: usize = 4096;
 pub struct EventHub(Arc<Hub>);
 
 struct Hub {
-    kept: Mutex<Kept>,
+    kept: Mutex<RetainedEvents>,
     sender: broadcast::Sender<Arc<Event>>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct RetainedEvents {
     local: VecDeque<Arc<Event>>,
     swarm: Ring,
     /// Kept separately, because task events far outnumber the others.
@@ -64,7 +64,7 @@ impl Ring {
 
 /// Which past events a subscriber requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Past {
+pub(crate) enum Replay {
     /// No past events.
     Nothing,
     /// All retained events.
@@ -77,7 +77,7 @@ pub(crate) enum Past {
 
 /// The error for an index whose following events are no longer retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gone {
+pub(crate) struct EventsExpired {
     /// The index after which events are retained, or `None` if this host knows no index.
     pub(crate) kept_after: Option<u64>,
 }
@@ -131,18 +131,22 @@ impl EventHub {
     }
 
     /// Returns the retained events and a receiver for new ones. Task events are included only if `tasks` is set.
-    pub(crate) fn subscribe(&self, past: Past, tasks: bool) -> Result<Subscription, Gone> {
+    pub(crate) fn subscribe(
+        &self,
+        past: Replay,
+        tasks: bool,
+    ) -> Result<Subscription, EventsExpired> {
         let kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let rings = [Some(&kept.swarm), tasks.then_some(&kept.tasks)];
         let rings: Vec<_> = rings.into_iter().flatten().collect();
         let mut events: Vec<Arc<Event>> = Vec::new();
         match past {
-            Past::Nothing => {}
-            Past::After(index) => {
+            Replay::Nothing => {}
+            Replay::After(index) => {
                 // Use the highest floor, after which every ring is complete.
                 let floor = rings.iter().map(|ring| ring.floor).max().flatten();
                 if floor.is_none_or(|floor| index < floor) {
-                    return Err(Gone { kept_after: floor });
+                    return Err(EventsExpired { kept_after: floor });
                 }
                 let mut found: Vec<_> = rings
                     .iter()
@@ -152,9 +156,9 @@ impl EventHub {
                 found.sort_by_key(|(at, _)| *at);
                 events.extend(found.into_iter().map(|(_, event)| event.clone()));
             }
-            Past::All | Past::Since(_) => {
+            Replay::All | Replay::Since(_) => {
                 let first = match past {
-                    Past::Since(first) => first,
+                    Replay::Since(first) => first,
                     _ => i64::MIN,
                 };
                 let of_swarm = rings.iter().flat_map(|r| &r.events).map(|(_, event)| event);
@@ -219,7 +223,7 @@ mod tests {
         event
     }
 
-    fn indexes(hub: &EventHub, past: Past, tasks: bool) -> Result<Vec<u64>, Gone> {
+    fn indexes(hub: &EventHub, past: Replay, tasks: bool) -> Result<Vec<u64>, EventsExpired> {
         let (events, _) = hub.subscribe(past, tasks)?;
         Ok(events
             .iter()
@@ -231,8 +235,8 @@ mod tests {
     fn readers_resume_after_an_index() {
         let hub = EventHub::default();
         assert_eq!(
-            indexes(&hub, Past::After(0), false),
-            Err(Gone { kept_after: None })
+            indexes(&hub, Replay::After(0), false),
+            Err(EventsExpired { kept_after: None })
         );
         hub.begin_after(9);
         for index in [10, 12, 15] {
@@ -247,17 +251,17 @@ mod tests {
             "local",
             13,
         ));
-        assert_eq!(indexes(&hub, Past::After(9), false), Ok(vec![10, 12, 15]));
-        assert_eq!(indexes(&hub, Past::After(10), true), Ok(vec![11, 12, 15]));
-        assert_eq!(indexes(&hub, Past::After(99), true), Ok(vec![]));
+        assert_eq!(indexes(&hub, Replay::After(9), false), Ok(vec![10, 12, 15]));
+        assert_eq!(indexes(&hub, Replay::After(10), true), Ok(vec![11, 12, 15]));
+        assert_eq!(indexes(&hub, Replay::After(99), true), Ok(vec![]));
         assert_eq!(
-            indexes(&hub, Past::After(8), false),
-            Err(Gone {
+            indexes(&hub, Replay::After(8), false),
+            Err(EventsExpired {
                 kept_after: Some(9)
             })
         );
-        assert_eq!(indexes(&hub, Past::Since(12), false), Ok(vec![12, 0, 15]));
-        assert_eq!(indexes(&hub, Past::Nothing, true), Ok(vec![]));
+        assert_eq!(indexes(&hub, Replay::Since(12), false), Ok(vec![12, 0, 15]));
+        assert_eq!(indexes(&hub, Replay::Nothing, true), Ok(vec![]));
     }
 
     #[test]
@@ -266,12 +270,12 @@ mod tests {
         hub.begin_after(9);
         hub.publish(indexed("service", 10));
         hub.end();
-        let nothing = Err(Gone { kept_after: None });
-        assert_eq!(indexes(&hub, Past::After(9), false), nothing);
-        assert_eq!(indexes(&hub, Past::After(99), true), nothing);
-        assert_eq!(indexes(&hub, Past::All, false), Ok(vec![10]));
+        let nothing = Err(EventsExpired { kept_after: None });
+        assert_eq!(indexes(&hub, Replay::After(9), false), nothing);
+        assert_eq!(indexes(&hub, Replay::After(99), true), nothing);
+        assert_eq!(indexes(&hub, Replay::All, false), Ok(vec![10]));
         hub.begin_after(20);
-        assert_eq!(indexes(&hub, Past::After(20), true), Ok(vec![]));
+        assert_eq!(indexes(&hub, Replay::After(20), true), Ok(vec![]));
     }
 
     #[test]
@@ -282,13 +286,13 @@ mod tests {
             hub.publish(indexed("node", index));
         }
         assert_eq!(
-            indexes(&hub, Past::After(1), false),
-            Err(Gone {
+            indexes(&hub, Replay::After(1), false),
+            Err(EventsExpired {
                 kept_after: Some(2)
             })
         );
         assert_eq!(
-            indexes(&hub, Past::After(2), true).map(|all| all.len()),
+            indexes(&hub, Replay::After(2), true).map(|all| all.len()),
             Ok(EVENT_RING)
         );
     }

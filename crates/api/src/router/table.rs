@@ -31,7 +31,7 @@ macro_rules! routes {
 
 /// Each route has a method, a path, a name, an action, a resource, the callers that may use it, and a handler.
 pub(super) static ROUTES: &[Route] = routes! {
-    ANY     "/nodes/{id}/engine/{path..}" "node.forward"   Forward Node   Client |call| node_engine::pass_on(call).await;
+    ANY     "/nodes/{id}/engine/{path..}" "node.forward"   Forward Node   Client |call| node_engine::forward(call).await;
     OPTIONS "/{path..}"                   "system.options" Read    System Tunnel |_call| Ok(body::empty(StatusCode::OK));
 
     GET  "/_ping"     "system.ping"       Read System   Tunnel |call| Ok(system::ping(&call, false));

@@ -51,7 +51,7 @@ fn get_and_head_only_read_or_attach() {
 }
 
 #[test]
-fn only_these_routes_are_open_to_a_tunnel() {
+fn only_listed_routes_are_allowed_through_a_tunnel() {
     let open = ROUTES.iter().filter(|route| route.access == Access::Tunnel);
     assert_eq!(
         Vec::from_iter(open.map(|route| format!("{} {}", route.method, route.path))),

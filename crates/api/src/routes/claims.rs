@@ -55,7 +55,7 @@ pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
     Ok(found.claims.iter().map(|claim| shown(claim)).collect())
 }
 
-async fn are_on(api: &Api) -> Result<bool, ControlError> {
+async fn claims_enabled(api: &Api) -> Result<bool, ControlError> {
     let cluster = query_with_timeout(api, Query::Cluster).await?.cluster;
     Ok(cluster.is_some_and(|cluster| cluster.spec.volume_claims))
 }
@@ -76,7 +76,7 @@ pub(super) async fn risk(api: &Api) -> Result<Option<Finding>, ControlError> {
 
 /// The findings of `swarm doctor` about volumes.
 pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
-    if !are_on(api).await? {
+    if !claims_enabled(api).await? {
         return Ok(Vec::from_iter(risk(api).await?));
     }
     let claims = list(api).await?.into_iter();
@@ -116,7 +116,7 @@ fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
 pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
     let mut shared = spec.local_volumes(id);
     shared.retain(|volume| spec.replicas() > 1 && volume.writable && !volume.per_slot);
-    if shared.is_empty() || are_on(api).await != Ok(true) {
+    if shared.is_empty() || claims_enabled(api).await != Ok(true) {
         return Vec::new();
     }
     let Ok(claims) = list(api).await else {

@@ -3,7 +3,7 @@
 use super::logs::point;
 use crate::ApiError;
 use crate::body::{self, Body};
-use crate::events::{Gone, Past, TASK};
+use crate::events::{EventsExpired, Replay, TASK};
 use crate::router::Call;
 use api_types::Filters;
 use api_types::events::Event;
@@ -51,10 +51,10 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
         ));
     }
     let past = match (index, since) {
-        (Some(index), _) => Past::After(index),
-        (None, Some(since)) => Past::Since(since),
-        (None, None) if until.is_some() => Past::All,
-        (None, None) => Past::Nothing,
+        (Some(index), _) => Replay::After(index),
+        (None, Some(since)) => Replay::Since(since),
+        (None, None) if until.is_some() => Replay::All,
+        (None, None) => Replay::Nothing,
     };
     let wants_tasks = filters.values("type").any(|kind| kind == TASK);
     let (past, receiver) = call.api.events.subscribe(past, wants_tasks).map_err(gone)?;
@@ -77,7 +77,7 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
 }
 
 /// 410: the requested events are no longer retained.
-fn gone(gone: Gone) -> ApiError {
+fn gone(gone: EventsExpired) -> ApiError {
     let text = match gone.kept_after {
         Some(index) => format!(
             "events are kept from index {} on: list the objects, then retry with sinceIndex={index} or later",

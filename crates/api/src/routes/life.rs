@@ -14,16 +14,16 @@ use http::{Response, StatusCode, header};
 use notation::error::with_causes;
 use std::time::Duration;
 
-type Answer = Result<Response<Body>, ApiError>;
+type HandlerResult = Result<Response<Body>, ApiError>;
 
 /// The size limit of a start request's body, in bytes. Old clients send `null` or `{}`.
 const MAX_START_BODY: u64 = 7;
 
-fn done() -> Answer {
+fn done() -> HandlerResult {
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-pub(crate) async fn start(call: Call, name: &str) -> Answer {
+pub(crate) async fn start(call: Call, name: &str) -> HandlerResult {
     let length = call.headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
     if length > Some(MAX_START_BODY) {
@@ -56,19 +56,19 @@ fn refuse_task(view: &ContainerView) -> Result<(), ApiError> {
     Err(ApiError::new(StatusCode::CONFLICT, text))
 }
 
-pub(crate) async fn stop(call: Call, name: &str) -> Answer {
+pub(crate) async fn stop(call: Call, name: &str) -> HandlerResult {
     let (options, engine) = (stop_options(&call.query)?, call.engine()?);
     let view = engine.inspect(name)?;
     // Also stop a container that is not running yet, because its start may be in progress.
     let stopped = engine.stop_with(&view.record.id, options).await;
-    stopped.map_err(|error| about(&format!("cannot stop container: {name}"), error))?;
+    stopped.map_err(|error| with_context(&format!("cannot stop container: {name}"), error))?;
     match view.state.is_up() {
         true => done(),
         false => Ok(body::empty(StatusCode::NOT_MODIFIED)),
     }
 }
 
-pub(crate) async fn restart(call: Call, name: &str) -> Answer {
+pub(crate) async fn restart(call: Call, name: &str) -> HandlerResult {
     let (options, engine) = (stop_options(&call.query)?, call.engine()?);
     let view = engine.inspect(name)?;
     refuse_task(&view)?;
@@ -76,30 +76,30 @@ pub(crate) async fn restart(call: Call, name: &str) -> Answer {
     match engine.restart(&view.record.id, options).await {
         Ok(()) => done(),
         Err(RestartError::Find(error)) => Err(error.into()),
-        Err(RestartError::Stop(error)) => Err(about(&what, error)),
-        Err(RestartError::Start(error)) => Err(about(&what, error)),
+        Err(RestartError::Stop(error)) => Err(with_context(&what, error)),
+        Err(RestartError::Start(error)) => Err(with_context(&what, error)),
     }
 }
 
-pub(crate) async fn kill(call: Call, name: &str) -> Answer {
-    let signal = asked_signal(&call.query)?.unwrap_or(signal::KILL);
+pub(crate) async fn kill(call: Call, name: &str) -> HandlerResult {
+    let signal = requested_signal(&call.query)?.unwrap_or(signal::KILL);
     let killed = call.engine()?.kill(name, signal).await;
-    killed.map_err(|error| about(&format!("cannot kill container: {name}"), error))?;
+    killed.map_err(|error| with_context(&format!("cannot kill container: {name}"), error))?;
     done()
 }
 
-pub(crate) async fn pause(call: Call, name: &str) -> Answer {
+pub(crate) async fn pause(call: Call, name: &str) -> HandlerResult {
     call.engine()?.pause(name).await?;
     done()
 }
 
-pub(crate) async fn unpause(call: Call, name: &str) -> Answer {
+pub(crate) async fn unpause(call: Call, name: &str) -> HandlerResult {
     call.engine()?.unpause(name).await?;
     done()
 }
 
 /// The headers are sent immediately. They signal that the client can start the container without missing its exit.
-pub(crate) fn wait(call: &Call, name: &str) -> Answer {
+pub(crate) fn wait(call: &Call, name: &str) -> HandlerResult {
     let condition = match call.query.get("condition") {
         "" | "not-running" => WaitCondition::NotRunning,
         "next-exit" => WaitCondition::NextExit,
@@ -125,7 +125,7 @@ pub(crate) fn wait(call: &Call, name: &str) -> Answer {
     Ok(body::stream("application/json", answer))
 }
 
-pub(crate) async fn remove(call: Call, name: &str) -> Answer {
+pub(crate) async fn remove(call: Call, name: &str) -> HandlerResult {
     if call.query.flag("link") {
         return Err(ApiError::not_built("removing a link (rm --link)"));
     }
@@ -137,7 +137,7 @@ pub(crate) async fn remove(call: Call, name: &str) -> Answer {
     done()
 }
 
-pub(crate) async fn rename(call: Call, name: &str) -> Answer {
+pub(crate) async fn rename(call: Call, name: &str) -> HandlerResult {
     let renamed = call.engine()?.rename(name, call.query.get("name")).await;
     let Err(error) = renamed else {
         return done();
@@ -152,12 +152,12 @@ pub(crate) async fn rename(call: Call, name: &str) -> Answer {
 }
 
 /// A Starling extension, for updates without downtime.
-pub(crate) async fn take_over(call: Call, name: &str) -> Answer {
+pub(crate) async fn take_over(call: Call, name: &str) -> HandlerResult {
     call.engine()?.take_over(name).await?;
     done()
 }
 
-pub(crate) async fn prune(call: Call) -> Answer {
+pub(crate) async fn prune(call: Call) -> HandlerResult {
     let filters = call.query.filters(&["label", "label!", "until"])?;
     let until = crate::query::until(&filters)?;
     let should_remove = |record: &ContainerRecord| {
@@ -189,7 +189,7 @@ pub(crate) async fn prune(call: Call) -> Answer {
     }))
 }
 
-fn asked_signal(query: &Query) -> Result<Option<i32>, ApiError> {
+fn requested_signal(query: &Query) -> Result<Option<i32>, ApiError> {
     match query.get("signal") {
         "" => Ok(None),
         text => signal::parse(text).map(Some).map_err(ApiError::bad_request),
@@ -207,11 +207,11 @@ fn stop_options(query: &Query) -> Result<StopOptions, ApiError> {
             )));
         }
     };
-    let signal = asked_signal(query)?;
+    let signal = requested_signal(query)?;
     Ok(StopOptions { signal, timeout })
 }
 
-fn about(what: &str, error: impl Into<ApiError>) -> ApiError {
+fn with_context(what: &str, error: impl Into<ApiError>) -> ApiError {
     let error = error.into();
     ApiError::new(error.status, format!("{what}: {error}"))
 }

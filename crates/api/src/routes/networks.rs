@@ -50,7 +50,7 @@ fn in_scope(mut network: Network, scope: &str) -> Option<Network> {
 }
 
 /// The network sandboxes of running standalone containers.
-fn places(api: &Api) -> Vec<Arc<NetworkSandbox>> {
+fn container_sandboxes(api: &Api) -> Vec<Arc<NetworkSandbox>> {
     api.engine
         .iter()
         .flat_map(|engine| engine.networks().places())
@@ -66,7 +66,7 @@ async fn run_to_completion<T: Send + 'static>(
 }
 
 /// The cluster networks that are set up on this host.
-fn carried(api: &Api) -> Vec<Arc<model::Network>> {
+fn local_cluster_networks(api: &Api) -> Vec<Arc<model::Network>> {
     api.engine
         .iter()
         .flat_map(engine::Engine::carried_networks)
@@ -78,9 +78,11 @@ async fn all(api: &Api) -> Result<Vec<Network>, ApiError> {
     let mut networks = local(api);
     match api.swarm.query(Query::Networks(Selector::All)).await {
         Ok(found) => networks.extend(found.networks.iter().map(|n| convert::network(n))),
-        Err(ControlError::NotManager(_)) => {
-            networks.extend(carried(api).iter().map(|n| convert::network(n)))
-        }
+        Err(ControlError::NotManager(_)) => networks.extend(
+            local_cluster_networks(api)
+                .iter()
+                .map(|n| convert::network(n)),
+        ),
         Err(error) => return Err(error.into()),
     }
     Ok(networks)
@@ -135,7 +137,7 @@ async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
     let services = match api.swarm.query(Query::Services(Selector::All)).await {
         Ok(found) => found.services,
         Err(ControlError::NotManager(_)) => {
-            on_worker = carried(api);
+            on_worker = local_cluster_networks(api);
             Vec::new()
         }
         Err(error) => return Err(error.into()),
@@ -143,7 +145,7 @@ async fn used(api: &Api) -> Result<Vec<String>, ApiError> {
     let addresses = services.iter().flat_map(|s| &s.endpoint.addresses);
     let addresses = addresses.map(|a| a.network.to_string());
     let requested = services.iter().flat_map(|s| s.spec.task.joined_networks());
-    let places = places(api);
+    let places = container_sandboxes(api);
     let own = places
         .iter()
         .flat_map(|place| place.endpoints())

@@ -45,7 +45,7 @@ impl Target {
     }
 }
 
-pub(crate) async fn pass_on(call: Call) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let target = Target::of(&call.uri).ok_or_else(|| ApiError::not_found("page not found"))?;
     let (api, client) = (&call.api, call.upgrade);
     let node = nodes::find(api, &target.node).await?.node;

@@ -107,7 +107,7 @@ pub(crate) async fn rebalance(call: Call) -> Result<Response<Body>, ApiError> {
     let mut moves = convert::moves(&plan);
     if !call.query.boolean("dryRun")? && !moves.is_empty() {
         call.api.swarm.write(Write::Rebalance(ids.clone())).await?;
-        let staying = staying(&call.api, ids).await?;
+        let staying = unmoved_tasks(&call.api, ids).await?;
         moves.retain(|one| !staying.contains(one.task_id.as_str()));
     }
     Ok(json(&RebalanceResponse { moves }))
@@ -115,7 +115,7 @@ pub(crate) async fn rebalance(call: Call) -> Result<Response<Body>, ApiError> {
 
 /// The tasks that are not marked to move. The cluster may have changed since the moves were planned, and a client that
 /// waits for a move that does not happen would wait forever.
-async fn staying(api: &Api, services: Vec<ServiceId>) -> Result<BTreeSet<String>, ApiError> {
+async fn unmoved_tasks(api: &Api, services: Vec<ServiceId>) -> Result<BTreeSet<String>, ApiError> {
     let selector = match services.is_empty() {
         true => TaskSelector::All,
         false => TaskSelector::Services(services),

@@ -18,7 +18,7 @@ struct UpdateParams {
     /// The revision to roll back to, where 0 means the previous one. `None` for a new spec.
     back_to: Option<u64>,
     auth_of_previous: bool,
-    auth: auth::Sent,
+    auth: auth::SentCredentials,
     dry_run: bool,
     api_version: crate::version::Version,
 }
@@ -147,15 +147,15 @@ fn registry_auth(
     params: &UpdateParams,
 ) -> Result<Option<RegistryAuth>, ApiError> {
     match &params.auth {
-        auth::Sent::Auth(auth) => Ok(auth.clone()),
-        auth::Sent::Nothing if params.auth_of_previous => {
+        auth::SentCredentials::Auth(auth) => Ok(auth.clone()),
+        auth::SentCredentials::Nothing if params.auth_of_previous => {
             let previous = service
                 .previous_spec
                 .as_ref()
                 .ok_or_else(|| no_previous(service))?;
             Ok(previous.registry_auth.clone())
         }
-        auth::Sent::Nothing => Ok(service.spec.registry_auth.clone()),
+        auth::SentCredentials::Nothing => Ok(service.spec.registry_auth.clone()),
     }
 }
 

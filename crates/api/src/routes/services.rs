@@ -145,7 +145,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let warning = convert::line_end_warning(&sent);
     let mut spec = convert::service_spec(sent)?;
     convert::settle_additions(&mut spec, additions, None)?;
-    if let auth::Sent::Auth(auth) = auth {
+    if let auth::SentCredentials::Auth(auth) = auth {
         spec.registry_auth = auth;
     }
     if spec.name.is_empty() {

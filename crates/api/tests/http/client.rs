@@ -23,13 +23,13 @@ impl Drop for Server {
 }
 
 /// An HTTP response.
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) content_type: String,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     /// The body as JSON; null when there is none.
     pub(crate) fn json(&self) -> Value {
         if self.body.is_empty() {
@@ -52,7 +52,7 @@ impl Answer {
     }
 
     #[track_caller]
-    pub(crate) fn expect(self, status: u16) -> Answer {
+    pub(crate) fn expect(self, status: u16) -> TestResponse {
         assert_eq!(self.status.as_u16(), status, "{}", self.text());
         self
     }
@@ -70,15 +70,15 @@ impl Server {
         self.directory.path().join("api.sock")
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
         self.send("GET", path, &[], None).await
     }
 
-    pub(crate) async fn post(&self, path: &str, body: Value) -> Answer {
+    pub(crate) async fn post(&self, path: &str, body: Value) -> TestResponse {
         self.send("POST", path, &[], Some(body.to_string())).await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Answer {
+    pub(crate) async fn delete(&self, path: &str) -> TestResponse {
         self.send("DELETE", path, &[], None).await
     }
 
@@ -94,7 +94,7 @@ impl Server {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<String>,
-    ) -> Answer {
+    ) -> TestResponse {
         send(&self.socket(), method, path, headers, body).await
     }
 }
@@ -105,7 +105,7 @@ async fn send(
     path: &str,
     headers: &[(&str, &str)],
     body: Option<String>,
-) -> Answer {
+) -> TestResponse {
     let stream = UnixStream::connect(socket).await.expect("a connection");
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
@@ -129,7 +129,7 @@ async fn send(
     let request = request
         .body(Full::new(Bytes::from(body.unwrap_or_default())))
         .expect("a request");
-    let response = sender.send_request(request).await.expect("an answer");
+    let response = sender.send_request(request).await.expect("a response");
     let status = response.status();
     let content_type = response.headers().get("Content-Type");
     let content_type = content_type.map_or(String::new(), |v| v.to_str().expect("text").to_owned());
@@ -139,7 +139,7 @@ async fn send(
         .await
         .expect("a body")
         .to_bytes();
-    Answer {
+    TestResponse {
         status,
         content_type,
         body,

@@ -21,7 +21,7 @@ async fn docker(server: &Server, args: &[&str]) -> Option<Output> {
 }
 
 async fn succeeds(server: &Server, args: &[&str]) -> String {
-    let output = docker(server, args).await.expect("it was there before");
+    let output = docker(server, args).await.expect("docker is installed");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(
         output.status.success(),
@@ -32,13 +32,13 @@ async fn succeeds(server: &Server, args: &[&str]) -> String {
 }
 
 async fn fails(server: &Server, args: &[&str]) -> String {
-    let output = docker(server, args).await.expect("it was there before");
+    let output = docker(server, args).await.expect("docker is installed");
     assert!(!output.status.success(), "{args:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Starts a server if Docker's CLI is installed.
-async fn with_docker() -> Option<(Server, crate::Fake)> {
+async fn start_if_docker_installed() -> Option<(Server, crate::Fake)> {
     let (server, fake) = start();
     let Some(output) = docker(&server, &["version"]).await else {
         test_support::not_checked("there is no docker command line here");
@@ -49,8 +49,8 @@ async fn with_docker() -> Option<(Server, crate::Fake)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_of_every_kind() {
-    let Some((server, fake)) = with_docker().await else {
+async fn services_of_every_mode_can_be_created_and_updated() {
+    let Some((server, fake)) = start_if_docker_installed().await else {
         return;
     };
     succeeds(&server, &["config", "create", "conf", "/proc/self/comm"]).await;
@@ -174,11 +174,11 @@ async fn services_of_every_kind() {
         refused.contains("not allowed in host network namespace"),
         "{refused}"
     );
-    let without: Vec<_> = all
+    let without_host_network: Vec<_> = all
         .into_iter()
         .filter(|a| !["--network", "host"].contains(a))
         .collect();
-    succeeds(&server, &create("web", &without)).await;
+    succeeds(&server, &create("web", &without_host_network)).await;
     let before = fake.service("web").spec.clone();
     assert_eq!(
         before.update_config().failure_action,
@@ -295,7 +295,7 @@ async fn services_of_every_kind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_and_inspections() {
-    let Some((server, fake)) = with_docker().await else {
+    let Some((server, fake)) = start_if_docker_installed().await else {
         return;
     };
     server
@@ -414,7 +414,7 @@ async fn lists_and_inspections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn typos_are_distinguished_from_unimplemented_features() {
-    let Some((server, _)) = with_docker().await else {
+    let Some((server, _)) = start_if_docker_installed().await else {
         return;
     };
     let refused = async |args: &[&str], text: &str| {
@@ -439,7 +439,7 @@ async fn typos_are_distinguished_from_unimplemented_features() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn names_are_filtered_by_regular_expressions() {
-    let Some((server, _)) = with_docker().await else {
+    let Some((server, _)) = start_if_docker_installed().await else {
         return;
     };
     let networks = [

@@ -5,10 +5,10 @@ use model::doctor::{Diagnosis, Finding};
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn findings_are_json_with_their_remedies() {
+async fn findings_are_returned_as_json_with_remedies() {
     let (server, fake) = start();
-    let answer = server.get("/swarm/doctor").await.expect(501);
-    assert!(answer.message().contains("upgrade all managers"));
+    let response = server.get("/swarm/doctor").await.expect(501);
+    assert!(response.message().contains("upgrade all managers"));
     let finding = |severe: bool| Finding {
         severe,
         check: "tunnels".into(),
@@ -23,7 +23,7 @@ async fn findings_are_json_with_their_remedies() {
         findings: vec![finding(true), finding(false)],
         unchecked: vec!["h3: older".into()],
     });
-    let answer: Value = server.get("/swarm/doctor").await.expect(200).json();
+    let response: Value = server.get("/swarm/doctor").await.expect(200).json();
     let finding = |severity: &str| json!({"Severity": severity, "Check": "tunnels", "From": ["h1"], "To": ["h2"], "Problem": "closed", "Remedy": "open it"});
     let expected = json!({
         "Hosts": ["h1", "h2"],
@@ -31,5 +31,5 @@ async fn findings_are_json_with_their_remedies() {
         "Findings": [finding("error"), finding("warning")],
         "NotChecked": ["h3: older"],
     });
-    assert_eq!(answer, expected);
+    assert_eq!(response, expected);
 }

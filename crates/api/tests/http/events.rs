@@ -57,7 +57,7 @@ async fn produce_events(server: &crate::Server, fake: &Fake, hub: &api::events::
 }
 
 #[tokio::test]
-async fn attributes_are_dockers() {
+async fn event_attributes_match_docker() {
     let (server, fake, hub) = start_with_events();
     produce_events(&server, &fake, &hub).await;
     let until = NOW / 1_000_000_000;
@@ -111,8 +111,8 @@ async fn new_events_are_streamed_as_they_occur() {
         hub.publish(of_task(None, Some(&task), 1, NOW).expect("an event"));
         hub.publish(of_service(None, Some(&service), 2, NOW).expect("an event"));
     };
-    let (answer, ()) = tokio::join!(read, publish);
-    let received = lines(&answer.expect(200).text());
+    let (response, ()) = tokio::join!(read, publish);
+    let received = lines(&response.expect(200).text());
     assert_eq!(received.len(), 1);
     assert_eq!(received[0]["Starling"]["Index"], 2);
 }
@@ -145,7 +145,7 @@ async fn readers_resume_by_index() {
     assert_eq!(
         indexes(r#"filters={"service":["we"],"event":["remove"]}"#).await,
         [14],
-        "names match by their beginnings"
+        "names match by prefix"
     );
     assert_eq!(indexes(r#"filters={"event":["health_status"]}"#).await, [0]);
     assert_eq!(indexes(r#"filters={"scope":["local"]}"#).await, [0]);
@@ -172,16 +172,19 @@ async fn tasks_nodes_secrets_and_configs() {
         .await
         .expect(201);
     let secret = fake.state().secrets_and_configs[0].clone();
-    let made = of_secret_or_config(None, Some(&secret), 1, NOW).expect("an event");
+    let created = of_secret_or_config(None, Some(&secret), 1, NOW).expect("an event");
     assert_eq!(
-        (made.kind.as_str(), made.action.as_str()),
+        (created.kind.as_str(), created.action.as_str()),
         ("secret", "create")
     );
-    assert_eq!(made.actor.attributes["name"], "s");
+    assert_eq!(created.actor.attributes["name"], "s");
     let old = fake.state().nodes[0].node.clone();
-    let leads = of_leader(&old, true, NOW).actor.attributes;
+    let leader_attributes = of_leader(&old, true, NOW).actor.attributes;
     assert_eq!(
-        (leads["leader.old"].as_str(), leads["leader.new"].as_str()),
+        (
+            leader_attributes["leader.old"].as_str(),
+            leader_attributes["leader.new"].as_str()
+        ),
         ("false", "true")
     );
     let mut new = (*old).clone();

@@ -37,7 +37,7 @@ pub(crate) const NOW: i64 = 1_700_000_000_000_000_000;
 
 /// The complete state of the backends.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct FakeState {
     pub(crate) index: u64,
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) nodes: Vec<FoundNode>,
@@ -54,11 +54,11 @@ pub(crate) struct Kept {
 }
 
 #[derive(Clone)]
-pub(crate) struct Fake(Arc<Mutex<Kept>>);
+pub(crate) struct Fake(Arc<Mutex<FakeState>>);
 
 /// The API on in-memory backends, and a handle to their state.
 pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
-    let fake = Fake(Arc::new(Mutex::new(begin())));
+    let fake = Fake(Arc::new(Mutex::new(initial_state())));
     let images = images::Images::open(directory, images::Config::default()).expect("images");
     let api = Api {
         builds: None,
@@ -72,7 +72,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
     (api, fake)
 }
 
-fn begin() -> Kept {
+fn initial_state() -> FakeState {
     let secret = |text: &str| JoinSecret(text.into());
     let cluster = Cluster {
         id: ClusterId::from("cluster"),
@@ -86,7 +86,7 @@ fn begin() -> Kept {
         manager_token: secret("m"),
         tokens: Vec::new(),
     };
-    Kept {
+    FakeState {
         index: 100,
         cluster: Some(Arc::new(cluster)),
         nodes: vec![
@@ -138,8 +138,8 @@ fn node(id: &str, hostname: &str, role: Role) -> FoundNode {
 }
 
 impl Fake {
-    pub(crate) fn state(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().expect("no test panics with it")
+    pub(crate) fn state(&self) -> MutexGuard<'_, FakeState> {
+        self.0.lock().expect("the lock is not poisoned")
     }
 
     /// The last write. Panics if there is none.
@@ -199,7 +199,7 @@ impl Fake {
     }
 }
 
-impl Kept {
+impl FakeState {
     fn create_service(&mut self, spec: Arc<ServiceSpec>) -> Result<Written, ControlError> {
         if self.services.iter().any(|s| s.spec.name == spec.name) {
             return Err(ControlError::AlreadyExists(format!(

@@ -90,11 +90,12 @@ async fn secrets_and_configs() {
             ("ok", &big, "data must be larger than 0 and less than"),
             ("ok", "!", "not base64"),
         ] {
-            let answer = server.post(&create, body(name, data)).await.expect(400);
-            assert!(answer.message().contains(text), "{}", answer.message());
+            let response = server.post(&create, body(name, data)).await.expect(400);
+            assert!(response.message().contains(text), "{}", response.message());
         }
-        let odd = json!({"Name": "ok", "Data": "aGk=", "Templating": {"Name": "jinja"}});
-        server.post(&create, odd).await.expect(400);
+        let unknown_templating =
+            json!({"Name": "ok", "Data": "aGk=", "Templating": {"Name": "jinja"}});
+        server.post(&create, unknown_templating).await.expect(400);
         server.post(&create, json!({"Name": 1})).await.expect(400);
         assert_eq!(fake.state().writes.len(), writes);
 
@@ -109,12 +110,12 @@ async fn secrets_and_configs() {
 async fn nodes() {
     let (server, fake) = start();
     let names = async |filters: &str| -> Vec<String> {
-        let answer = server
+        let response = server
             .get(&format!("/nodes?filters={filters}"))
             .await
             .expect(200)
             .json();
-        let nodes = answer.as_array().expect("a list").iter();
+        let nodes = response.as_array().expect("a list").iter();
         nodes
             .map(|n| {
                 n["Description"]["Hostname"]
@@ -161,17 +162,22 @@ async fn nodes() {
     assert_eq!(spec.labels.keys().collect::<Vec<_>>(), ["rack"]);
 
     // The drain configuration is cleared when the drain ends, and not before.
-    let gentle = model::node::DrainConfig {
+    let drain_config = model::node::DrainConfig {
         parallelism: 1,
         order: model::service::UpdateOrder::StartFirst,
     };
     {
         let mut kept = fake.state();
         let mut node = (*kept.nodes[1].node).clone();
-        (node.spec.availability, node.spec.drain) = (model::Availability::Drain, Some(gentle));
+        (node.spec.availability, node.spec.drain) =
+            (model::Availability::Drain, Some(drain_config));
         kept.nodes[1].node = Arc::new(node);
     }
-    for (availability, drain) in [("drain", Some(gentle)), ("active", None), ("pause", None)] {
+    for (availability, drain) in [
+        ("drain", Some(drain_config)),
+        ("active", None),
+        ("pause", None),
+    ] {
         update(json!({"Role": "worker", "Availability": availability}))
             .await
             .expect(200);
@@ -206,8 +212,8 @@ async fn nodes() {
             "cannot unmarshal array",
         ),
     ] {
-        let answer = update(body).await.expect(400);
-        assert!(answer.message().contains(text), "{}", answer.message());
+        let response = update(body).await.expect(400);
+        assert!(response.message().contains(text), "{}", response.message());
     }
     let bad = server
         .post("/nodes/beta/update", json!({}))
@@ -304,15 +310,15 @@ async fn the_cluster_and_its_tokens() {
     ] {
         let mut spec = spec.clone();
         spec[field] = value;
-        let answer = server.post(path, spec).await.expect(status);
-        assert!(answer.message().contains(text), "{}", answer.message());
+        let response = server.post(path, spec).await.expect(status);
+        assert!(response.message().contains(text), "{}", response.message());
     }
     assert_eq!(fake.state().writes.len(), writes);
 
     let body = json!({"Name": "rack1", "Role": "worker", "Labels": {"rack": "1"}});
-    let made = server.post("/swarm/tokens", body).await.expect(201).json();
+    let created = server.post("/swarm/tokens", body).await.expect(201).json();
     assert_eq!(
-        made,
+        created,
         json!({"Name": "rack1", "Token": "SWMTKN-secret-of-rack1"})
     );
     let swarm = server.get("/swarm").await.expect(200).json();
@@ -349,20 +355,20 @@ async fn volumes() {
         ("anon", json!({"com.docker.volume.anonymous": ""})),
     ] {
         let body = json!({"Name": name, "Labels": labels, "Driver": "local"});
-        let made = server
+        let created = server
             .post("/volumes/create", body)
             .await
             .expect(201)
             .json();
-        assert_eq!(made["Name"], name);
+        assert_eq!(created["Name"], name);
     }
     let names = async |filters: &str| -> Vec<String> {
-        let answer = server
+        let response = server
             .get(&format!("/volumes?filters={filters}"))
             .await
             .expect(200)
             .json();
-        let volumes = answer["Volumes"].as_array().expect("a list").clone();
+        let volumes = response["Volumes"].as_array().expect("a list").clone();
         volumes
             .iter()
             .map(|v| v["Name"].as_str().expect("a name").to_owned())

@@ -90,18 +90,18 @@ fn no_request_body_causes_a_crash() {
                 .expect(201);
             fake.state().index = 101;
             let writes = fake.state().writes.len();
-            let answer = server.post(ROUTES[route], body.clone()).await;
-            let status = answer.status.as_u16();
-            let is_stale = answer.text().contains("update out of sequence");
+            let response = server.post(ROUTES[route], body.clone()).await;
+            let status = response.status.as_u16();
+            let is_stale = response.text().contains("update out of sequence");
             let documented = status == 501 || (status == 500 && is_stale);
             prop_assert!(
                 status < 500 || documented,
                 "{} {body}: {status} {}",
                 ROUTES[route],
-                answer.text()
+                response.text()
             );
             if status >= 400 {
-                prop_assert!(!answer.message().is_empty());
+                prop_assert!(!response.message().is_empty());
                 prop_assert!(is_stale || fake.state().writes.len() == writes, "{body}");
             }
             Ok(())

@@ -7,7 +7,7 @@ use serde_json::json;
 /// `user:secret`
 const BASIC: &str = "Basic dXNlcjpzZWNyZXQ=";
 
-fn closed() -> Mock {
+fn private_registry() -> Mock {
     Mock::start(|head| match head.header("authorization") {
         BASIC => Reply::new(
             404,
@@ -39,8 +39,8 @@ async fn a_pull_that_fails_immediately_returns_its_status() {
             "/v2/",
         ),
     ] {
-        let answer = server.send("POST", &path, &[], None).await.expect(status);
-        let reported = answer.message();
+        let response = server.send("POST", &path, &[], None).await.expect(status);
+        let reported = response.message();
         assert!(reported.contains(text), "{path}: {reported}");
     }
     let denied = format!("/distribution/{}/denied:1/json", mock.address);
@@ -59,31 +59,38 @@ async fn a_login_is_checked_by_the_registry() {
     });
     let login = |password: &str| json!({"username": "user", "password": password, "serveraddress": mock.address});
     let done = server.post("/auth", login("secret")).await.expect(200);
-    let want = json!({"Status": "Login Succeeded"});
-    assert_eq!(done.json(), want);
+    let expected = json!({"Status": "Login Succeeded"});
+    assert_eq!(done.json(), expected);
     let refused = server.post("/auth", login("wrong")).await.expect(401);
     assert!(refused.message().starts_with("unauthorized: "));
-    for nothing in [
+    for invalid_body in [
         json!({}),
         json!({"username": 1}),
         json!({"serveraddress": 5}),
     ] {
-        server.post("/auth", nothing).await.expect(400);
+        server.post("/auth", invalid_body).await.expect(400);
     }
     let silent = Mock::silent().address;
-    let nobody = json!({"username": "u", "password": "p", "serveraddress": silent});
-    let reported = server.post("/auth", nobody).await.expect(500).message();
+    let unreachable_login = json!({"username": "u", "password": "p", "serveraddress": silent});
+    let reported = server
+        .post("/auth", unreachable_login)
+        .await
+        .expect(500)
+        .message();
     assert!(
         reported.contains(&format!("https://{silent}/v2/")),
         "{reported}"
     );
     // A registry that requires authentication also requires it for its content.
-    let closed = closed();
-    let path = format!("/distribution/{}/app:1/json", closed.address);
+    let private_registry = private_registry();
+    let path = format!("/distribution/{}/app:1/json", private_registry.address);
     let reported = server.get(&path).await.expect(401).message();
-    let want = format!("; log in first: starling login {}", closed.address);
+    let expected = format!(
+        "; log in first: starling login {}",
+        private_registry.address
+    );
     assert!(
-        reported.contains("may require 'docker login'") && reported.ends_with(&want),
+        reported.contains("may require 'docker login'") && reported.ends_with(&expected),
         "{reported}"
     );
 }

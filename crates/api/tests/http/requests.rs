@@ -7,19 +7,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 /// Sends bytes as they are and reads until the server closes.
-async fn raw(socket: &Path, request: &str) -> (u16, Value) {
+async fn send_raw(socket: &Path, request: &str) -> (u16, Value) {
     let mut stream = UnixStream::connect(socket).await.expect("a connection");
     stream.write_all(request.as_bytes()).await.expect("written");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    let mut response = String::new();
+    stream
+        .read_to_string(&mut response)
+        .await
+        .expect("a response");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     let status = head.split(' ').nth(1).expect("a status");
-    let body = serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}"));
+    let body = serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {response}"));
     (status.parse().expect("a number"), body)
 }
 
 #[tokio::test]
-async fn filters_may_have_their_quotes() {
+async fn filters_may_contain_unescaped_quotes() {
     let (server, _) = start();
     server.create("web").await;
     server.create("db").await;
@@ -27,12 +30,12 @@ async fn filters_may_have_their_quotes() {
         format!("GET {address} HTTP/1.1\r\nHost: d\r\nX-Quoted: \"a\"\r\nConnection: close\r\n\r\n")
     };
     let quoted = request(r#"/v1.45/services?filters={"name":["web"]}"#);
-    let (status, found) = raw(&server.socket(), &quoted).await;
+    let (status, found) = send_raw(&server.socket(), &quoted).await;
     assert_eq!(status, 200, "{found}");
     let names: Vec<_> = found.as_array().expect("a list").iter().collect();
     assert_eq!(names.len(), 1, "{found}");
     assert_eq!(names[0]["Spec"]["Name"], "web");
-    let (status, refused) = raw(&server.socket(), &request("/services?filters=a b")).await;
+    let (status, refused) = send_raw(&server.socket(), &request("/services?filters=a b")).await;
     assert_eq!(status, 400, "{refused}");
     let text = refused["message"].as_str().expect("a message");
     assert!(text.contains("blanks"), "{text}");
@@ -48,7 +51,7 @@ async fn an_unused_body_is_drained() {
         "POST /services/web/update?version=none HTTP/1.1\r\nHost: d\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    let (status, refused) = raw(&server.socket(), &(head + &body)).await;
+    let (status, refused) = send_raw(&server.socket(), &(head + &body)).await;
     assert_eq!(status, 400, "{refused}");
     let text = refused["message"].as_str().expect("a message");
     assert!(text.contains("invalid service version 'none'"), "{text}");
@@ -58,8 +61,8 @@ async fn an_unused_body_is_drained() {
 async fn errors_use_dockers_wording() {
     let (server, _) = start();
     let refused = async |path: &str, status: u16, text: &str| {
-        let answer = server.get(path).await.expect(status).message();
-        assert!(answer.starts_with(text), "{path}: {answer}");
+        let response = server.get(path).await.expect(status).message();
+        assert!(response.starts_with(text), "{path}: {response}");
     };
     refused(
         r#"/nodes?filters={"role":["boss"]}"#,
@@ -116,9 +119,9 @@ async fn errors_use_dockers_wording() {
             "TaskSpec: rollback-maxfailureratio cannot be less than 0 or bigger than 1",
         ),
     ] {
-        let answer = server.post("/services/create", spec(more)).await;
-        let answer = answer.expect(400).message();
-        assert!(answer.ends_with(text), "{answer}");
+        let response = server.post("/services/create", spec(more)).await;
+        let response = response.expect(400).message();
+        assert!(response.ends_with(text), "{response}");
     }
 }
 
@@ -150,8 +153,8 @@ async fn a_foreign_origin_is_refused() {
         "",
     ] {
         let headers = [("Origin", origin)];
-        let made = server.send("POST", "/services/create", &headers, Some(spec.clone()));
-        let refused = made.await.expect(403).message();
+        let pending = server.send("POST", "/services/create", &headers, Some(spec.clone()));
+        let refused = pending.await.expect(403).message();
         assert!(refused.contains("Origin"), "{refused}");
         for (method, path) in [
             ("GET", "/containers/c/attach/ws"),

@@ -6,7 +6,7 @@ use model::{DesiredState, TaskState};
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn creation_checks_everything_and_writes_nothing_bad() {
+async fn create_rejects_invalid_specs_without_writing() {
     let (server, fake) = start();
     let created = server
         .post("/v1.50/services/create", spec("web", json!({})))
@@ -65,14 +65,14 @@ async fn creation_checks_everything_and_writes_nothing_bad() {
             "cannot unmarshal number -1",
         ),
     ] {
-        let answer = server.post("/services/create", body).await.expect(400);
-        assert!(answer.message().contains(text), "{}", answer.message());
+        let response = server.post("/services/create", body).await.expect(400);
+        assert!(response.message().contains(text), "{}", response.message());
     }
     let mut job = spec("job", json!({"ReplicatedJob": {}}));
     job["UpdateConfig"] = json!({"Parallelism": 1});
-    let answer = server.post("/services/create", job).await.expect(400);
+    let response = server.post("/services/create", job).await.expect(400);
     assert_eq!(
-        answer.message(),
+        response.message(),
         "rpc error: code = InvalidArgument desc = Jobs may not have an update config"
     );
     server
@@ -105,8 +105,12 @@ async fn credentials_are_stored_and_never_returned() {
         .await
         .expect(400);
     post("/services/create", auth, &body).await.expect(201);
-    let kept = |spec: &model::ServiceSpec| spec.registry_auth.as_ref().map(|auth| auth.0.clone());
-    assert_eq!(kept(&fake.service("web").spec).as_deref(), Some(auth));
+    let stored_auth =
+        |spec: &model::ServiceSpec| spec.registry_auth.as_ref().map(|auth| auth.0.clone());
+    assert_eq!(
+        stored_auth(&fake.service("web").spec).as_deref(),
+        Some(auth)
+    );
     let shown = server.get("/services/web").await.expect(200).text();
     assert!(!shown.contains("pw123") && !shown.contains(auth), "{shown}");
 
@@ -122,10 +126,13 @@ async fn credentials_are_stored_and_never_returned() {
         )
         .await
         .expect(200);
-    assert_eq!(kept(&fake.service("web").spec).as_deref(), Some(auth));
+    assert_eq!(
+        stored_auth(&fake.service("web").spec).as_deref(),
+        Some(auth)
+    );
     // Docker's CLI sends `{}` if it has no credentials.
     post(&update(""), "e30=", &body).await.expect(200);
-    assert_eq!(kept(&fake.service("web").spec), None);
+    assert_eq!(stored_auth(&fake.service("web").spec), None);
     server
         .send(
             "POST",
@@ -135,12 +142,15 @@ async fn credentials_are_stored_and_never_returned() {
         )
         .await
         .expect(200);
-    assert_eq!(kept(&fake.service("web").spec).as_deref(), Some(auth));
-    let answer = server
+    assert_eq!(
+        stored_auth(&fake.service("web").spec).as_deref(),
+        Some(auth)
+    );
+    let response = server
         .send("POST", &update("registryAuthFrom=moon"), &[], Some(body))
         .await
         .expect(500);
-    assert!(answer.message().contains("registryAuthFrom"));
+    assert!(response.message().contains("registryAuthFrom"));
 }
 
 #[tokio::test]
@@ -171,12 +181,12 @@ async fn lists_are_filtered_and_counted() {
     fake.add_task("t7", "each", 0, "n2", complete, DesiredState::Complete);
 
     let names = async |query: &str| -> Vec<String> {
-        let answer = server
+        let response = server
             .get(&format!("/v1.45/services?{query}"))
             .await
             .expect(200)
             .json();
-        let services = answer.as_array().expect("a list").iter();
+        let services = response.as_array().expect("a list").iter();
         services
             .map(|s| s["Spec"]["Name"].as_str().expect("a name").to_owned())
             .collect()
@@ -231,12 +241,12 @@ async fn lists_are_filtered_and_counted() {
     assert!(job.get("ServiceStatus").is_none());
 
     let tasks = async |filters: &str| -> Vec<String> {
-        let answer = server
+        let response = server
             .get(&format!("/tasks?filters={filters}"))
             .await
             .expect(200)
             .json();
-        let tasks = answer.as_array().expect("a list").iter();
+        let tasks = response.as_array().expect("a list").iter();
         tasks
             .map(|t| t["ID"].as_str().expect("an id").to_owned())
             .collect()
@@ -343,11 +353,11 @@ async fn booleans_are_parsed_as_in_go() {
         "/services?status=maybe",
         "/services/web?insertDefaults=maybe",
     ] {
-        let answer = server.get(path).await.expect(400);
+        let response = server.get(path).await.expect(400);
         assert!(
-            answer.message().starts_with("invalid value for "),
+            response.message().starts_with("invalid value for "),
             "{}",
-            answer.message()
+            response.message()
         );
     }
     // An invalid `dryRun` value must not cause a real write.
@@ -367,7 +377,7 @@ async fn booleans_are_parsed_as_in_go() {
 }
 
 #[tokio::test]
-async fn restart_of_all_and_of_some() {
+async fn restart_replaces_all_or_selected_tasks() {
     let (server, fake) = start();
     server.create("web").await;
     server.create("db").await;
@@ -415,11 +425,11 @@ async fn rebalance_reports_the_moves() {
         .expect(201);
     let moves = json!({"Moves": [{"ServiceName": "web", "TaskID": "t1", "Slot": 1, "FromNodeID": "n1", "ToNodeID": "n2"}]});
     let body = json!({"Services": ["web"]});
-    let answer = server
+    let response = server
         .post("/services/rebalance?dryRun=1", body.clone())
         .await
         .expect(200);
-    assert_eq!(answer.json(), moves);
+    assert_eq!(response.json(), moves);
     assert_eq!(fake.state().writes.len(), 2);
     assert_eq!(
         server
@@ -432,8 +442,8 @@ async fn rebalance_reports_the_moves() {
     assert!(matches!(fake.last_write(), Write::Rebalance(ids) if ids.len() == 1));
     // The task's move was planned, but the task was then not marked to move.
     fake.run_task("t1", "web");
-    let answer = server.post("/services/rebalance", json!({})).await;
-    assert_eq!(answer.expect(200).json(), json!({"Moves": []}));
+    let response = server.post("/services/rebalance", json!({})).await;
+    assert_eq!(response.expect(200).json(), json!({"Moves": []}));
     server
         .send("POST", "/services/rebalance", &[], None)
         .await

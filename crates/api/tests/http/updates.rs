@@ -10,7 +10,7 @@ fn path(fake: &Fake, query: &str) -> String {
 }
 
 #[tokio::test]
-async fn versions_are_checked_with_dockers_words() {
+async fn version_errors_use_dockers_wording() {
     let (server, fake) = start();
     server
         .post("/services/create", spec("web", json!({})))
@@ -26,21 +26,21 @@ async fn versions_are_checked_with_dockers_words() {
         "rpc error: code = Unknown desc = update out of sequence"
     );
     for bad in ["", "?version=x", "?version=-1"] {
-        let answer = server
+        let response = server
             .post(&format!("/services/web/update{bad}"), body.clone())
             .await
             .expect(400);
         assert!(
-            answer.message().starts_with("invalid service version"),
+            response.message().starts_with("invalid service version"),
             "{}",
-            answer.message()
+            response.message()
         );
     }
-    let answer = server
+    let response = server
         .post("/services/nope/update?version=1", body)
         .await
         .expect(404);
-    assert_eq!(answer.message(), "service nope not found");
+    assert_eq!(response.message(), "service nope not found");
     server
         .send("POST", &path(&fake, ""), &[], None)
         .await
@@ -49,29 +49,32 @@ async fn versions_are_checked_with_dockers_words() {
 }
 
 #[tokio::test]
-async fn a_client_that_knows_less_loses_nothing() {
+async fn an_older_client_preserves_fields_it_does_not_know() {
     let (server, fake) = start();
-    let mut rich = spec("web", json!({"Replicated": {"Replicas": 3}}));
-    rich["TaskTemplate"]["ForceUpdate"] = json!(4);
-    rich["TaskTemplate"]["ContainerSpec"]["CapabilityAdd"] = json!(["CAP_KILL"]);
-    rich["Starling"] = json!({"ProgressDeadline": 60_000_000_000_u64, "Privileged": true});
-    server.post("/services/create", rich).await.expect(201);
+    let mut full_spec = spec("web", json!({"Replicated": {"Replicas": 3}}));
+    full_spec["TaskTemplate"]["ForceUpdate"] = json!(4);
+    full_spec["TaskTemplate"]["ContainerSpec"]["CapabilityAdd"] = json!(["CAP_KILL"]);
+    full_spec["Starling"] = json!({"ProgressDeadline": 60_000_000_000_u64, "Privileged": true});
+    server.post("/services/create", full_spec).await.expect(201);
     let before = fake.service("web").spec.clone();
     // The API version predates capabilities and the client lacks the other fields, so only the label changes.
-    let poor = json!({
+    let partial_spec = json!({
         "Name": "web",
         "Labels": {"new": "1"},
         "TaskTemplate": {"ContainerSpec": {"Image": "busybox:1"}},
         "Mode": {"Replicated": {"Replicas": 3}},
     });
     let old = path(&fake, "").replace("v1.50", "v1.40");
-    server.post(&old, poor.clone()).await.expect(200);
+    server.post(&old, partial_spec.clone()).await.expect(200);
     let after = fake.service("web").spec.clone();
     assert_eq!(after.task, before.task);
     assert_eq!(after.progress_deadline, before.progress_deadline);
     assert_eq!(after.labels.get("new").map(String::as_str), Some("1"));
     // In an API version that has capabilities, omitting them removes them.
-    server.post(&path(&fake, ""), poor).await.expect(200);
+    server
+        .post(&path(&fake, ""), partial_spec)
+        .await
+        .expect(200);
     assert!(fake.service("web").spec.task.container.cap_add.is_empty());
     // `null` clears a Starling extension.
     let clear = json!({"Starling": {"ProgressDeadline": null}});
@@ -107,9 +110,9 @@ async fn rollbacks() {
     }
     let image = || fake.service("web").spec.task.container.image.clone();
     // Docker's client sends the current spec, which is ignored.
-    let present = server.get("/services/web").await.expect(200).json()["Spec"].clone();
+    let current_spec = server.get("/services/web").await.expect(200).json()["Spec"].clone();
     server
-        .post(&path(&fake, "&rollback=previous"), present)
+        .post(&path(&fake, "&rollback=previous"), current_spec)
         .await
         .expect(200);
     assert!(matches!(
@@ -161,11 +164,14 @@ async fn rollbacks() {
         .post(&path(&fake, "&rollback=previous"), json!({"Name": 1}))
         .await
         .expect(400);
-    let odd = server
+    let unknown_option = server
         .send("POST", &path(&fake, "&rollback=sideways"), &[], None)
         .await
         .expect(500);
-    assert_eq!(odd.message(), "unrecognized rollback option sideways");
+    assert_eq!(
+        unknown_option.message(),
+        "unrecognized rollback option sideways"
+    );
 
     let history = server.get("/services/web/history").await.expect(200).json();
     let history = history.as_array().expect("a list");

@@ -53,7 +53,7 @@ const KNOWN_VALUES: [(&str, &[&str]); 3] = [
 
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let engine = call.engine()?;
-    let wanted = Wanted::read(&engine, call.query.filters(&FILTERS)?)?;
+    let wanted = ContainerFilters::read(&engine, call.query.filters(&FILTERS)?)?;
     let limit = match call.query.get("limit") {
         "" => 0,
         text => text
@@ -106,7 +106,7 @@ fn dead(id: &str) -> Summary {
 }
 
 /// The validated and resolved filters.
-struct Wanted {
+struct ContainerFilters {
     engine: Engine,
     filters: Filters,
     names: Expressions,
@@ -118,8 +118,8 @@ struct Wanted {
     published: Vec<Ports>,
 }
 
-impl Wanted {
-    fn read(engine: &Engine, filters: Filters) -> Result<Wanted, ApiError> {
+impl ContainerFilters {
+    fn read(engine: &Engine, filters: Filters) -> Result<ContainerFilters, ApiError> {
         for (filter, known) in KNOWN_VALUES {
             if let Some(value) = filters.values(filter).find(|v| !known.contains(v)) {
                 return Err(ApiError::bad_request(format!(
@@ -134,7 +134,7 @@ impl Wanted {
                 .map(|name| Ok(engine.inspect(name)?.record.created_at))
                 .collect()
         };
-        Ok(Wanted {
+        Ok(ContainerFilters {
             engine: engine.clone(),
             names: Expressions::read(&filters, "name")?,
             exit_codes: parsed(&filters, "exited", |text| text.parse().ok())?,

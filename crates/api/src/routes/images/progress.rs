@@ -13,9 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// What happens to the work when its client disconnects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Abandoned {
-    GoesOn,
-    Ends,
+pub(super) enum OnDisconnect {
+    Continue,
+    Cancel,
 }
 
 pub(crate) fn progress_line(message: &out::ProgressMessage) -> Bytes {
@@ -30,7 +30,7 @@ type Outcome = Result<Vec<out::ProgressMessage>, ApiError>;
 /// Streams a line for each step of `work`, then its final lines or its error. Work that fails before its first step
 /// responds with the error's HTTP status, as in Docker, because many clients check nothing else.
 pub(super) async fn progress_stream<F, W>(
-    abandoned: Abandoned,
+    abandoned: OnDisconnect,
     work: F,
 ) -> Result<Response<Body>, ApiError>
 where
@@ -41,8 +41,8 @@ where
     // A separate task is not blocked by a slow client. Dropping `progress` ends the messages.
     let task = tokio::spawn(work(progress));
     let task = match abandoned {
-        Abandoned::GoesOn => Either::Left(task),
-        Abandoned::Ends => Either::Right(AbortOnDropHandle::new(task)),
+        OnDisconnect::Continue => Either::Left(task),
+        OnDisconnect::Cancel => Either::Right(AbortOnDropHandle::new(task)),
     };
     let Some(first) = receiver.recv().await else {
         let lines = ended(task.await)?;

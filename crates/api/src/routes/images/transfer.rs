@@ -1,6 +1,6 @@
 //! Image transfers: pull, push, import, load and save.
 
-use super::progress::{Abandoned, progress_stream};
+use super::progress::{OnDisconnect, progress_stream};
 use super::{platform, publish_image_event};
 use crate::body::{self, Body, incoming};
 use crate::error::image_error;
@@ -65,7 +65,7 @@ async fn pull(call: Call, image: String) -> Result<Response<Body>, ApiError> {
         publish_image_event(&api, "pull", &parsed.familiar(), &parsed.familiar_name());
         Ok(Vec::new())
     };
-    progress_stream(Abandoned::GoesOn, work).await
+    progress_stream(OnDisconnect::Continue, work).await
 }
 
 pub(crate) async fn push(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
@@ -91,7 +91,7 @@ pub(crate) async fn push(call: Call, name: &str) -> Result<Response<Body>, ApiEr
         Ok(lines.collect())
     };
     // A user who interrupts a push does not want the image to be published.
-    progress_stream(Abandoned::Ends, work).await
+    progress_stream(OnDisconnect::Cancel, work).await
 }
 
 async fn import(call: Call) -> Result<Response<Body>, ApiError> {
@@ -124,7 +124,7 @@ async fn import(call: Call) -> Result<Response<Body>, ApiError> {
         );
         Ok(vec![out::ProgressMessage::status("", id.as_str())])
     };
-    progress_stream(Abandoned::GoesOn, work).await
+    progress_stream(OnDisconnect::Continue, work).await
 }
 
 pub(crate) async fn load(call: Call) -> Result<Response<Body>, ApiError> {
@@ -149,7 +149,7 @@ pub(crate) async fn load(call: Call) -> Result<Response<Body>, ApiError> {
         }
         Ok(lines)
     };
-    progress_stream(Abandoned::GoesOn, work).await
+    progress_stream(OnDisconnect::Continue, work).await
 }
 
 pub(crate) async fn save(call: Call, names: Vec<String>) -> Result<Response<Body>, ApiError> {
