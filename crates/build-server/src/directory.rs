@@ -38,14 +38,14 @@ impl ClientDirectory for Directory {
             follow: selection.follow.clone(),
         };
         let (output, input) = self.channel.open(names::FILE_SYNC, selection.metadata());
-        Ok(Box::new(Reading(Receiver::new(output, input))))
+        Ok(Box::new(DirectoryTransfer(Receiver::new(output, input))))
     }
 }
 
-struct Reading(Receiver);
+struct DirectoryTransfer(Receiver);
 
 #[async_trait]
-impl Transfer for Reading {
+impl Transfer for DirectoryTransfer {
     async fn list(&mut self) -> io::Result<Vec<Offered>> {
         let list = self.0.list().await.map_err(failed)?;
         let offered = |stat: Stat| Offered {

@@ -17,10 +17,10 @@ pub type Timed = (SystemTime, Event);
 
 /// A queue of events. Clones share it, and only one of them reads.
 #[derive(Clone, Default)]
-pub struct Feed(Arc<(Mutex<Waiting>, Notify)>);
+pub struct Feed(Arc<(Mutex<EventQueue>, Notify)>);
 
 #[derive(Default)]
-struct Waiting {
+struct EventQueue {
     events: std::collections::VecDeque<Timed>,
     bytes: usize,
     is_clipped: bool,
@@ -45,7 +45,7 @@ impl Feed {
         Progress::new(move |event| feed.push(event))
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, EventQueue> {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
