@@ -26,7 +26,7 @@ pub struct Variable {
 pub(crate) type LookUp<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 #[derive(Default)]
-struct Use<'a> {
+struct VariableReference<'a> {
     name: &'a str,
     /// With a colon, an empty variable counts as not set.
     has_colon: bool,
@@ -35,7 +35,10 @@ struct Use<'a> {
 }
 
 /// Consumes and returns the text up to the next variable, and that variable.
-fn next<'a>(rest: &mut &'a str, depth: usize) -> Result<(&'a str, Option<Use<'a>>), String> {
+fn next<'a>(
+    rest: &mut &'a str,
+    depth: usize,
+) -> Result<(&'a str, Option<VariableReference<'a>>), String> {
     if depth > MAX_DEPTH {
         return Err(format!(
             "variables are nested deeper than {MAX_DEPTH} levels"
@@ -54,9 +57,9 @@ fn next<'a>(rest: &mut &'a str, depth: usize) -> Result<(&'a str, Option<Use<'a>
         *rest = tail;
         return Ok((
             before,
-            Some(Use {
+            Some(VariableReference {
                 name,
-                ..Use::default()
+                ..VariableReference::default()
             }),
         ));
     };
@@ -83,7 +86,7 @@ fn next<'a>(rest: &mut &'a str, depth: usize) -> Result<(&'a str, Option<Use<'a>
     }
     Ok((
         before,
-        Some(Use {
+        Some(VariableReference {
             name,
             has_colon,
             operator,
@@ -124,7 +127,7 @@ fn expand_at(
     while !rest.is_empty() {
         let (before, found) = next(&mut rest, depth)?;
         out += before;
-        let Some(Use {
+        let Some(VariableReference {
             name,
             has_colon,
             operator,

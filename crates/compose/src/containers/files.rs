@@ -58,9 +58,9 @@ pub(super) fn apply(
             check(&key, secret_or_config, remarks)?;
             let target = below(directory, if target.is_empty() { source } else { target });
             let is_special = !uid.is_empty() || !gid.is_empty() || mode.is_some();
-            let obstacle = obstacle(host, &target);
-            if !secret_or_config.file.is_empty() && (!is_special || obstacle.is_some()) {
-                if let Some(why) = obstacle.filter(|_| is_special) {
+            let copy_obstacle = copy_obstacle(host, &target);
+            if !secret_or_config.file.is_empty() && (!is_special || copy_obstacle.is_some()) {
+                if let Some(why) = copy_obstacle.filter(|_| is_special) {
                     remarks.warn(
                         &key,
                         format!(
@@ -78,7 +78,7 @@ pub(super) fn apply(
                 });
                 continue;
             }
-            if let Some(why) = obstacle {
+            if let Some(why) = copy_obstacle {
                 return Err(remarks.error(
                     &key,
                     format!("it cannot be copied in: {why}; give it as a file"),
@@ -129,7 +129,7 @@ fn check(
 }
 
 /// The reason why a file copied to this path would fail, be hidden, or end up on the host.
-fn obstacle(host: &HostConfig, target: &str) -> Option<String> {
+fn copy_obstacle(host: &HostConfig, target: &str) -> Option<String> {
     let mounts = host
         .mounts
         .iter()

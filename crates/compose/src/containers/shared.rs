@@ -147,7 +147,7 @@ fn network_changes(wanted: &Network, there: &api::Network) -> Vec<&'static str> 
                 && within(&pool.aux_addresses, &has.aux_address)
         })
     };
-    unequal([
+    differing_keys([
         ("driver", fits(&wanted.driver, &there.driver)),
         ("driver_opts", within(&wanted.driver_opts, &there.options)),
         ("ipam", wanted.ipam.config.iter().all(is_there)),
@@ -178,7 +178,7 @@ pub(super) fn plan_volumes(
             Some(_) if volume.external => {}
             Some(there) => {
                 let labels = there.labels.clone().unwrap_or_default();
-                let changes = unequal([
+                let changes = differing_keys([
                     ("driver", fits(&volume.driver, &there.driver)),
                     (
                         "driver_opts",
@@ -204,7 +204,7 @@ fn missing(kind: &str, name: &str) -> Error {
     ))
 }
 
-fn unequal<const N: usize>(keys: [(&'static str, bool); N]) -> Vec<&'static str> {
+fn differing_keys<const N: usize>(keys: [(&'static str, bool); N]) -> Vec<&'static str> {
     keys.into_iter().filter(|it| !it.1).map(|it| it.0).collect()
 }
 

@@ -8,11 +8,11 @@ use crate::yaml::Node;
 use crate::{Error, Project, SecretOrConfig, Service};
 
 /// The key below an entry, and what is wrong with it.
-type Verdict = Result<(), (&'static str, String)>;
+type CheckResult = Result<(), (&'static str, String)>;
 
 /// Checks the project. `root` supplies the line numbers for errors.
 pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
-    let located = |section: &str, name: &str, verdict: Verdict| {
+    let located = |section: &str, name: &str, verdict: CheckResult| {
         verdict.map_err(|(key, why)| {
             let path: Vec<&str> = [section, name]
                 .into_iter()
@@ -29,7 +29,7 @@ pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
         located(
             "services",
             name,
-            alone(service)
+            check_service_keys(service)
                 .and(mounts(service))
                 .and(references(project, service)),
         )?;
@@ -88,7 +88,7 @@ pub(super) fn check(project: &Project, root: &Node) -> Result<(), Error> {
     Ok(())
 }
 
-fn forbid(is_wrong: bool, key: &'static str, why: &str) -> Verdict {
+fn forbid(is_wrong: bool, key: &'static str, why: &str) -> CheckResult {
     if is_wrong {
         Err((key, why.to_owned()))
     } else {
@@ -96,7 +96,7 @@ fn forbid(is_wrong: bool, key: &'static str, why: &str) -> Verdict {
     }
 }
 
-fn source(it: &SecretOrConfig, sources: &str) -> Verdict {
+fn source(it: &SecretOrConfig, sources: &str) -> CheckResult {
     let given = [
         !it.file.is_empty(),
         !it.environment.is_empty(),
@@ -111,7 +111,7 @@ fn source(it: &SecretOrConfig, sources: &str) -> Verdict {
     )
 }
 
-fn alone(it: &Service) -> Verdict {
+fn check_service_keys(it: &Service) -> CheckResult {
     let has_nothing = it.image.is_empty() && it.build.is_none() && it.provider.is_none();
     forbid(
         has_nothing,
@@ -204,7 +204,7 @@ fn alone(it: &Service) -> Verdict {
     Ok(())
 }
 
-fn mounts(service: &Service) -> Verdict {
+fn mounts(service: &Service) -> CheckResult {
     for it in &service.volumes {
         let (kind, target) = (it.r#type.as_str(), &it.target);
         let forbid = |is_wrong, why: &str| {
@@ -249,7 +249,7 @@ fn defined<'a, T>(
     kind: &str,
     mut used: impl Iterator<Item = &'a String>,
     known: &BTreeMap<String, T>,
-) -> Verdict {
+) -> CheckResult {
     let Some(name) = used.find(|it| !known.contains_key(*it)) else {
         return Ok(());
     };
@@ -265,7 +265,7 @@ fn defined<'a, T>(
     Err((key, format!("refers to undefined {kind} {name}{hint}")))
 }
 
-fn references(project: &Project, it: &Service) -> Verdict {
+fn references(project: &Project, it: &Service) -> CheckResult {
     let volumes = it
         .volumes
         .iter()

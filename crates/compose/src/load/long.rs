@@ -29,7 +29,7 @@ impl Normalizer<'_> {
     fn of_project(&mut self, path: &[&str], node: &mut Node) -> Result<(), Error> {
         match path {
             ["include", _] => nest(node, "path"),
-            ["include", _, "path" | "env_file"] => enlist(node),
+            ["include", _, "path" | "env_file"] => wrap_in_list(node),
             ["networks" | "volumes" | "secrets" | "configs", _] => {
                 external_name(node, &path.join("."))?
             }
@@ -77,7 +77,7 @@ impl Normalizer<'_> {
                 | ["build", "no_cache_filter"]
                 | ["develop", "watch", _, "ignore" | "include"],
                 _,
-            ) => enlist(node),
+            ) => wrap_in_list(node),
             (
                 ["environment" | "labels" | "annotations" | "sysctls" | "networks" | "models"]
                 | ["build", "args" | "additional_contexts"]
@@ -258,7 +258,7 @@ fn nest(node: &mut Node, key: &str) {
 }
 
 /// Converts `x` to `[x]`.
-fn enlist(node: &mut Node) {
+fn wrap_in_list(node: &mut Node) {
     if let Some(text) = node.text() {
         node.value = list(node, Some(text).filter(|it| !it.is_empty()));
     }
@@ -302,7 +302,7 @@ fn unpair(node: &mut Node, path: &str) -> Result<(), Error> {
     let mut items = Vec::new();
     entries.sort_by(|a, b| a.0.cmp(&b.0));
     for (key, values) in entries {
-        enlist(values);
+        wrap_in_list(values);
         let texts = match Option::<Vec<String>>::read(values, path)? {
             Some(all) if !all.is_empty() => {
                 all.iter().map(|value| format!("{key}={value}")).collect()

@@ -38,10 +38,10 @@ macro_rules! fields {
 
 fields! {
     String: |text| Ok(text.to_owned()), |it| Value::text(it);
-    bool: truth, |it| Value::bare(it);
-    i64: whole, |it| Value::bare(it);
-    u64: whole, |it| Value::bare(it);
-    u16: whole, |it| Value::bare(it);
+    bool: parse_bool, |it| Value::bare(it);
+    i64: parse_integer, |it| Value::bare(it);
+    u64: parse_integer, |it| Value::bare(it);
+    u16: parse_integer, |it| Value::bare(it);
     f64: ratio, |it| Value::bare(it);
     Condition: condition, |it| Value::text(it.as_str());
     ExtraHost: extra_host, |it| Value::Text(format!("{}={}", it.host, it.address));
@@ -93,7 +93,7 @@ pub(crate) struct OneOf(pub(crate) &'static [&'static str]);
 forms! {
     Time for i64: time, |it| Value::Text(units::format_duration(it));
     Time for Option<i64>: |text| time(text).map(Some), |it| Time.write(&it.unwrap_or(0));
-    Micros for i64: |text| whole(text).or_else(|_| Ok(time(text)? / 1000)), Value::bare;
+    Micros for i64: |text| parse_integer(text).or_else(|_| Ok(time(text)? / 1000)), Value::bare;
     Size for i64: |text| if text == "-1" { Ok(-1) } else { units::parse_bytes(text) }, |it| Value::Text(it.to_string());
     Cpus for i64: units::parse_cpus, |it| {
         let text = format!("{}.{:09}", it / 1_000_000_000, it % 1_000_000_000);
@@ -106,7 +106,7 @@ impl Form<Option<u32>> for Mode {
     fn read(&self, node: &Node, path: &str) -> Result<Option<u32>, Error> {
         scalar(node, path, |text| {
             let mode = match node.value {
-                Value::Bare(_) => whole(text).ok(),
+                Value::Bare(_) => parse_integer(text).ok(),
                 _ => u32::from_str_radix(text.trim_start_matches("0o"), 8).ok(),
             };
             let mode = mode.filter(|mode| *mode <= 0o7777).map(Some);
@@ -138,7 +138,7 @@ fn none_of(text: &str, known: &str) -> String {
     format!("{text:?} is not one of {known}")
 }
 
-fn truth(text: &str) -> Result<bool, String> {
+fn parse_bool(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "on" => Ok(true),
         "false" | "no" | "n" | "off" => Ok(false),
@@ -146,7 +146,7 @@ fn truth(text: &str) -> Result<bool, String> {
     }
 }
 
-fn whole<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
+fn parse_integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     let digits = text.replace('_', "");
     let number = match digits.split_at_checked(2) {
         Some(("0x", rest)) => i128::from_str_radix(rest, 16),
@@ -191,7 +191,7 @@ fn restart(text: &str) -> Result<Restart, String> {
         "unless-stopped" => Restart::UnlessStopped,
         "on-failure" => Restart::OnFailure(0),
         _ => match text.strip_prefix("on-failure:") {
-            Some(times) => Restart::OnFailure(whole(times)?),
+            Some(times) => Restart::OnFailure(parse_integer(times)?),
             None => {
                 return Err(none_of(
                     text,

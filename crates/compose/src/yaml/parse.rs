@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
                     .anchors
                     .get(&anchor)
                     .ok_or_else(|| location.error("an anchor contains itself"))?;
-                weigh(node, depth, &mut self.copied, &location)?;
+                account_for_copy(node, depth, &mut self.copied, &location)?;
                 return Ok(Some(node.clone()));
             }
             Event::Scalar(text, style, anchor, tag) => {
@@ -218,7 +218,7 @@ impl<'a> Reader<'a> {
             tag,
         };
         if anchor != 0 {
-            weigh(&node, depth, &mut self.copied, &node.location)?;
+            account_for_copy(&node, depth, &mut self.copied, &node.location)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(Some(node))
@@ -284,7 +284,7 @@ fn check_depth(depth: usize, location: &SourceLocation) -> Result<(), Error> {
 }
 
 /// Adds the size of a copy of `node` at `depth` to `copied`, and checks the limits.
-fn weigh(
+fn account_for_copy(
     node: &Node,
     depth: usize,
     copied: &mut usize,
@@ -303,5 +303,5 @@ fn weigh(
         .items()
         .iter()
         .chain(node.entries().iter().map(|it| &it.1));
-    children.try_for_each(|child| weigh(child, depth + 1, copied, location))
+    children.try_for_each(|child| account_for_copy(child, depth + 1, copied, location))
 }

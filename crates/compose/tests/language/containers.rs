@@ -27,7 +27,7 @@ fn convert(text: &str) -> Result<(Project, Templates, Vec<String>), Error> {
 }
 
 /// A file with a service `web` that has these keys, and one object of each kind for it to reference.
-fn with(keys: &str) -> String {
+fn file_with(keys: &str) -> String {
     format!(
         "services: {{db: {{image: d}}, web: {{image: i, {keys}}}}}
 networks: {{back: , front: }}
@@ -39,17 +39,20 @@ secrets: {{key: {{file: key}}, far: {{external: true}}, driven: {{file: key, dri
 }
 
 /// Whether all of `part` is in `whole`.
-fn holds(whole: &Value, part: &Value) -> bool {
+fn is_superset(whole: &Value, part: &Value) -> bool {
     match part {
         Value::Object(part) => {
-            whole.is_object() && part.iter().all(|(key, part)| holds(&whole[key], part))
+            whole.is_object()
+                && part
+                    .iter()
+                    .all(|(key, part)| is_superset(&whole[key], part))
         }
         _ => whole == part,
     }
 }
 
 #[test]
-fn every_key() {
+fn service_keys_are_converted() {
     let peers = Peers::from([(
         "db".into(),
         vec![Peer {
@@ -58,8 +61,8 @@ fn every_key() {
         }],
     )]);
     for case in include_str!("containers/keys.txt").split("\n\n") {
-        let (keys, wanted) = case.split_once('\n').unwrap();
-        let (_, templates, warnings) = convert(&with(keys)).expect(keys);
+        let (keys, expected) = case.split_once('\n').unwrap();
+        let (_, templates, warnings) = convert(&file_with(keys)).expect(keys);
         let request = templates["web"].replica(2, &peers).unwrap();
         let mut all = json!(request.config);
         for part in [
@@ -84,16 +87,16 @@ fn every_key() {
                 )
             })
             .collect();
-        let wanted = serde_json::from_str(&format!("{{{wanted}}}")).expect(keys);
+        let expected = serde_json::from_str(&format!("{{{wanted}}}")).expect(keys);
         assert!(
-            holds(&all, &wanted) && warnings.is_empty(),
+            is_superset(&all, &expected) && warnings.is_empty(),
             "{keys}\n{all}\n{warnings:?}"
         );
     }
 }
 
 #[test]
-fn every_key_of_networks_and_volumes() {
+fn network_and_volume_keys_are_converted() {
     let (project, templates, _) = convert("
 services: {web: {image: i}}
 volumes: {data: {name: mine, driver: local, driver_opts: {type: tmpfs}, labels: [a=b]}}
@@ -122,10 +125,10 @@ networks:
         "Labels": {"a": "b", "com.docker.compose.volume": "data", "com.docker.compose.config-hash": null},
     });
     assert!(
-        holds(&json!(plan.networks[0].request), &network),
+        is_superset(&json!(plan.networks[0].request), &network),
         "{plan:?}"
     );
-    assert!(holds(&json!(plan.volumes[0]), &volume), "{plan:?}");
+    assert!(is_superset(&json!(plan.volumes[0]), &volume), "{plan:?}");
 }
 
 /// Parses lines that each have the expected key and the file's content.
@@ -133,11 +136,11 @@ fn cases(text: &str) -> impl Iterator<Item = (String, String)> {
     let pairs = text
         .lines()
         .map(|line| line.trim().split_once(' ').unwrap());
-    pairs.map(|(key, keys)| (format!("services.web.{key}: "), with(keys)))
+    pairs.map(|(key, keys)| (format!("services.web.{key}: "), file_with(keys)))
 }
 
 #[test]
-fn refused() {
+fn unsupported_keys_are_refused() {
     let all = "gpus gpus: all
         devices devices: [vendor.example/gpu=all]
         deploy.resources.reservations.devices deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}
@@ -163,7 +166,7 @@ fn refused() {
 }
 
 #[test]
-fn warned() {
+fn ignored_keys_cause_a_warning() {
     let all = "credential_spec credential_spec: {file: f}
         cpu_count cpu_count: 2
         cpu_percent cpu_percent: 50
@@ -195,7 +198,7 @@ fn warned() {
 fn no_label_depends_on_a_password() {
     let keys = "environment: [A=hi], command: x hi, entrypoint: hi, healthcheck: {test: hi}, logging: {options: {token: hi}}, configs: [motd], post_start: [{command: hi}]";
     let [one, other] = ["one", "other"].map(|password| {
-        let (project, templates, _) = convert(&with(keys).replace("hi", password)).unwrap();
+        let (project, templates, _) = convert(&file_with(keys).replace("hi", password)).unwrap();
         (
             hash(&project, "web"),
             templates["web"].request.config.labels.clone(),
@@ -205,7 +208,7 @@ fn no_label_depends_on_a_password() {
 }
 
 #[test]
-fn a_secret_of_an_included_project_is_from_its_own_variables() {
+fn an_included_project_reads_secrets_from_its_own_env_file() {
     let mut files = Texts::from([(
         "/app/compose.yaml".into(),
         "include: [a/c.yaml, b/c.yaml]".into(),

@@ -19,7 +19,7 @@ models: {one: {model: m}}
 /// Converts a project to its requests.
 type Convert = fn(&Project, &Texts, &mut Vec<Warning>) -> Result<String, Error>;
 
-fn on_one_host(
+fn convert_to_containers(
     project: &Project,
     files: &Texts,
     warnings: &mut Vec<Warning>,
@@ -52,18 +52,22 @@ fn on_one_host(
     Ok(text)
 }
 
-fn as_stack(
+fn convert_to_stack(
     project: &Project,
     files: &Texts,
     warnings: &mut Vec<Warning>,
 ) -> Result<String, Error> {
-    Ok(super::scenarios::wanted(&stack::convert(
+    Ok(super::scenarios::render_stack(&stack::convert(
         project, files, warnings,
     )?))
 }
 
-fn verdict(example: &str, is_stack: bool) -> &'static str {
-    let convert: Convert = if is_stack { as_stack } else { on_one_host };
+fn support_level(example: &str, is_stack: bool) -> &'static str {
+    let convert: Convert = if is_stack {
+        convert_to_stack
+    } else {
+        convert_to_containers
+    };
     let run = |over: &str| {
         let files = [
             ("base", BASE),
@@ -108,7 +112,7 @@ fn section(title: &str) -> &'static str {
 }
 
 #[test]
-fn the_table_of_build_has_all_its_keys() {
+fn the_build_table_lists_every_key() {
     for key in Build::KEYS {
         assert!(
             section("`build`").contains(&format!("`{key}`")),
@@ -118,12 +122,12 @@ fn the_table_of_build_has_all_its_keys() {
 }
 
 #[test]
-fn the_table_is_true() {
-    let of_service = [Service::KEYS, Service::WORKED_IN].concat();
+fn the_reference_tables_match_the_behavior() {
+    let service_keys = [Service::KEYS, Service::WORKED_IN].concat();
     let mut wrong = Vec::new();
     for (title, keys, frame) in [
         ("The top level", Project::KEYS, "{@}"),
-        ("A service", &of_service[..], "services: {web: {@}}"),
+        ("A service", &service_keys[..], "services: {web: {@}}"),
         ("`deploy`", Deploy::KEYS, "services: {web: {deploy: {@}}}"),
         (
             "A service on a network",
@@ -149,8 +153,8 @@ fn the_table_is_true() {
                 .split('|')
                 .map(|it| it.trim_matches([' ', '`']))
                 .collect();
-            let actual =
-                [false, true].map(|is_stack| verdict(&frame.replace('@', cells[1]), is_stack));
+            let actual = [false, true]
+                .map(|is_stack| support_level(&frame.replace('@', cells[1]), is_stack));
             if actual != cells[2..4] || (actual != ["yes"; 2] && cells[4].is_empty()) {
                 wrong.push(format!(
                     "{row} is {actual:?}, and needs a reason unless both are yes"

@@ -31,7 +31,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_printed_loads_as_it_was(words in vec(text(), 0..4), labels in btree_map(text(), text(), 0..4), number in 0..i64::MAX) {
+    fn a_printed_project_round_trips(words in vec(text(), 0..4), labels in btree_map(text(), text(), 0..4), number in 0..i64::MAX) {
         let mut project = load(&[("compose.yaml", WEB), (".env", "")]).unwrap().project;
         let web = project.services.get_mut("web").unwrap();
         (web.command, web.labels) = (Some(words), labels);
@@ -40,7 +40,7 @@ proptest! {
     }
 
     #[test]
-    fn any_value_can_be_quoted_in_a_file_of_variables(value in text()) {
+    fn any_value_can_be_quoted_in_an_env_file(value in text()) {
         let quoted = value.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "\\$");
         let project = load(&[("compose.yaml", WEB), (".env", &format!("A=\"{quoted}\""))]).unwrap().project;
         assert_eq!(project.services["web"].environment["A"], Some(value));
@@ -48,7 +48,7 @@ proptest! {
 }
 
 #[test]
-fn line_ends_and_marks_change_nothing() {
+fn line_endings_and_boms_are_ignored() {
     let files = [
         &format!("{WEB}    user: |\n      $A\n      b\n"),
         "A=1\nB='2\n3'\n",
@@ -64,7 +64,7 @@ fn line_ends_and_marks_change_nothing() {
 }
 
 #[test]
-fn small_files_cannot_take_all_memory_or_stack() {
+fn small_files_cannot_exhaust_memory_or_stack() {
     let chain =
         |line: fn(usize, usize) -> String| (0..99).map(|at| line(at + 1, at)).collect::<String>();
     let first = format!("x-0: &a0 {}\n", "x".repeat(9999));

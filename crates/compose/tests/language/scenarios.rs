@@ -72,7 +72,7 @@ impl Case {
                 super::properties::assert_prints_and_loads(&project);
                 lines("", &project.document().to_json(), 3)
             }
-            "stack" => wanted(&stack::convert(&project, &self.files, &mut warnings)?),
+            "stack" => render_stack(&stack::convert(&project, &self.files, &mut warnings)?),
             _ => self.deploy(
                 &stack::convert(&project, &self.files, &mut warnings)?,
                 verb == "prune",
@@ -109,7 +109,7 @@ impl Case {
 }
 
 /// The complete desired state of a stack.
-pub(crate) fn wanted(stack: &stack::Stack) -> String {
+pub(crate) fn render_stack(stack: &stack::Stack) -> String {
     let networks = stack.networks.iter().map(|it| {
         format!(
             "network, external {}: {}\n",

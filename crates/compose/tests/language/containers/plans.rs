@@ -11,7 +11,7 @@ fn file(line: &str) -> String {
 }
 
 /// The daemon's state after the first `up` of a file. IDs are the same as names.
-fn brought_up(line: &str) -> Found {
+fn state_after_up(line: &str) -> Found {
     let (project, templates, _) = super::convert(&file(line)).unwrap();
     let (mut found, mut peers) = (Found::default(), Peers::new());
     let plan = plan(&project, &templates, &found, &UpOptions::default()).unwrap();
@@ -58,15 +58,15 @@ fn brought_up(line: &str) -> Found {
     found
 }
 
-fn happen(found: &mut Found, line: &str) {
-    let (name, what) = line.split_once(' ').unwrap();
+fn apply_event(found: &mut Found, line: &str) {
+    let (name, event) = line.split_once(' ').unwrap();
     let container = found
         .containers
         .iter_mut()
         .find(|it| it.name() == name)
         .unwrap();
     let summary = &mut container.summary;
-    match what {
+    match event {
         "is gone" => found.containers.retain(|it| it.name() != name),
         "has an older image" => summary.image_id = "older".into(),
         "lacks its secret" => container.other_files.push("secrets.key".into()),
@@ -89,21 +89,21 @@ fn happen(found: &mut Found, line: &str) {
 #[test]
 fn scenarios() {
     for scenario in include_str!("plans.txt").split("\n\n") {
-        let (mut found, mut options, mut now, mut wanted) =
+        let (mut found, mut options, mut now, mut expected) =
             (Found::default(), UpOptions::default(), "", String::new());
         for line in scenario.lines().skip(1) {
             match line.split_once(' ').unwrap() {
-                ("was", text) => (found, now) = (brought_up(text), text),
+                ("was", text) => (found, now) = (state_after_up(text), text),
                 ("is", text) => now = text,
                 ("then", "its replacement is made") => {
-                    let mut new = brought_up(now).containers.remove(0);
+                    let mut new = state_after_up(now).containers.remove(0);
                     new.summary.id = format!("new_{}", new.name());
                     found.containers.insert(0, new);
                 }
-                ("then", what) => happen(&mut found, what),
+                ("then", event) => apply_event(&mut found, event),
                 ("with", "--no-recreate") => options.no_recreate = true,
                 ("with", "--remove-orphans") => options.remove_orphans = true,
-                _ => wanted += &format!("{line}\n"),
+                _ => expected += &format!("{line}\n"),
             }
         }
         let (project, templates, _) = super::convert(&file(now)).expect(scenario);
@@ -117,7 +117,7 @@ fn scenarios() {
             Err(error) => format!("error    {error}\n"),
         };
         assert!(
-            reported == wanted,
+            reported == expected,
             "{scenario}\n\nbut the plan is\n{reported}"
         );
     }
