@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_in_any_pieces() {
+    fn frames_are_decoded_from_any_chunking() {
         let bytes = [framed(1, "hello\n"), framed(2, ""), framed(2, "oh\n")].concat();
         for size in 1..bytes.len() {
             let mut decoder = FrameDecoder::default();

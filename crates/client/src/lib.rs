@@ -30,7 +30,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use slow::Slow;
+use slow::SlowNotifier;
 use std::cell::{Cell, RefCell};
 use std::io;
 
@@ -59,7 +59,7 @@ pub struct Client {
     registry_auth: RefCell<Option<HeaderValue>>,
     /// Whether the credentials are only for image lookups, and must not be stored with services.
     lookup_only: Cell<bool>,
-    slow: Slow,
+    slow: SlowNotifier,
     reword: Box<dyn Fn(String) -> String>,
     /// The prefix of each path.
     prefix: String,
@@ -75,7 +75,7 @@ impl Client {
             idle: RefCell::new(None),
             registry_auth: RefCell::new(None),
             lookup_only: Cell::new(false),
-            slow: Slow::default(),
+            slow: SlowNotifier::default(),
             reword: Box::new(|message| message),
             prefix: String::new(),
         }
@@ -167,7 +167,7 @@ impl Client {
             .get("api-version")
             .and_then(|value| value.to_str().ok())
             .unwrap_or(OLDEST_VERSION);
-        let version = if older(offered, API_VERSION) {
+        let version = if is_older_version(offered, API_VERSION) {
             offered
         } else {
             API_VERSION
@@ -180,7 +180,7 @@ impl Client {
 
     /// Returns whether the negotiated API version is at least `wanted`.
     pub async fn supports_version(&self, wanted: &str) -> Result<bool> {
-        Ok(!older(&self.version().await?, wanted))
+        Ok(!is_older_version(&self.version().await?, wanted))
     }
 
     /// Sends a GET and decodes the JSON response.
@@ -314,7 +314,9 @@ impl Client {
             }
             self.drain(response).await
         };
-        self.slow.watch(slow::what(path, query), exchange).await
+        self.slow
+            .watch(slow::notice_for(path, query), exchange)
+            .await
     }
 
     async fn uri(&self, path: &str, query: Query<'_>) -> Result<String> {
@@ -486,7 +488,7 @@ fn read_json<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T> {
 }
 
 /// Compares versions like 1.9 and 1.41 number by number.
-fn older(a: &str, b: &str) -> bool {
+fn is_older_version(a: &str, b: &str) -> bool {
     let numbers = |version: &str| {
         version
             .split('.')
@@ -502,7 +504,11 @@ mod tests {
 
     #[test]
     fn versions() {
-        assert!(older("1.9", "1.41") && !older("1.50", "1.50") && !older("1.51", "1.50"));
+        assert!(
+            is_older_version("1.9", "1.41")
+                && !is_older_version("1.50", "1.50")
+                && !is_older_version("1.51", "1.50")
+        );
     }
 
     #[test]

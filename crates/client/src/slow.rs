@@ -15,9 +15,9 @@ pub type Notify = Box<dyn Fn(&str)>;
 
 /// The callback for notices and its delay, if they are enabled.
 #[derive(Default)]
-pub(super) struct Slow(RefCell<Option<(Notify, Duration)>>);
+pub(super) struct SlowNotifier(RefCell<Option<(Notify, Duration)>>);
 
-impl Slow {
+impl SlowNotifier {
     pub(super) fn set(&self, notify: Option<Notify>, is_interactive: bool) {
         let after = match is_interactive {
             true => NOTICE_AFTER,
@@ -26,7 +26,7 @@ impl Slow {
         *self.0.borrow_mut() = notify.map(|notify| (notify, after));
     }
 
-    /// Awaits `work`, and reports `what` if it is slow.
+    /// Awaits `work`, and reports `notice_for` if it is slow.
     pub(super) async fn watch<T>(&self, what: &str, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         let after = self.0.borrow().as_ref().map(|(_, after)| *after);
@@ -43,7 +43,7 @@ impl Slow {
 }
 
 /// Returns the notice that describes what the daemon is doing.
-pub(super) fn what(path: &str, query: Query<'_>) -> &'static str {
+pub(super) fn notice_for(path: &str, query: Query<'_>) -> &'static str {
     match path {
         "/swarm/join" => "Waiting for the swarm to admit this node...",
         "/swarm/doctor" => "Testing connectivity between all hosts...",
@@ -60,10 +60,10 @@ mod tests {
 
     #[test]
     fn each_slow_request_has_a_notice() {
-        assert!(what("/swarm/join", &[]).contains("admit this node"));
-        assert!(what("/distribution/a/json", &[]).contains("registry"));
+        assert!(notice_for("/swarm/join", &[]).contains("admit this node"));
+        assert!(notice_for("/distribution/a/json", &[]).contains("registry"));
         let update = "/services/a/update";
-        assert!(what(update, &[("version", "1"), DRY_RUN]).contains("dry run"));
-        assert!(what(update, &[("version", "1")]).contains("the daemon"));
+        assert!(notice_for(update, &[("version", "1"), DRY_RUN]).contains("dry run"));
+        assert!(notice_for(update, &[("version", "1")]).contains("the daemon"));
     }
 }

@@ -135,7 +135,7 @@ pub(super) fn refusal(err: &(dyn std::error::Error + 'static)) -> Option<Error> 
 #[derive(Debug)]
 struct NoVerification(WebPkiSupportedAlgorithms);
 
-type Verdict<T> = std::result::Result<T, rustls::Error>;
+type TlsResult<T> = std::result::Result<T, rustls::Error>;
 
 impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
@@ -145,7 +145,7 @@ impl ServerCertVerifier for NoVerification {
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
-    ) -> Verdict<ServerCertVerified> {
+    ) -> TlsResult<ServerCertVerified> {
         Ok(ServerCertVerified::assertion())
     }
 
@@ -154,7 +154,7 @@ impl ServerCertVerifier for NoVerification {
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
-    ) -> Verdict<HandshakeSignatureValid> {
+    ) -> TlsResult<HandshakeSignatureValid> {
         verify_tls12_signature(message, certificate, signed, &self.0)
     }
 
@@ -163,7 +163,7 @@ impl ServerCertVerifier for NoVerification {
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
-    ) -> Verdict<HandshakeSignatureValid> {
+    ) -> TlsResult<HandshakeSignatureValid> {
         verify_tls13_signature(message, certificate, signed, &self.0)
     }
 
