@@ -26,7 +26,7 @@ impl Write for Output {
 /// Runs a command whose waits see no task, and interrupts it after a few polls. Returns its exit code, its output and
 /// its write requests.
 fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>) {
-    let mut looks = 0;
+    let mut polls = 0;
     let daemon = start("interrupt", move |request| {
         let path = request.path.as_str();
         match () {
@@ -35,9 +35,9 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
                 json(r#"{"ID":"s1","Spec":{"Name":"web","Mode":{"Replicated":{"Replicas":1}}}}"#)
             }
             () if path.starts_with("/tasks") => {
-                looks += 1;
+                polls += 1;
                 // By now the command has installed its signal handler.
-                if looks == 3 {
+                if polls == 3 {
                     let pid = std::process::id().to_string();
                     Command::new("kill").args(["-INT", &pid]).status().unwrap();
                 }
@@ -59,8 +59,8 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
         Console::new(out.clone(), out.clone()),
     );
     let text = String::from_utf8(out.0.lock().unwrap().clone()).unwrap();
-    let asked = daemon.asked().into_iter();
-    let written = asked.filter(|asked| asked.starts_with("POST")).collect();
+    let requests = daemon.request_lines().into_iter();
+    let written = requests.filter(|line| line.starts_with("POST")).collect();
     (code, text, written)
 }
 

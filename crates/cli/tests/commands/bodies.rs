@@ -28,7 +28,7 @@ fn difference(old: &Value, new: &Value) -> Value {
 }
 
 #[test]
-fn bodies_are_those_of_docker() {
+fn service_request_bodies_match_docker() {
     let mut lines = CAPTURES.lines().filter_map(|line| line.split_once('\t'));
     let service = lines.next().unwrap().1;
     let daemon = start("bodies", move |request| {
@@ -55,8 +55,8 @@ fn bodies_are_those_of_docker() {
     for (line, expected) in lines {
         let words = commands::parse::words::split(line).unwrap();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let ran = run(&daemon, &words);
-        assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{line}");
+        let cmd = run(&daemon, &words);
+        assert_eq!((cmd.code, cmd.err.as_str()), (0, ""), "{line}");
         let mut body = parsed(&daemon.last_body("POST"));
         if line.starts_with("service update") {
             body = difference(&parsed(service)["Spec"], &body);

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{Ran, ok, run_at};
+use super::{RunResult, assert_success, run_at};
 
 const FILE: &str = "
 name: shop
@@ -29,22 +29,22 @@ impl Project {
     }
 
     /// Runs a command line in which `@` stands for the project's directory.
-    fn run(&self, line: &str) -> Ran {
+    fn run(&self, line: &str) -> RunResult {
         let line = line.replace('@', self.0.path().to_str().unwrap());
         run_at("/no/daemon", &Vec::from_iter(line.split(' ')))
     }
 
-    fn compose(&self, words: &str) -> String {
-        let ran = self.run(&format!("compose -f @/compose.yaml {words}"));
-        ok(&ran);
-        ran.out
+    fn compose(&self, args: &str) -> String {
+        let cmd = self.run(&format!("compose -f @/compose.yaml {args}"));
+        assert_success(&cmd);
+        cmd.out
     }
 }
 
 #[test]
 fn lists_follow_profiles_and_variables() {
     let project = Project::new(FILE);
-    for (words, want) in [
+    for (args, expected) in [
         ("config --services", "db web"),
         ("--profile debug config --images", "shop-db tools web:1"),
         ("--env-file @/two.env config --images", "shop-db web:2"),
@@ -58,11 +58,11 @@ fn lists_follow_profiles_and_variables() {
         ),
         ("config -q", ""),
     ] {
-        let said = project.compose(words);
+        let output = project.compose(args);
         assert_eq!(
-            Vec::from_iter(said.split_whitespace()).join(" "),
-            want,
-            "{words}"
+            Vec::from_iter(output.split_whitespace()).join(" "),
+            expected,
+            "{args}"
         );
     }
     let hash = |flags: &str, name| project.compose(&format!("{flags}config --hash {name}"));
@@ -71,32 +71,32 @@ fn lists_follow_profiles_and_variables() {
 }
 
 #[test]
-fn the_project_is_printed_as_far_as_it_is_asked_for() {
+fn flags_disable_normalization_and_interpolation() {
     let project = Project::new(FILE);
     for (flag, image, has_defaults) in [
         ("", "web:1", true),
         (" --no-normalize", "web:1", false),
         (" --no-interpolate", "web:${SHOP_TAG:-1}", false),
     ] {
-        let said = project.compose(&format!("config --format json{flag}"));
-        let found: Value = serde_json::from_str(&said).unwrap();
-        assert_eq!(found["services"]["web"]["image"], image, "{said}");
+        let output = project.compose(&format!("config --format json{flag}"));
+        let found: Value = serde_json::from_str(&output).unwrap();
+        assert_eq!(found["services"]["web"]["image"], image, "{output}");
         assert_eq!(
             found["networks"]["default"].is_object(),
             has_defaults,
-            "{said}"
+            "{output}"
         );
     }
     for (flag, image) in [
         ("--env-file=@/two.env", "web:2"),
         ("--skip-interpolation", "web:${SHOP_TAG:-1}"),
     ] {
-        let ran = project.run(&format!("stack config -c @/compose.yaml {flag}"));
+        let cmd = project.run(&format!("stack config -c @/compose.yaml {flag}"));
         assert!(
-            ran.code == 0 && ran.out.contains(image),
+            cmd.code == 0 && cmd.out.contains(image),
             "{}{}",
-            ran.out,
-            ran.err
+            cmd.out,
+            cmd.err
         );
     }
 }
@@ -115,11 +115,11 @@ fn a_saved_project_is_identical_and_private() {
 
 #[test]
 fn a_quiet_check_reports_errors() {
-    let ran = Project::new(&FILE.replace("depends_on", "depend_on"))
+    let cmd = Project::new(&FILE.replace("depends_on", "depend_on"))
         .run("compose -f @/compose.yaml config -q");
     assert!(
-        ran.code != 0 && ran.err.contains("compose.yaml:4") && ran.err.contains("depend_on"),
+        cmd.code != 0 && cmd.err.contains("compose.yaml:4") && cmd.err.contains("depend_on"),
         "{}",
-        ran.err
+        cmd.err
     );
 }

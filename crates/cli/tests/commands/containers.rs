@@ -5,7 +5,7 @@ use super::run;
 use serde_json::{Value, json};
 
 /// Removes zero values, which Go's decoder treats like absent fields.
-fn bare(value: Value) -> Value {
+fn without_zero_values(value: Value) -> Value {
     const POINTERS: [&str; 5] = [
         "MaskedPaths",
         "ReadonlyPaths",
@@ -24,17 +24,19 @@ fn bare(value: Value) -> Value {
         json!([]),
         json!({}),
     ];
-    let fields = fields.into_iter().map(|(key, value)| (key, bare(value)));
-    let says = |(key, value): &(String, Value)| {
+    let fields = fields
+        .into_iter()
+        .map(|(key, value)| (key, without_zero_values(value)));
+    let is_significant = |(key, value): &(String, Value)| {
         !empty.contains(value)
             || key.contains('/')
             || POINTERS.contains(&key.as_str()) && !value.is_null()
     };
-    Value::Object(fields.filter(says).collect())
+    Value::Object(fields.filter(is_significant).collect())
 }
 
 #[test]
-fn bodies_are_those_of_docker() {
+fn container_request_bodies_match_docker() {
     let daemon = start("container-bodies", |_| error(500, "seen"));
     let captures = include_str!("../fixtures/docker-container-bodies.txt").lines();
     let captures: Vec<_> = captures.filter_map(|line| line.split_once('\t')).collect();
@@ -48,16 +50,16 @@ fn bodies_are_those_of_docker() {
         if let Some(env) = body["Env"].as_array_mut() {
             env.sort_by_key(Value::to_string);
         }
-        bare(body)
+        without_zero_values(body)
     };
     for (line, expected) in captures {
         for group in ["", "container"] {
             let words = commands::parse::words::split(&format!("{group} {line}")).unwrap();
-            let ran = run(
+            let cmd = run(
                 &daemon,
                 &words.iter().map(String::as_str).collect::<Vec<_>>(),
             );
-            assert!(ran.err.contains("seen"), "{line}: {}", ran.err);
+            assert!(cmd.err.contains("seen"), "{line}: {}", cmd.err);
             assert_eq!(read(&daemon.last_body("POST")), read(expected), "{line}");
         }
     }
@@ -83,15 +85,15 @@ fn pull_progress_goes_to_stderr() {
                 false => error(404, "No such image: app:latest"),
             }
         });
-        let ran = run(&daemon, &["run", "-d", "--pull", policy, "app"]);
-        assert_eq!((ran.code, ran.out.as_str()), (code, out), "{}", ran.err);
+        let cmd = run(&daemon, &["run", "-d", "--pull", policy, "app"]);
+        assert_eq!((cmd.code, cmd.out.as_str()), (code, out), "{}", cmd.err);
         assert_eq!(
-            ran.err
+            cmd.err
                 .contains("Unable to find image 'app:latest' locally"),
             policy == "missing"
         );
-        let asked = daemon.asked();
-        let kinds: Vec<_> = asked
+        let requests = daemon.request_lines();
+        let kinds: Vec<_> = requests
             .iter()
             .filter_map(|line| line.split('/').nth(1))
             .collect();
@@ -100,7 +102,7 @@ fn pull_progress_goes_to_stderr() {
 }
 
 #[test]
-fn flags_that_cannot_work_are_refused_before_anything_is_made() {
+fn invalid_flags_are_refused_before_any_request() {
     let daemon = start("container-conflicts", |_| error(500, "seen"));
     for (line, why) in [
         ("run --rm --restart always i", "--restart and --rm"),
@@ -112,12 +114,12 @@ fn flags_that_cannot_work_are_refused_before_anything_is_made() {
         ("run --security-opt seccomp=Cargo.toml i", "not valid JSON"),
         ("run Big", "must be lowercase"),
     ] {
-        let ran = run(&daemon, &line.split(' ').collect::<Vec<_>>());
+        let cmd = run(&daemon, &line.split(' ').collect::<Vec<_>>());
         assert!(
-            ran.code == 125 && ran.err.contains(why),
+            cmd.code == 125 && cmd.err.contains(why),
             "{line}: {}",
-            ran.err
+            cmd.err
         );
     }
-    assert!(daemon.asked().is_empty());
+    assert!(daemon.request_lines().is_empty());
 }

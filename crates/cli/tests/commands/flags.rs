@@ -13,7 +13,7 @@ fn find<'a>(command: &'a Command, path: &str) -> &'a Command {
 }
 
 #[test]
-fn every_flag_of_docker_is_known() {
+fn every_docker_flag_is_accepted() {
     let all = cli::command();
     let mut command = &all;
     let (mut checked, mut missing) = (0, Vec::new());

@@ -13,7 +13,7 @@ mod waits;
 
 use client::Environment;
 use commands::console::Console;
-use daemon::{Answer, Daemon, Request, error, json, start};
+use daemon::{Daemon, MockResponse, Request, error, json, start};
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -36,13 +36,13 @@ impl Output {
     }
 }
 
-struct Ran {
+struct RunResult {
     code: i32,
     out: String,
     err: String,
 }
 
-fn run_at(host: &str, args: &[&str]) -> Ran {
+fn run_at(host: &str, args: &[&str]) -> RunResult {
     let (out, err) = (Output::default(), Output::default());
     let environment = Environment {
         starling_host: Some(host.to_owned()),
@@ -55,19 +55,19 @@ fn run_at(host: &str, args: &[&str]) -> Ran {
         &environment,
         Console::new(out.clone(), err.clone()),
     );
-    Ran {
+    RunResult {
         code,
         out: out.text(),
         err: err.text(),
     }
 }
 
-fn run(daemon: &Daemon, args: &[&str]) -> Ran {
+fn run(daemon: &Daemon, args: &[&str]) -> RunResult {
     run_at(daemon.socket.to_str().unwrap(), args)
 }
 
-fn ok(ran: &Ran) {
-    assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{}", ran.out);
+fn assert_success(cmd: &RunResult) {
+    assert_eq!((cmd.code, cmd.err.as_str()), (0, ""), "{}", cmd.out);
 }
 
 const SERVICE: &str = r#"{"ID":"s1","Version":{"Index":11},"Spec":{"Name":"web","Labels":{"keep":"me"},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1@sha256:aa","Init":false},"ForceUpdate":4},"Mode":{"Replicated":{"Replicas":2}}},"Endpoint":{"Spec":{}}}"#;
@@ -79,13 +79,13 @@ fn create_pins_the_image_and_prints_the_id() {
             r#"{"Descriptor":{"mediaType":"x","digest":"sha256:bb","size":1},"Platforms":[{"architecture":"amd64","os":"linux"}]}"#,
         ),
         "/networks/host?scope=swarm" => json(r#"{"Name":"host","Id":"h0st"}"#),
-        "/services/create" => Answer {
+        "/services/create" => MockResponse {
             status: 201,
             ..json(r#"{"ID":"s1","Warnings":["careful"]}"#)
         },
         other => error(500, other),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &[
             "service",
@@ -99,11 +99,11 @@ fn create_pins_the_image_and_prints_the_id() {
         ],
     );
     assert_eq!(
-        (ran.code, ran.out.as_str(), ran.err.as_str()),
+        (cmd.code, cmd.out.as_str(), cmd.err.as_str()),
         (0, "s1\n", "careful\n")
     );
     assert_eq!(
-        daemon.asked(),
+        daemon.request_lines(),
         [
             "GET /networks/host?scope=swarm",
             "GET /distribution/nginx:latest/json",
@@ -117,66 +117,66 @@ fn create_pins_the_image_and_prints_the_id() {
 }
 
 #[test]
-fn a_registry_that_does_not_answer_is_only_a_warning() {
+fn a_failed_digest_lookup_is_only_a_warning() {
     let daemon = start("unpinned", |request| match request.path.as_str() {
-        "/services/create" => Answer {
+        "/services/create" => MockResponse {
             status: 201,
             ..json(r#"{"ID":"s1","Warnings":null}"#)
         },
         _ => error(404, "no such manifest"),
     });
-    let ran = run(&daemon, &["service", "create", "-d", "nginx"]);
-    assert_eq!((ran.code, ran.out.as_str()), (0, "s1\n"));
-    assert!(ran.err.contains("nginx:latest could not be pinned to a digest (Error response from daemon: no such manifest)"), "{}", ran.err);
-    let asked = daemon.asked().len();
-    ok(&run(
+    let cmd = run(&daemon, &["service", "create", "-d", "nginx"]);
+    assert_eq!((cmd.code, cmd.out.as_str()), (0, "s1\n"));
+    assert!(cmd.err.contains("nginx:latest could not be pinned to a digest (Error response from daemon: no such manifest)"), "{}", cmd.err);
+    let requests = daemon.request_lines().len();
+    assert_success(&run(
         &daemon,
         &["service", "create", "-d", "--no-resolve-image", "nginx"],
     ));
-    assert_eq!(daemon.asked().len(), asked + 1);
+    assert_eq!(daemon.request_lines().len(), requests + 1);
 }
 
 #[test]
-fn credentials_go_only_where_they_are_asked_for() {
+fn credentials_are_sent_only_with_registry_auth() {
     let daemon = start("auth", |request| match request.method.as_str() {
         "GET" if request.path == "/services/web?insertDefaults=false" => json(SERVICE),
         "GET" => error(404, "no such manifest"),
         _ => json(r#"{"ID":"s1","Warnings":null}"#),
     });
-    ok(&run(&daemon, &["service", "update", "-d", "web"]));
-    assert!(daemon.with_credentials().is_empty());
+    assert_success(&run(&daemon, &["service", "update", "-d", "web"]));
+    assert!(daemon.authenticated_requests().is_empty());
     run(
         &daemon,
         &["service", "create", "-d", "--with-registry-auth", "nginx"],
     );
     assert_eq!(
-        daemon.with_credentials(),
+        daemon.authenticated_requests(),
         [
             "GET /distribution/nginx:latest/json e30=",
             "POST /services/create e30="
         ]
     );
-    ok(&run(
+    assert_success(&run(
         &daemon,
         &["service", "update", "-d", "--with-registry-auth", "web"],
     ));
     assert_eq!(
-        daemon.asked().last().unwrap(),
+        daemon.request_lines().last().unwrap(),
         "POST /services/s1/update?version=11"
     );
 }
 
 #[test]
-fn force_reads_counts_up_and_writes_back() {
+fn force_increments_force_update() {
     let daemon = start("force", |request| match request.method.as_str() {
         "GET" => json(SERVICE),
         _ => json(r#"{"Warnings":null}"#),
     });
-    let ran = run(&daemon, &["service", "update", "-f", "-d", "web"]);
-    ok(&ran);
-    assert_eq!(ran.out, "web\n");
+    let cmd = run(&daemon, &["service", "update", "-f", "-d", "web"]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "web\n");
     assert_eq!(
-        daemon.asked(),
+        daemon.request_lines(),
         [
             "GET /services/web?insertDefaults=false",
             "POST /services/s1/update?registryAuthFrom=spec&version=11"
@@ -194,33 +194,36 @@ fn scale_and_rollback() {
         "GET" => json(SERVICE),
         _ => json(r#"{"Warnings":null}"#),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "scale", "-d", "web=5", "web=x", "web"],
     );
-    assert_eq!((ran.code, ran.out.as_str()), (1, "web scaled to 5\n"));
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, "web scaled to 5\n"));
     assert!(
-        ran.err.contains("invalid replicas value x")
-            && ran.err.contains("invalid scale specifier 'web'"),
+        cmd.err.contains("invalid replicas value x")
+            && cmd.err.contains("invalid scale specifier 'web'"),
         "{}",
-        ran.err
+        cmd.err
     );
-    assert_eq!(daemon.asked()[1], "POST /services/s1/update?version=11");
+    assert_eq!(
+        daemon.request_lines()[1],
+        "POST /services/s1/update?version=11"
+    );
     assert!(daemon.last_body("POST").contains(r#""Replicas":5"#));
-    ok(&run(
+    assert_success(&run(
         &daemon,
         &["service", "update", "--rollback", "-d", "web"],
     ));
     assert_eq!(
-        daemon.asked().last().unwrap(),
+        daemon.request_lines().last().unwrap(),
         "POST /services/s1/update?rollback=previous&version=11"
     );
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "update", "--rollback", "--replicas", "3", "web"],
     );
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (1, "other flags may not be combined with --rollback\n")
     );
 }
@@ -228,14 +231,14 @@ fn scale_and_rollback() {
 fn converging(
     states: &'static [&'static str],
     last: &'static str,
-) -> impl FnMut(&Request) -> Answer + Send + 'static {
-    let turn = AtomicUsize::new(0);
+) -> impl FnMut(&Request) -> MockResponse + Send + 'static {
+    let poll_count = AtomicUsize::new(0);
     move |request| {
         let path = request.path.as_str();
         match () {
             () if request.method == "POST" => json(r#"{"ID":"s1","Warnings":null}"#),
             () if path.starts_with("/services/") => {
-                let status = if turn.load(Ordering::SeqCst) >= states.len() {
+                let status = if poll_count.load(Ordering::SeqCst) >= states.len() {
                     last
                 } else {
                     ""
@@ -249,7 +252,9 @@ fn converging(
                     path,
                     r#"/tasks?filters={"_up-to-date":{"true":true},"service":{"s1":true}}"#
                 );
-                let state = states[turn.fetch_add(1, Ordering::SeqCst).min(states.len() - 1)];
+                let state = states[poll_count
+                    .fetch_add(1, Ordering::SeqCst)
+                    .min(states.len() - 1)];
                 json(&format!(
                     r#"[{{"ID":"t1","Slot":1,"NodeID":"n1","DesiredState":"running","Status":{{"State":"{state}"}}}}]"#
                 ))
@@ -265,12 +270,12 @@ fn create_waits_until_the_service_runs() {
         "wait",
         converging(&["pending", "running", "running", "running"], ""),
     );
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "create", "--no-resolve-image", "nginx"],
     );
-    ok(&ran);
-    let lines: Vec<&str> = ran
+    assert_success(&cmd);
+    let lines: Vec<&str> = cmd
         .out
         .lines()
         .filter(|line| !line.contains("Waiting"))
@@ -287,12 +292,12 @@ fn create_waits_until_the_service_runs() {
         ]
     );
     let quiet = start("quiet", converging(&["running"], ""));
-    let ran = run(
+    let cmd = run(
         &quiet,
         &["service", "create", "-q", "--no-resolve-image", "nginx"],
     );
-    ok(&ran);
-    assert_eq!(ran.out, "s1\n");
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "s1\n");
 }
 
 #[test]
@@ -304,15 +309,15 @@ fn an_update_that_paused_fails() {
             r#","UpdateStatus":{"State":"paused","Message":"update paused due to failure"}"#,
         ),
     );
-    let ran = run(&daemon, &["service", "update", "--env-add", "A=1", "web"]);
+    let cmd = run(&daemon, &["service", "update", "--env-add", "A=1", "web"]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (1, "service update paused: update paused due to failure\n")
     );
 }
 
 #[test]
-fn a_wait_outlives_a_change_of_leader() {
+fn a_wait_survives_a_leader_change() {
     let failures = AtomicUsize::new(0);
     let mut inner = converging(&["running"], "");
     let daemon = start("leader", move |request| {
@@ -324,7 +329,7 @@ fn a_wait_outlives_a_change_of_leader() {
         }
         inner(request)
     });
-    ok(&run(
+    assert_success(&run(
         &daemon,
         &["service", "create", "-q", "--no-resolve-image", "nginx"],
     ));
@@ -338,7 +343,7 @@ fn frame(stream: u8, text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn logs_say_whose_they_are() {
+fn log_lines_are_prefixed_with_task_and_node() {
     let daemon = start("logs", |request| {
         match request.path.split('?').next().unwrap() {
             "/services/web" => json(&SERVICE.replace("\"Replicas\":2", "\"Replicas\":12")),
@@ -350,9 +355,9 @@ fn logs_say_whose_they_are() {
                     frame(2, &format!("{details}oh\n")),
                 ]
                 .concat();
-                Answer { body, ..json("") }
+                MockResponse { body, ..json("") }
             }
-            "/services/web/logs" => Answer {
+            "/services/web/logs" => MockResponse {
                 body: frame(1, "raw\n"),
                 ..json("")
             },
@@ -361,9 +366,9 @@ fn logs_say_whose_they_are() {
             other => error(404, other),
         }
     });
-    let ran = run(&daemon, &["service", "logs", "--tail", "5", "web"]);
+    let cmd = run(&daemon, &["service", "logs", "--tail", "5", "web"]);
     assert_eq!(
-        (ran.code, ran.out.as_str(), ran.err.as_str()),
+        (cmd.code, cmd.out.as_str(), cmd.err.as_str()),
         (
             0,
             "web.3.t12345678901@h1     | hello world\n",
@@ -372,25 +377,25 @@ fn logs_say_whose_they_are() {
     );
     assert!(
         daemon
-            .asked()
+            .request_lines()
             .contains(&"GET /services/web/logs?stdout=1&stderr=1&tail=5&details=1".to_owned()),
         "{:?}",
-        daemon.asked()
+        daemon.request_lines()
     );
-    let ran = run(&daemon, &["service", "logs", "--raw", "web"]);
-    assert_eq!((ran.code, ran.out.as_str()), (0, "raw\n"));
-    let points = [
+    let cmd = run(&daemon, &["service", "logs", "--raw", "web"]);
+    assert_eq!((cmd.code, cmd.out.as_str()), (0, "raw\n"));
+    let time_range_args = [
         "service", "logs", "--raw", "--since", "5", "--until", "9", "web",
     ];
-    ok(&run(&daemon, &points));
+    assert_success(&run(&daemon, &time_range_args));
     assert!(
-        daemon.asked().contains(
+        daemon.request_lines().contains(
             &"GET /services/web/logs?stdout=1&stderr=1&tail=all&since=5&until=9".to_owned()
         )
     );
-    let ran = run(&daemon, &["service", "logs", "nothing"]);
+    let cmd = run(&daemon, &["service", "logs", "nothing"]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (1, "no such task or service: nothing\n")
     );
 }
@@ -410,30 +415,30 @@ fn nodes() {
             (_, other) => error(404, &format!("node {other} not found")),
         }
     });
-    let ran = run(&daemon, &["node", "ls"]);
-    ok(&ran);
+    let cmd = run(&daemon, &["node", "ls"]);
+    assert_success(&cmd);
     let expected = [
         "ID        HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION",
         "n1 *      w9         Ready     Active         Leader           28.2.2",
         "n2        w10        Down      Drain                           28.2.2",
         "",
     ];
-    assert_eq!(ran.out, expected.join("\n"));
-    ok(&run(
+    assert_eq!(cmd.out, expected.join("\n"));
+    assert_success(&run(
         &daemon,
         &["node", "update", "--label-add", "a=b", "w9"],
     ));
     assert_eq!(
-        daemon.asked().last().unwrap(),
+        daemon.request_lines().last().unwrap(),
         "POST /nodes/n1/update?version=9"
     );
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Labels":{"a":"b"},"Role":"manager","Availability":"active"}"#
     );
-    let ran = run(&daemon, &["node", "rm", "-f", "x", "y"]);
+    let cmd = run(&daemon, &["node", "rm", "-f", "x", "y"]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (
             1,
             "Error response from daemon: node /nodes/x?force=1 not found\nError response from daemon: node /nodes/y?force=1 not found\n"
@@ -455,7 +460,7 @@ fn tasks_of_a_service() {
         "/nodes/n1" => json(r#"{"ID":"n1","Description":{"Hostname":"h1"}}"#),
         other => error(404, other),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &[
             "service",
@@ -467,21 +472,21 @@ fn tasks_of_a_service() {
             "web",
         ],
     );
-    ok(&ran);
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "new|web.1|nginx:1|h1|\nold|web.1|nginx:1|h1|\"task: non-zero exit (1)\"\n"
     );
     assert_eq!(
         daemon
-            .asked()
+            .request_lines()
             .iter()
-            .filter(|asked| asked.contains("/nodes/n1"))
+            .filter(|line| line.contains("/nodes/n1"))
             .count(),
         1
     );
-    let ran = run(&daemon, &["service", "ps", "we"]);
-    assert_eq!((ran.code, ran.err.as_str()), (1, "no such service: we\n"));
+    let cmd = run(&daemon, &["service", "ps", "we"]);
+    assert_eq!((cmd.code, cmd.err.as_str()), (1, "no such service: we\n"));
 }
 
 #[test]
@@ -492,12 +497,12 @@ fn init_prints_warnings() {
         "/nodes/n1" => json(r#"{"ID":"n1"}"#),
         _ => json("{}"),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["swarm", "init", "--advertise-addr", "203.0.113.9"],
     );
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (0, "WARNING: no such address\n")
     );
 }
@@ -517,11 +522,11 @@ fn a_swarm_is_initialized_and_joined() {
             (_, other) => error(404, other),
         }
     });
-    let ran = run(&daemon, &["swarm", "init", "--advertise-addr", "10.0.0.1"]);
-    ok(&ran);
-    assert!(ran.out.starts_with("Swarm initialized: current node (n1) is now a manager.\n\nTo add a worker to this swarm, run the following command:\n\n    starling swarm join --token SWMTKN-1-w 10.0.0.1:2377\n\n"), "{}", ran.out);
+    let cmd = run(&daemon, &["swarm", "init", "--advertise-addr", "10.0.0.1"]);
+    assert_success(&cmd);
+    assert!(cmd.out.starts_with("Swarm initialized: current node (n1) is now a manager.\n\nTo add a worker to this swarm, run the following command:\n\n    starling swarm join --token SWMTKN-1-w 10.0.0.1:2377\n\n"), "{}", cmd.out);
     assert_eq!(
-        daemon.asked(),
+        daemon.request_lines(),
         [
             "POST /swarm/init",
             "GET /info",
@@ -529,27 +534,27 @@ fn a_swarm_is_initialized_and_joined() {
             "GET /swarm"
         ]
     );
-    let ran = run(&daemon, &["swarm", "init", "--force-new-cluster"]);
-    ok(&ran);
+    let cmd = run(&daemon, &["swarm", "init", "--force-new-cluster"]);
+    assert_success(&cmd);
     let text = "This node (n1) is now the only manager of the swarm, with all services,";
-    assert!(ran.out.starts_with(text), "{}", ran.out);
-    let ran = run(
+    assert!(cmd.out.starts_with(text), "{}", cmd.out);
+    let cmd = run(
         &daemon,
         &["swarm", "join-token", "-q", "--rotate", "manager"],
     );
-    ok(&ran);
-    assert_eq!(ran.out, "SWMTKN-1-m\n");
-    assert!(daemon.asked().contains(&"POST /swarm/update?rotateManagerToken=true&rotateManagerUnlockKey=false&rotateWorkerToken=false&version=7".to_owned()));
-    let ran = run(&daemon, &["swarm", "update", "--task-history-limit", "3"]);
-    assert_eq!(ran.out, "Swarm updated.\n");
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "SWMTKN-1-m\n");
+    assert!(daemon.request_lines().contains(&"POST /swarm/update?rotateManagerToken=true&rotateManagerUnlockKey=false&rotateWorkerToken=false&version=7".to_owned()));
+    let cmd = run(&daemon, &["swarm", "update", "--task-history-limit", "3"]);
+    assert_eq!(cmd.out, "Swarm updated.\n");
     assert!(
         daemon
             .last_body("POST")
             .contains(r#""Orchestration":{"TaskHistoryRetentionLimit":3}"#)
     );
-    let ran = run(&daemon, &["swarm", "join", "--token", "x", "1.2.3.4:2377"]);
+    let cmd = run(&daemon, &["swarm", "join", "--token", "x", "1.2.3.4:2377"]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (
             1,
             "Error response from daemon: Timeout was reached before node joined.\n"
@@ -563,11 +568,14 @@ fn a_swarm_is_initialized_and_joined() {
         run(&daemon, &["swarm", "leave", "--force"]).out,
         "Node left the swarm.\n"
     );
-    assert_eq!(daemon.asked().last().unwrap(), "POST /swarm/leave?force=1");
+    assert_eq!(
+        daemon.request_lines().last().unwrap(),
+        "POST /swarm/leave?force=1"
+    );
 }
 
 #[test]
-fn images_come_and_go() {
+fn images_are_loaded_saved_pulled_tagged_and_removed() {
     let daemon = start("images", |request| {
         match (request.method.as_str(), request.path.as_str()) {
             ("POST", "/images/load?quiet=1") if request.body == b"no tar" => json(
@@ -584,7 +592,7 @@ fn images_come_and_go() {
             ("DELETE", "/images/a?force=1") => {
                 json(r#"[{"Untagged":"a:latest"},{"Deleted":"sha256:aa"}]"#)
             }
-            ("POST", "/images/a/tag?repo=localhost:5000/b&tag=2") => Answer {
+            ("POST", "/images/a/tag?repo=localhost:5000/b&tag=2") => MockResponse {
                 status: 201,
                 ..json("")
             },
@@ -594,23 +602,23 @@ fn images_come_and_go() {
     let file = daemon.socket.with_file_name("archive.tar");
     // More than one chunk.
     std::fs::write(&file, vec![7u8; 200_000]).unwrap();
-    let ran = run(&daemon, &["image", "load", "-i", file.to_str().unwrap()]);
-    ok(&ran);
-    assert_eq!(ran.out, "Loaded image: 200000 bytes\n");
+    let cmd = run(&daemon, &["image", "load", "-i", file.to_str().unwrap()]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "Loaded image: 200000 bytes\n");
     std::fs::write(&file, "no tar").unwrap();
-    let ran = run(&daemon, &["load", "-i", file.to_str().unwrap()]);
+    let cmd = run(&daemon, &["load", "-i", file.to_str().unwrap()]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (1, "archive/tar: invalid tar header\n")
     );
-    ok(&run(
+    assert_success(&run(
         &daemon,
         &["save", "-o", file.to_str().unwrap(), "a", "b:1"],
     ));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "the archive");
-    let ran = run(&daemon, &["save", "-o", file.to_str().unwrap(), "nothing"]);
+    let cmd = run(&daemon, &["save", "-o", file.to_str().unwrap(), "nothing"]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (
             1,
             "Error response from daemon: No such image: /images/get?names=nothing\n"
@@ -625,12 +633,12 @@ fn images_come_and_go() {
         run(&daemon, &["rmi", "-f", "a"]).out,
         "Untagged: a:latest\nDeleted: sha256:aa\n"
     );
-    ok(&run(&daemon, &["tag", "a", "localhost:5000/b:2"]));
+    assert_success(&run(&daemon, &["tag", "a", "localhost:5000/b:2"]));
     assert_eq!(run(&daemon, &["load", "-i", "/does/not/exist"]).code, 1);
 }
 
 #[test]
-fn inspect_prints_as_it_came() {
+fn inspect_prints_the_daemons_json() {
     let daemon = start("inspect", |request| match request.path.as_str() {
         "/services/web?insertDefaults=true" => {
             json("{\"ID\":\"s1\",\"Spec\":{\"Name\":\"web\",\"Labels\":{}}}\n")
@@ -641,10 +649,10 @@ fn inspect_prints_as_it_came() {
         }
         other => error(404, &format!("{other} not found")),
     });
-    let ran = run(&daemon, &["service", "inspect", "web"]);
-    ok(&ran);
+    let cmd = run(&daemon, &["service", "inspect", "web"]);
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "[\n    {\n        \"ID\": \"s1\",\n        \"Spec\": {\n            \"Name\": \"web\",\n            \"Labels\": {}\n        }\n    }\n]\n"
     );
     assert_eq!(
@@ -661,115 +669,115 @@ fn inspect_prints_as_it_came() {
         .out,
         "web: {}\n"
     );
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "inspect", "-f", "{{.Spec.Nmae}}", "web"],
     );
-    assert_eq!(ran.code, 1);
+    assert_eq!(cmd.code, 1);
     assert!(
-        ran.err.contains("map has no entry for key \"Nmae\""),
+        cmd.err.contains("map has no entry for key \"Nmae\""),
         "{}",
-        ran.err
+        cmd.err
     );
     assert_eq!(
         run(&daemon, &["inspect", "-f", "{{.ID}}", "t1"]).out,
         "t1\n"
     );
-    let ran = run(&daemon, &["inspect", "nothing"]);
+    let cmd = run(&daemon, &["inspect", "nothing"]);
     assert_eq!(
-        (ran.code, ran.out.as_str(), ran.err.as_str()),
+        (cmd.code, cmd.out.as_str(), cmd.err.as_str()),
         (1, "[]\n", "Error: No such object: nothing\n")
     );
 }
 
 #[test]
-fn events_are_lines() {
+fn events_are_printed_one_per_line() {
     let daemon = start("events", |_| {
         json(
             "{\"Type\":\"node\",\"Action\":\"update\",\"Actor\":{\"ID\":\"n1\",\"Attributes\":{\"name\":\"h1\"}},\"time\":1}\n{\"Type\":\"node\",\"Action\":\"remove\",\"Actor\":{\"ID\":\"n1\",\"Attributes\":{}},\"time\":2}",
         )
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["events", "--filter", "type=node", "--until", "5"],
     );
-    ok(&ran);
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "1970-01-01T00:00:01.000000000Z node update n1 (name=h1)\n1970-01-01T00:00:02.000000000Z node remove n1\n"
     );
     assert_eq!(
-        daemon.asked(),
+        daemon.request_lines(),
         [r#"GET /events?filters={"type":{"node":true}}&until=5"#]
     );
 }
 
 #[test]
-fn a_connection_that_was_closed_is_opened_again() {
+fn a_closed_connection_is_reopened() {
     let daemon = start("hangup", |request| match request.path.as_str() {
-        "/nodes" => Answer {
+        "/nodes" => MockResponse {
             hang_up: true,
             ..json(r#"[{"ID":"n1"}]"#)
         },
-        _ => Answer {
+        _ => MockResponse {
             hang_up: true,
             ..json(r#"{"Swarm":{"NodeID":"n1"}}"#)
         },
     });
-    let ran = run(&daemon, &["node", "ls", "--format", "{{.ID}} {{.Self}}"]);
-    ok(&ran);
-    assert_eq!(ran.out, "n1 true\n");
+    let cmd = run(&daemon, &["node", "ls", "--format", "{{.ID}} {{.Self}}"]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "n1 true\n");
 }
 
 #[test]
 fn without_a_daemon() {
-    let ran = run_at("unix:///does/not/exist.sock", &["service", "ls"]);
-    assert_eq!(ran.code, 1);
-    assert!(ran.err.starts_with("Cannot connect to the Starling daemon at unix:///does/not/exist.sock. Is `starling daemon` running?"), "{}", ran.err);
-    let ran = run_at(
+    let cmd = run_at("unix:///does/not/exist.sock", &["service", "ls"]);
+    assert_eq!(cmd.code, 1);
+    assert!(cmd.err.starts_with("Cannot connect to the Starling daemon at unix:///does/not/exist.sock. Is `starling daemon` running?"), "{}", cmd.err);
+    let cmd = run_at(
         "unix:///does/not/exist.sock",
         &["version", "--format", "{{.Client.DefaultAPIVersion}}"],
     );
-    assert_eq!((ran.code, ran.out.as_str()), (1, "1.50\n"));
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, "1.50\n"));
     assert!(run_at("npipe://x", &["ps"]).err.contains("unable to parse"));
 }
 
 #[test]
-fn refusals_are_passed_on() {
+fn daemon_errors_are_printed() {
     let daemon = start("refusals", |request| match request.method.as_str() {
         "GET" => json("{\"ID\":"),
         _ => error(501, "ContainerSpec.Secrets is not implemented"),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "create", "-d", "--no-resolve-image", "nginx"],
     );
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (
             1,
             "Error response from daemon: ContainerSpec.Secrets is not implemented\n"
         )
     );
-    let ran = run(&daemon, &["service", "ls"]);
-    assert_eq!(ran.code, 1);
+    let cmd = run(&daemon, &["service", "ls"]);
+    assert_eq!(cmd.code, 1);
     assert!(
-        ran.err
+        cmd.err
             .starts_with("cannot read the daemon's response to /services: invalid JSON"),
         "{}",
-        ran.err
+        cmd.err
     );
-    let ran = run(&daemon, &["service", "inspect", "--pretty", "-f", "x", "x"]);
+    let cmd = run(&daemon, &["service", "inspect", "--pretty", "-f", "x", "x"]);
     assert!(
-        ran.err.starts_with("--format is incompatible"),
+        cmd.err.starts_with("--format is incompatible"),
         "{}",
-        ran.err
+        cmd.err
     );
     assert_eq!(run(&daemon, &["service", "rm", ""]).code, 1);
 }
 
 #[test]
-fn typing_errors_are_answered_with_what_was_meant() {
+fn typos_get_suggestions() {
     let refused = |args: &[&str]| {
         cli::command()
             .try_get_matches_from(std::iter::once(&"starling").chain(args))
@@ -780,11 +788,11 @@ fn typing_errors_are_answered_with_what_was_meant() {
     assert!(refused(&["service", "creat", "x"]).contains("'create'"));
     assert!(refused(&["deamon"]).contains("'daemon'"));
     assert!(refused(&["service", "create", "--replica", "2", "x"]).contains("'--replicas'"));
-    let ran = run_at("/nowhere", &["daemon", "--data-root", "/x"]);
-    assert_eq!(ran.code, 1);
+    let cmd = run_at("/nowhere", &["daemon", "--data-root", "/x"]);
+    assert_eq!(cmd.code, 1);
     assert!(
-        ran.err.contains("flags must follow its name"),
+        cmd.err.contains("flags must follow its name"),
         "{}",
-        ran.err
+        cmd.err
     );
 }

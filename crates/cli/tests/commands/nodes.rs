@@ -1,19 +1,19 @@
 //! Drains, tokens, volumes, events.
 
-use super::daemon::{Answer, error, json, start};
-use super::{ok, run};
+use super::daemon::{MockResponse, error, json, start};
+use super::{assert_success, run};
 
 const NODE: &str = r#"{"ID":"n1","Version":{"Index":9},"Spec":{"Labels":{},"Role":"worker","Availability":"active"},"Description":{"Hostname":"w1"}}"#;
 
 #[test]
 fn a_drain_waits_until_the_tasks_are_gone() {
-    let mut looks = 0;
+    let mut polls = 0;
     let daemon = start("drain", move |request| match request.path.as_str() {
         "/nodes/w1" => json(NODE),
         "/services/s1" => json(r#"{"ID":"s1","Spec":{"Name":"web"}}"#),
         r#"/tasks?filters={"node":{"n1":true}}"# => {
-            looks += 1;
-            let state = if looks < 3 { "running" } else { "shutdown" };
+            polls += 1;
+            let state = if polls < 3 { "running" } else { "shutdown" };
             json(&format!(
                 r#"[{{"ID":"t1","ServiceID":"s1","Slot":2,"NodeID":"n1","DesiredState":"running","Status":{{"State":"{state}"}}}}]"#
             ))
@@ -24,13 +24,13 @@ fn a_drain_waits_until_the_tasks_are_gone() {
         _ => json(""),
     });
     let args = "node drain --wait --parallelism 1 --order start-first w1";
-    let ran = run(&daemon, &args.split(' ').collect::<Vec<_>>());
-    ok(&ran);
+    let cmd = run(&daemon, &args.split(' ').collect::<Vec<_>>());
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "w1\nw1: 1 tasks left\nweb.2: its successor is pending: no suitable node\nw1: drained\nweb.2: left\n"
     );
-    assert_eq!(daemon.asked()[1], "POST /nodes/n1/update?version=9");
+    assert_eq!(daemon.request_lines()[1], "POST /nodes/n1/update?version=9");
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Labels":{},"Role":"worker","Availability":"drain","Starling":{"Drain":{"Parallelism":1,"Order":"start-first"}}}"#
@@ -38,7 +38,7 @@ fn a_drain_waits_until_the_tasks_are_gone() {
 }
 
 #[test]
-fn a_drain_that_takes_too_long_says_what_is_left() {
+fn a_drain_timeout_lists_the_remaining_tasks() {
     let daemon = start("slow-drain", |request| match request.path.as_str() {
         "/nodes/w1" => json(NODE),
         "/services/s1" => json(r#"{"ID":"s1","Spec":{"Name":"web"}}"#),
@@ -48,13 +48,13 @@ fn a_drain_that_takes_too_long_says_what_is_left() {
         path if path.starts_with("/tasks") => json("[]"),
         _ => json(""),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["node", "drain", "--wait", "--timeout", "1ms", "w1"],
     );
-    assert_eq!(ran.code, 1);
+    assert_eq!(cmd.code, 1);
     assert_eq!(
-        ran.err,
+        cmd.err,
         "timed out with 1 task remaining; the drain continues\n  web.2: stopping (running)\n"
     );
     // Without flags it is Docker's drain.
@@ -65,7 +65,7 @@ fn a_drain_that_takes_too_long_says_what_is_left() {
 }
 
 #[test]
-fn nodes_change() {
+fn node_role_and_availability_are_updated() {
     let drained = NODE.replace(
         r#""Availability":"active""#,
         r#""Availability":"drain","Starling":{"Drain":{"Parallelism":1}}"#,
@@ -77,27 +77,27 @@ fn nodes_change() {
         path if path.starts_with("/nodes/n1/update") => json(""),
         other => error(404, other),
     });
-    ok(&run(&daemon, &["node", "activate", "w2"]));
+    assert_success(&run(&daemon, &["node", "activate", "w2"]));
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Labels":{},"Role":"worker","Availability":"active","Starling":{"Drain":null}}"#
     );
-    let ran = run(&daemon, &["node", "promote", "w1"]);
-    assert_eq!(ran.out, "Node w1 promoted to a manager in the swarm.\n");
-    let ran = run(&daemon, &["node", "demote", "w1"]);
-    assert_eq!(ran.out, "Node w1 is already a worker.\n");
-    let ran = run(&daemon, &["node", "drain", "--dry-run", "w1"]);
-    ok(&ran);
+    let cmd = run(&daemon, &["node", "promote", "w1"]);
+    assert_eq!(cmd.out, "Node w1 promoted to a manager in the swarm.\n");
+    let cmd = run(&daemon, &["node", "demote", "w1"]);
+    assert_eq!(cmd.out, "Node w1 is already a worker.\n");
+    let cmd = run(&daemon, &["node", "drain", "--dry-run", "w1"]);
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "Plan for a drain of w1; nothing was changed.\n\nTasks:\n  0 to replace, 0 to move, 0 to start, 0 to stop, 0 without a node, 4 unchanged\n"
     );
-    let ran = run(&daemon, &["node", "inspect", "--pretty", "w1"]);
-    ok(&ran);
+    let cmd = run(&daemon, &["node", "inspect", "--pretty", "w1"]);
+    assert_success(&cmd);
     assert!(
-        ran.out.contains("\nHostname:              \tw1\n"),
+        cmd.out.contains("\nHostname:              \tw1\n"),
         "{}",
-        ran.out
+        cmd.out
     );
 }
 
@@ -105,7 +105,7 @@ fn nodes_change() {
 fn tokens_with_labels() {
     let daemon = start("tokens", |request| {
         match (request.method.as_str(), request.path.as_str()) {
-            ("POST", "/swarm/tokens") => Answer {
+            ("POST", "/swarm/tokens") => MockResponse {
                 status: 201,
                 ..json(r#"{"Name":"rack7","Token":"SWMTKN-1-x"}"#)
             },
@@ -114,7 +114,7 @@ fn tokens_with_labels() {
             ("GET", "/swarm") => json(
                 r#"{"ID":"c","Starling":{"Tokens":[{"Name":"rack7","Role":"worker","Labels":{"rack":"7"},"Token":"SWMTKN-1-x"}]}}"#,
             ),
-            ("DELETE", "/swarm/tokens/rack7") => Answer {
+            ("DELETE", "/swarm/tokens/rack7") => MockResponse {
                 status: 204,
                 ..json("")
             },
@@ -122,10 +122,10 @@ fn tokens_with_labels() {
         }
     });
     let create = "swarm token create rack7 --role worker --label rack=7";
-    let ran = run(&daemon, &create.split(' ').collect::<Vec<_>>());
-    ok(&ran);
+    let cmd = run(&daemon, &create.split(' ').collect::<Vec<_>>());
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "To add a worker to this swarm, run the following command:\n\n    starling swarm join --token SWMTKN-1-x 10.0.0.1:2377\n\n"
     );
     assert_eq!(
@@ -140,15 +140,15 @@ fn tokens_with_labels() {
         run(&daemon, &["swarm", "token", "rm", "rack7"]).out,
         "rack7\n"
     );
-    let ran = run(&daemon, &["swarm", "update"]);
-    assert!(ran.err.starts_with("nothing to change"), "{}", ran.err);
+    let cmd = run(&daemon, &["swarm", "update"]);
+    assert!(cmd.err.starts_with("nothing to change"), "{}", cmd.err);
 }
 
 #[test]
 fn volumes() {
     let daemon = start("volumes", |request| {
         match (request.method.as_str(), request.path.as_str()) {
-            ("POST", "/volumes/create") => Answer {
+            ("POST", "/volumes/create") => MockResponse {
                 status: 201,
                 ..json(
                     r#"{"Name":"data","Driver":"local","Labels":null,"Options":null,"Scope":"local"}"#,
@@ -157,7 +157,7 @@ fn volumes() {
             ("GET", "/volumes" | "/volumes?claims=1") => json(
                 r#"{"Volumes":[{"Name":"data","Driver":"local","Labels":null,"Options":null,"Scope":"local"}],"Warnings":null}"#,
             ),
-            ("DELETE", "/volumes/data?force=1") => Answer {
+            ("DELETE", "/volumes/data?force=1") => MockResponse {
                 status: 204,
                 ..json("")
             },
@@ -189,7 +189,7 @@ fn volumes() {
 }
 
 #[test]
-fn events_go_on_at_an_index() {
+fn events_resume_from_an_index() {
     let daemon = start("index", |request| match request.path.as_str() {
         "/events?sinceIndex=7" => json(
             r#"{"Type":"node","Action":"update","Actor":{"ID":"n1","Attributes":{}},"time":1,"Starling":{"Index":8}}"#,
@@ -197,13 +197,13 @@ fn events_go_on_at_an_index() {
         _ => error(410, "events before index 4000 are gone: begin at 4000"),
     });
     let format = "{{.Starling.Index}} {{.Action}}";
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["events", "--since-index", "7", "--format", format],
     );
-    ok(&ran);
-    assert_eq!(ran.out, "8 update\n");
-    let ran = run(&daemon, &["events", "--since-index", "1"]);
-    assert_eq!(ran.code, 1);
-    assert!(ran.err.contains("begin at 4000"), "{}", ran.err);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "8 update\n");
+    let cmd = run(&daemon, &["events", "--since-index", "1"]);
+    assert_eq!(cmd.code, 1);
+    assert!(cmd.err.contains("begin at 4000"), "{}", cmd.err);
 }

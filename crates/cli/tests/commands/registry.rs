@@ -1,7 +1,7 @@
 //! Credentials are verified by the daemon, stored where Docker stores them, and sent only where needed.
 
 use super::daemon::{Daemon, error, json, start};
-use super::{ok, run};
+use super::{assert_success, run};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
@@ -37,7 +37,7 @@ fn registry(name: &str) -> Daemon {
 }
 
 #[test]
-fn login_keeps_what_the_registry_takes() {
+fn login_stores_only_accepted_credentials() {
     let (daemon, home) = (registry("login"), directory("keep"));
     let config = home.to_str().unwrap();
     let login = |password: &str| {
@@ -50,7 +50,7 @@ fn login_keeps_what_the_registry_takes() {
     let wrong = login("wrong");
     assert_eq!((wrong.code, wrong.out.as_str()), (1, ""));
     assert!(wrong.err.contains("incorrect username or password"));
-    assert!(!home.exists(), "something was kept");
+    assert!(!home.exists(), "a failed login stored credentials");
     let right = login("right");
     assert_eq!((right.code, right.out.as_str()), (0, "Login Succeeded\n"));
     assert!(right.err.contains("stored unencrypted"), "{}", right.err);
@@ -69,7 +69,7 @@ fn login_keeps_what_the_registry_takes() {
     assert!(text.contains(r#""identitytoken": "t0k""#), "{text}");
     assert!(text.contains(r#""auth": "YW5uOg==""#), "{text}");
     let logout = run(&daemon, &["--config", config, "logout", "r.example:5000"]);
-    ok(&logout);
+    assert_success(&logout);
     assert!(
         !std::fs::read_to_string(&file)
             .unwrap()
@@ -86,14 +86,14 @@ fn a_private_image_is_looked_up_with_credentials_and_a_warning() {
     let file = r#"{"auths":{"r.example":{"auth":"YW5uOnJpZ2h0"}}}"#;
     std::fs::write(home.join("config.json"), file).unwrap();
     let create = ["--config", config, "service", "create", "-d"];
-    let ran = run(&daemon, &[&create[..], &["r.example/a:1"]].concat());
-    assert_eq!((ran.code, ran.out.as_str()), (0, "s1\n"));
-    assert!(ran.err.contains("add --with-registry-auth"), "{}", ran.err);
-    let asked = daemon.with_credentials();
-    assert_eq!(asked.len(), 1, "{asked:?}");
-    assert!(asked[0].starts_with("GET /distribution/r.example/a:1/json"));
+    let cmd = run(&daemon, &[&create[..], &["r.example/a:1"]].concat());
+    assert_eq!((cmd.code, cmd.out.as_str()), (0, "s1\n"));
+    assert!(cmd.err.contains("add --with-registry-auth"), "{}", cmd.err);
+    let requests = daemon.authenticated_requests();
+    assert_eq!(requests.len(), 1, "{requests:?}");
+    assert!(requests[0].starts_with("GET /distribution/r.example/a:1/json"));
     let flag = ["--with-registry-auth", "r.example/a:1"];
-    ok(&run(&daemon, &[&create[..], &flag].concat()));
-    assert_eq!(daemon.with_credentials().len(), 3);
+    assert_success(&run(&daemon, &[&create[..], &flag].concat()));
+    assert_eq!(daemon.authenticated_requests().len(), 3);
     std::fs::remove_dir_all(&home).unwrap();
 }

@@ -1,18 +1,18 @@
 //! Starling's extensions to services, and secrets and configs.
 
-use super::daemon::{Answer, error, json, start};
-use super::{SERVICE, ok, run};
+use super::daemon::{MockResponse, error, json, start};
+use super::{SERVICE, assert_success, run};
 
 const PLAN: &str = r#"{"Version":11,"Diff":[{"Path":"TaskTemplate.ContainerSpec.Image","Old":"nginx:1","New":"nginx:2"}],"Start":[{"Service":"s1","ServiceName":"web","Slot":3,"NodeID":"n2"}],"Stop":[],"Replace":[{"Old":{"Service":"s1","ServiceName":"web","Slot":1,"TaskID":"t1","NodeID":"n1"},"NewNodeID":"n1"},{"Old":{"Service":"s1","ServiceName":"web","Slot":2,"TaskID":"t2","NodeID":"n1"},"NewNodeID":"n2"}],"Unplaced":[{"ServiceName":"web","Slot":4,"Reason":"no suitable node (insufficient resources on 2 nodes)"}],"Unchanged":2,"Notes":["the update would pause"]}"#;
 
-fn node(id: &str) -> Answer {
+fn node(id: &str) -> MockResponse {
     json(&format!(
         r#"{{"ID":"{id}","Description":{{"Hostname":"host-{id}"}}}}"#
     ))
 }
 
 #[test]
-fn a_plan_changes_nothing_and_says_everything() {
+fn a_dry_run_prints_the_full_plan() {
     let daemon = start("plan", |request| match request.path.as_str() {
         "/services/web?insertDefaults=false" => json(SERVICE),
         "/nodes/n1" => node("n1"),
@@ -21,10 +21,10 @@ fn a_plan_changes_nothing_and_says_everything() {
         other => error(500, other),
     });
     let args = ["service", "update", "--env-add", "A=1", "--dry-run", "web"];
-    let ran = run(&daemon, &args);
+    let cmd = run(&daemon, &args);
     // A pipeline can stop here.
     let end = (3, "1 task would find no node\n");
-    assert_eq!((ran.code, ran.err.as_str()), end);
+    assert_eq!((cmd.code, cmd.err.as_str()), end);
     let expected = [
         "Plan for an update of web; nothing was changed.",
         "",
@@ -44,17 +44,17 @@ fn a_plan_changes_nothing_and_says_everything() {
         "To apply this only if the service has not changed since, run the same command with --if-version 11 instead of --dry-run. Task placement also depends on nodes and other services, which may change.",
         "",
     ];
-    assert_eq!(ran.out, expected.join("\n"));
+    assert_eq!(cmd.out, expected.join("\n"));
     assert_eq!(
-        daemon.asked()[1],
+        daemon.request_lines()[1],
         "POST /services/s1/update?registryAuthFrom=spec&dryRun=1&version=11"
     );
-    let ran = run(
+    let cmd = run(
         &daemon,
         &[&args[..5], &["--format", "json", "web"]].concat(),
     );
-    assert_eq!(ran.out, format!("{PLAN}\n"));
-    let ran = run(
+    assert_eq!(cmd.out, format!("{PLAN}\n"));
+    let cmd = run(
         &daemon,
         &[
             &args[..5],
@@ -62,48 +62,48 @@ fn a_plan_changes_nothing_and_says_everything() {
         ]
         .concat(),
     );
-    assert_eq!(ran.out, "2 2\n");
+    assert_eq!(cmd.out, "2 2\n");
     let create = ["service", "create", "--dry-run", "--no-resolve-image", "a"];
-    let ran = run(&daemon, &create);
+    let cmd = run(&daemon, &create);
     assert!(
-        ran.out.starts_with("Plan for a new service;"),
+        cmd.out.starts_with("Plan for a new service;"),
         "{}",
-        ran.out
+        cmd.out
     );
     assert!(
         daemon
-            .asked()
+            .request_lines()
             .contains(&"POST /services/create?dryRun=1".to_owned())
     );
 }
 
 #[test]
-fn an_update_that_comes_too_late_does_nothing() {
+fn if_version_refuses_a_stale_update() {
     let daemon = start("if-version", |request| match request.method.as_str() {
         "GET" => json(SERVICE),
         _ => json(r#"{"Warnings":null}"#),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "update", "-d", "--if-version", "10", "web"],
     );
-    assert_eq!(ran.code, 1);
+    assert_eq!(cmd.code, 1);
     assert!(
-        ran.err.starts_with(
+        cmd.err.starts_with(
             "service web changed since version 10, it is at version 11 now: nothing was changed"
         ),
         "{}",
-        ran.err
+        cmd.err
     );
-    assert_eq!(daemon.asked().len(), 1);
-    ok(&run(
+    assert_eq!(daemon.request_lines().len(), 1);
+    assert_success(&run(
         &daemon,
         &["service", "update", "-d", "--if-version", "11", "web"],
     ));
 }
 
 #[test]
-fn own_flags_become_our_part_of_the_spec() {
+fn extension_flags_fill_the_starling_field() {
     let daemon = start("own", |request| match request.path.as_str() {
         r#"/secrets?filters={"name":{"db":true}}"# => {
             json(r#"[{"ID":"x1","Spec":{"Name":"db2"}},{"ID":"x2","Spec":{"Name":"db"}}]"#)
@@ -129,20 +129,20 @@ fn own_flags_become_our_part_of_the_spec() {
         "2m",
         "--auto-rebalance",
     ];
-    ok(&run(&daemon, &create(&flags)));
+    assert_success(&run(&daemon, &create(&flags)));
     let body = daemon.last_body("POST");
-    let ours = r#""Starling":{"ProgressDeadline":120000000000,"AutoRebalance":true,"Devices":[{"HostPath":"/dev/fuse","ContainerPath":"/dev/f","Permissions":"rw"}],"Privileged":true,"SecretEnv":[{"SecretID":"x2","SecretName":"db","Variable":"PGPASSWORD"}]}}"#;
-    assert!(body.ends_with(ours), "{body}");
-    ok(&run(&daemon, &create(&["--secret", "db"])));
+    let extensions = r#""Starling":{"ProgressDeadline":120000000000,"AutoRebalance":true,"Devices":[{"HostPath":"/dev/fuse","ContainerPath":"/dev/f","Permissions":"rw"}],"Privileged":true,"SecretEnv":[{"SecretID":"x2","SecretName":"db","Variable":"PGPASSWORD"}]}}"#;
+    assert!(body.ends_with(extensions), "{body}");
+    assert_success(&run(&daemon, &create(&["--secret", "db"])));
     let file = r#""Secrets":[{"File":{"Name":"db","UID":"0","GID":"0","Mode":292},"SecretID":"x2","SecretName":"db"}]"#;
     assert!(daemon.last_body("POST").contains(file));
-    let ran = run(&daemon, &create(&["--secret", "nothing"]));
+    let cmd = run(&daemon, &create(&["--secret", "nothing"]));
     assert!(
-        ran.err.starts_with("secret not found: nothing"),
+        cmd.err.starts_with("secret not found: nothing"),
         "{}",
-        ran.err
+        cmd.err
     );
-    let ran = run(
+    let cmd = run(
         &daemon,
         &create(&[
             "--secret",
@@ -151,13 +151,13 @@ fn own_flags_become_our_part_of_the_spec() {
             "source=db,target=a",
         ]),
     );
-    assert_eq!(ran.err, "duplicate secret target for db not allowed\n");
-    let ran = run(&daemon, &create(&["--credential-spec", "file://x"]));
-    assert!(ran.err.contains("Windows accounts"), "{}", ran.err);
+    assert_eq!(cmd.err, "duplicate secret target for db not allowed\n");
+    let cmd = run(&daemon, &create(&["--credential-spec", "file://x"]));
+    assert!(cmd.err.contains("Windows accounts"), "{}", cmd.err);
 }
 
 #[test]
-fn back_to_any_revision() {
+fn rollback_accepts_any_revision() {
     let daemon = start("revisions", |request| match request.path.as_str() {
         "/services/web/history" => json(
             r#"[{"Number":1,"CreatedAt":"2026-11-21T10:00:00Z","Cause":"create","Spec":{"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1@sha256:aa"}}}},{"Number":2,"CreatedAt":"2026-11-21T10:05:00Z","Cause":"failed update","Spec":{"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1"}}}}]"#,
@@ -167,34 +167,34 @@ fn back_to_any_revision() {
         _ => json(r#"{"Warnings":null}"#),
     });
     let format = "{{.Number}}{{if .Current}}*{{end}} {{.Cause}} {{.Image}}";
-    let ran = run(&daemon, &["service", "history", "--format", format, "web"]);
-    ok(&ran);
-    assert_eq!(ran.out, "1 create nginx:1\n2* failed update nginx:1\n");
-    let ran = run(&daemon, &["service", "rollback", "-d", "--to", "1", "web"]);
-    let said = "web goes back to revision 1 (nginx:1)\n";
+    let cmd = run(&daemon, &["service", "history", "--format", format, "web"]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "1 create nginx:1\n2* failed update nginx:1\n");
+    let cmd = run(&daemon, &["service", "rollback", "-d", "--to", "1", "web"]);
+    let notice = "web goes back to revision 1 (nginx:1)\n";
     assert_eq!(
-        (ran.code, ran.out.as_str(), ran.err.as_str()),
-        (0, "web\n", said)
+        (cmd.code, cmd.out.as_str(), cmd.err.as_str()),
+        (0, "web\n", notice)
     );
     assert_eq!(
-        daemon.asked().last().unwrap(),
+        daemon.request_lines().last().unwrap(),
         "POST /services/s1/update?rollback=previous&revision=1&version=11"
     );
-    let ran = run(&daemon, &["service", "rollback", "--dry-run", "web"]);
+    let cmd = run(&daemon, &["service", "rollback", "--dry-run", "web"]);
     assert!(
-        ran.out
+        cmd.out
             .starts_with("Plan for a rollback of web; nothing was changed.\n"),
         "{}",
-        ran.out
+        cmd.out
     );
     assert_eq!(
-        daemon.asked().last().unwrap(),
+        daemon.request_lines().last().unwrap(),
         "POST /services/s1/update?rollback=previous&dryRun=1&version=11"
     );
 }
 
 #[test]
-fn stopped_and_started() {
+fn stop_saves_the_replica_count_and_start_restores_it() {
     let stopped = SERVICE.replace(
         r#""Mode":{"Replicated":{"Replicas":2}}"#,
         r#""Mode":{"Replicated":{"Replicas":0}},"Starling":{"Stopped":{"Replicas":2}}"#,
@@ -207,29 +207,29 @@ fn stopped_and_started() {
         ),
         _ => json(r#"{"Warnings":null}"#),
     });
-    let ran = run(&daemon, &["service", "stop", "web"]);
-    ok(&ran);
-    assert_eq!(ran.out, "web\nstopping: 0 tasks left\n");
+    let cmd = run(&daemon, &["service", "stop", "web"]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "web\nstopping: 0 tasks left\n");
     let body = daemon.last_body("POST");
-    let ends = r#""Mode":{"Replicated":{"Replicas":0}},"Starling":{"Stopped":{"Replicas":2}}}"#;
-    assert!(body.ends_with(ends), "{body}");
-    let ran = run(&daemon, &["service", "stop", "off"]);
-    assert_eq!(ran.out, "off is already stopped\n");
-    ok(&run(&daemon, &["service", "start", "-d", "off"]));
+    let suffix = r#""Mode":{"Replicated":{"Replicas":0}},"Starling":{"Stopped":{"Replicas":2}}}"#;
+    assert!(body.ends_with(suffix), "{body}");
+    let cmd = run(&daemon, &["service", "stop", "off"]);
+    assert_eq!(cmd.out, "off is already stopped\n");
+    assert_success(&run(&daemon, &["service", "start", "-d", "off"]));
     let body = daemon.last_body("POST");
-    let ends = r#""Mode":{"Replicated":{"Replicas":2}},"Starling":{"Stopped":null}}"#;
-    assert!(body.ends_with(ends), "{body}");
-    let ran = run(&daemon, &["service", "start", "web"]);
-    assert_eq!(ran.out, "web is not stopped\n");
-    ok(&run(&daemon, &["service", "scale", "-d", "off=5"]));
+    let suffix = r#""Mode":{"Replicated":{"Replicas":2}},"Starling":{"Stopped":null}}"#;
+    assert!(body.ends_with(suffix), "{body}");
+    let cmd = run(&daemon, &["service", "start", "web"]);
+    assert_eq!(cmd.out, "web is not stopped\n");
+    assert_success(&run(&daemon, &["service", "scale", "-d", "off=5"]));
     let body = daemon.last_body("POST");
-    let ends = r#""Mode":{"Replicated":{"Replicas":5}},"Starling":{"Stopped":null}}"#;
-    assert!(body.ends_with(ends), "{body}");
+    let suffix = r#""Mode":{"Replicated":{"Replicas":5}},"Starling":{"Stopped":null}}"#;
+    assert!(body.ends_with(suffix), "{body}");
 }
 
 #[test]
 fn single_tasks_are_replaced() {
-    let mut looks = 0;
+    let mut polls = 0;
     let daemon = start("restart", move |request| {
         let path = request.path.as_str();
         match () {
@@ -240,8 +240,8 @@ fn single_tasks_are_replaced() {
                 r#"{"ID":"s1","Spec":{"Name":"web","Mode":{"Replicated":{"Replicas":1}},"UpdateConfig":{"Monitor":1}},"UpdateStatus":{"State":"paused","Message":"old"}}"#,
             ),
             () if path.starts_with("/tasks?") => {
-                looks += 1;
-                let id = if looks < 3 { "t1" } else { "t2" };
+                polls += 1;
+                let id = if polls < 3 { "t1" } else { "t2" };
                 json(&format!(
                     r#"[{{"ID":"{id}","Slot":1,"NodeID":"n1","DesiredState":"running","Status":{{"State":"running"}}}}]"#
                 ))
@@ -249,13 +249,13 @@ fn single_tasks_are_replaced() {
             () => json(r#"[{"ID":"n1","Status":{"State":"ready"}}]"#),
         }
     });
-    let ran = run(&daemon, &["service", "restart", "--task", "t1"]);
-    ok(&ran);
-    assert_eq!(daemon.asked()[1], "POST /services/s1/restart");
+    let cmd = run(&daemon, &["service", "restart", "--task", "t1"]);
+    assert_success(&cmd);
+    assert_eq!(daemon.request_lines()[1], "POST /services/s1/restart");
     assert_eq!(daemon.last_body("POST"), r#"{"Tasks":["t1"]}"#);
-    let asked = daemon.asked();
-    let looks = asked.iter().filter(|asked| asked.contains("/tasks?"));
-    assert!(looks.count() >= 3, "{asked:?}");
+    let requests = daemon.request_lines();
+    let polls = requests.iter().filter(|line| line.contains("/tasks?"));
+    assert!(polls.count() >= 3, "{requests:?}");
 }
 
 #[test]
@@ -269,15 +269,15 @@ fn rebalance_shows_what_moves() {
         ),
         _ => json(r#"{"Moves":[]}"#),
     });
-    let ran = run(&daemon, &["service", "rebalance", "--dry-run", "web"]);
-    ok(&ran);
+    let cmd = run(&daemon, &["service", "rebalance", "--dry-run", "web"]);
+    assert_success(&cmd);
     assert_eq!(
-        ran.out,
+        cmd.out,
         "TASK      ID        FROM      TO\nweb.1     t1        host-n1   host-n2\nNothing was moved.\n"
     );
     assert_eq!(daemon.last_body("POST"), r#"{"Services":["s1"]}"#);
-    let ran = run(&daemon, &["service", "rebalance"]);
-    assert!(ran.out.starts_with("Nothing to move"), "{}", ran.out);
+    let cmd = run(&daemon, &["service", "rebalance"]);
+    assert!(cmd.out.starts_with("Nothing to move"), "{}", cmd.out);
 }
 
 #[test]
@@ -287,14 +287,14 @@ fn an_update_that_was_rolled_back_has_failed() {
             r#"{{"ID":"s1","Version":{{"Index":1}},"Spec":{{"Name":"web","TaskTemplate":{{"ForceUpdate":0}},"Mode":{{"Replicated":{{"Replicas":1}}}},"UpdateConfig":{{"Monitor":1}}}},"UpdateStatus":{status}}}"#
         )
     };
-    let mut looks = 0;
+    let mut polls = 0;
     let daemon = start("rolled-back", move |request| {
         let path = request.path.as_str();
         match () {
             () if request.method == "POST" => json(r#"{"Warnings":null}"#),
             () if path.starts_with("/services/") => {
-                looks += 1;
-                json(&service(if looks < 4 {
+                polls += 1;
+                json(&service(if polls < 4 {
                     r#"{"State":"rollback_started","Message":"update rolled back due to failure or early termination of task t1"}"#
                 } else {
                     r#"{"State":"rollback_completed","Message":"rollback completed"}"#
@@ -306,28 +306,28 @@ fn an_update_that_was_rolled_back_has_failed() {
             () => json(r#"[{"ID":"n1","Status":{"State":"ready"}}]"#),
         }
     });
-    let ran = run(&daemon, &["service", "update", "--env-add", "A=1", "web"]);
-    assert_eq!(ran.code, 1);
+    let cmd = run(&daemon, &["service", "update", "--env-add", "A=1", "web"]);
+    assert_eq!(cmd.code, 1);
     assert_eq!(
-        ran.err,
+        cmd.err,
         "service update rolled back: update rolled back due to failure or early termination of task t1 (the spec that failed: starling service history web)\n"
     );
     assert!(
-        ran.out
+        cmd.out
             .contains("rollback: update rolled back due to failure")
-            && ran.out.contains("overall progress: rolling back update: "),
+            && cmd.out.contains("overall progress: rolling back update: "),
         "{}",
-        ran.out
+        cmd.out
     );
     // A requested rollback is a success.
-    ok(&run(&daemon, &["service", "rollback", "web"]));
+    assert_success(&run(&daemon, &["service", "rollback", "web"]));
 }
 
 #[test]
 fn secrets_and_configs() {
     let daemon = start("secrets", |request| {
         match (request.method.as_str(), request.path.as_str()) {
-            ("POST", "/secrets/create" | "/configs/create") => Answer {
+            ("POST", "/secrets/create" | "/configs/create") => MockResponse {
                 status: 201,
                 ..json(r#"{"ID":"x1"}"#)
             },
@@ -344,7 +344,7 @@ fn secrets_and_configs() {
                 400,
                 "rpc error: code = InvalidArgument desc = secret 's9' is in use by the following service: web",
             ),
-            ("DELETE", _) => Answer {
+            ("DELETE", _) => MockResponse {
                 status: 204,
                 ..json("")
             },
@@ -355,15 +355,15 @@ fn secrets_and_configs() {
     let file = daemon.socket.with_file_name("content");
     std::fs::write(&file, "hello").unwrap();
     let file = file.to_str().unwrap();
-    let ran = run(&daemon, &["secret", "create", "-l", "a=b", "s9", file]);
-    ok(&ran);
-    assert_eq!(ran.out, "x1\n");
+    let cmd = run(&daemon, &["secret", "create", "-l", "a=b", "s9", file]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "x1\n");
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Name":"s9","Labels":{"a":"b"},"Data":"aGVsbG8="}"#
     );
     let create = ["config", "create", "--template-driver", "golang", "c", file];
-    ok(&run(&daemon, &create));
+    assert_success(&run(&daemon, &create));
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Name":"c","Labels":{},"Data":"aGVsbG8=","Templating":{"Name":"golang"}}"#
@@ -378,25 +378,25 @@ fn secrets_and_configs() {
         "old",
         "s9",
     ];
-    ok(&run(&daemon, &update));
+    assert_success(&run(&daemon, &update));
     assert_eq!(
-        daemon.asked().last().unwrap(),
+        daemon.request_lines().last().unwrap(),
         "POST /secrets/x1/update?version=7"
     );
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Name":"s9","Labels":{"a":"b","n":"1"}}"#
     );
-    let ran = run(&daemon, &["secret", "rm", "s9", "s10"]);
-    assert_eq!((ran.code, ran.out.as_str()), (1, "s10\n"));
-    assert!(ran.err.contains("secret 's9' is in use by"), "{}", ran.err);
-    let ran = run(&daemon, &["config", "inspect", "--pretty", "c"]);
-    ok(&ran);
-    assert!(ran.out.contains("Name:\t\t\tc\n") && ran.out.contains("Data:\nhello\n"));
-    let ran = run(&daemon, &["secret", "create", "s"]);
+    let cmd = run(&daemon, &["secret", "rm", "s9", "s10"]);
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, "s10\n"));
+    assert!(cmd.err.contains("secret 's9' is in use by"), "{}", cmd.err);
+    let cmd = run(&daemon, &["config", "inspect", "--pretty", "c"]);
+    assert_success(&cmd);
+    assert!(cmd.out.contains("Name:\t\t\tc\n") && cmd.out.contains("Data:\nhello\n"));
+    let cmd = run(&daemon, &["secret", "create", "s"]);
     assert!(
-        ran.err.starts_with("secret file is required"),
+        cmd.err.starts_with("secret file is required"),
         "{}",
-        ran.err
+        cmd.err
     );
 }

@@ -1,14 +1,14 @@
 //! Slots that stay empty, and the numbering of job slots.
 
-use super::daemon::{Answer, error, json, start};
-use super::{frame, ok, run};
+use super::daemon::{MockResponse, error, json, start};
+use super::{assert_success, frame, run};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[test]
 fn a_slot_that_stays_empty_ends_the_wait() {
     const FAILED: &str = r#"{"ID":"t1","CreatedAt":"2026-11-21T10:00:00Z","Slot":1,"NodeID":"n1","DesiredState":"shutdown","Spec":{"RestartPolicy":{"Condition":"none"}},"Status":{"State":"failed","Err":"task: non-zero exit (1)"}}"#;
     const NEWER: &str = r#"{"ID":"t2","CreatedAt":"2026-11-21T10:00:05Z","Slot":1,"NodeID":"n1","DesiredState":"running","Status":{"State":"starting"}}"#;
-    let turn = AtomicUsize::new(0);
+    let poll_count = AtomicUsize::new(0);
     let daemon = start("given-up", move |request| match request.path.as_str() {
         _ if request.method == "POST" => json(r#"{"ID":"s1","Warnings":null}"#),
         path if path.starts_with("/services/") => json(
@@ -17,28 +17,28 @@ fn a_slot_that_stays_empty_ends_the_wait() {
         path if path.contains("_up-to-date") => json(&format!("[{FAILED}]")),
         // At first the slot has a newer task with another spec.
         r#"/tasks?filters={"service":{"s1":true}}"# => {
-            let newer = turn.fetch_add(1, Ordering::SeqCst) < 2;
+            let newer = poll_count.fetch_add(1, Ordering::SeqCst) < 2;
             let also = if newer { NEWER } else { FAILED };
             json(&format!("[{FAILED},{also}]"))
         }
         _ => json(r#"[{"ID":"n1","Status":{"State":"ready"}}]"#),
     });
-    let ran = run(
+    let cmd = run(
         &daemon,
         &["service", "create", "-q", "--no-resolve-image", "nginx"],
     );
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (cmd.code, cmd.err.as_str()),
         (
             1,
             "task web.1.t1 failed and will not be started again (restart policy): task: non-zero exit (1)\n"
         )
     );
-    let asked = daemon.asked();
-    let whole = asked
+    let requests = daemon.request_lines();
+    let unfiltered_queries = requests
         .iter()
-        .filter(|asked| asked.contains(r#"/tasks?filters={"service""#));
-    assert_eq!(whole.count(), 4, "{asked:?}");
+        .filter(|line| line.contains(r#"/tasks?filters={"service""#));
+    assert_eq!(unfiltered_queries.count(), 4, "{requests:?}");
 }
 
 #[test]
@@ -57,9 +57,9 @@ fn slots_of_jobs_count_from_one() {
     let ps = |more: &[&str]| {
         let mut args = vec!["service", "ps", "--format", "{{.ID}} {{.Name}}"];
         args.extend(more);
-        let ran = run(&daemon, &args);
-        ok(&ran);
-        ran.out
+        let cmd = run(&daemon, &args);
+        assert_success(&cmd);
+        cmd.out
     };
     assert_eq!(ps(&["job"]), "c all.n1\na job.1\nb job.2\n");
     assert_eq!(ps(&["--no-resolve", "job"]), "c g1.n1\na r1.1\nb r1.2\n");
@@ -72,7 +72,7 @@ fn logs_name_the_slots_of_jobs_from_one() {
     let daemon = start("logs-job", |request| match request.path.as_str() {
         path if path.starts_with("/services/r1/logs") => {
             let line = |task: &str| frame(1, &format!("{DETAILS}{task} done\n"));
-            Answer {
+            MockResponse {
                 body: [line("a"), line("b")].concat(),
                 ..json("")
             }
@@ -85,7 +85,7 @@ fn logs_name_the_slots_of_jobs_from_one() {
         }
         other => error(404, other),
     });
-    let ran = run(&daemon, &["service", "logs", "r1"]);
-    ok(&ran);
-    assert_eq!(ran.out, "job.1.a@h1    | done\njob.2.b@h1    | done\n");
+    let cmd = run(&daemon, &["service", "logs", "r1"]);
+    assert_success(&cmd);
+    assert_eq!(cmd.out, "job.1.a@h1    | done\njob.2.b@h1    | done\n");
 }

@@ -1,7 +1,7 @@
 //! The notices and outcomes of waits.
 
-use super::daemon::{Answer, error, json, start};
-use super::{Output, SERVICE, ok, run};
+use super::daemon::{MockResponse, error, json, start};
+use super::{Output, SERVICE, assert_success, run};
 use client::Environment;
 use commands::console::Console;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,8 +9,8 @@ use std::time::Duration;
 
 /// Runs a command whose stderr is a terminal, and returns its exit code and stderr.
 fn on_terminal(socket: &str, args: &[&str]) -> (i32, String) {
-    let words = Output::default();
-    let mut console = Console::new(Output::default(), words.clone());
+    let stderr = Output::default();
+    let mut console = Console::new(Output::default(), stderr.clone());
     console.stderr_is_terminal = true;
     let environment = Environment {
         starling_host: Some(socket.to_owned()),
@@ -19,7 +19,7 @@ fn on_terminal(socket: &str, args: &[&str]) -> (i32, String) {
     let args = std::iter::once(&"starling").chain(args);
     let matches = cli::command().try_get_matches_from(args).unwrap();
     let code = cli::run_in(&matches, &environment, console);
-    (code, words.text())
+    (code, stderr.text())
 }
 
 #[test]
@@ -32,10 +32,10 @@ fn slow_requests_are_reported_on_a_terminal() {
     let daemon = start("slow", slow);
     let socket = daemon.socket.to_str().unwrap();
     let plan = ["service", "create", "--dry-run", "--no-resolve-image", "a"];
-    let words = (0, "Computing the dry run...\n".to_owned());
-    assert_eq!(on_terminal(socket, &plan), words);
+    let stderr = (0, "Computing the dry run...\n".to_owned());
+    assert_eq!(on_terminal(socket, &plan), stderr);
     // Scripts and logs want results only.
-    ok(&run(&daemon, &plan));
+    assert_success(&run(&daemon, &plan));
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn fast_requests_are_not_reported() {
 }
 
 #[test]
-fn a_global_service_that_no_node_takes_ends_the_wait() {
+fn a_global_service_without_an_eligible_node_ends_the_wait() {
     const AGENT: &str = r#"{"ID":"s1","Version":{"Index":3},"Spec":{"Name":"agent","Mode":{"Global":{}},"TaskTemplate":{"Placement":{"Constraints":["node.labels.disk==ssd"]}}}}"#;
     let daemon = start("nowhere", |request| match request.path.as_str() {
         "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
@@ -61,19 +61,19 @@ fn a_global_service_that_no_node_takes_ends_the_wait() {
         other => error(404, other),
     });
     let create = ["service", "create", "--mode", "global", "-q"];
-    let ran = run(
+    let cmd = run(
         &daemon,
         &[&create[..], &["--no-resolve-image", "a"]].concat(),
     );
-    assert_eq!((ran.code, ran.out.as_str()), (1, "s1\n"));
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, "s1\n"));
     let why = "no node runs a task of agent (nodes paused or drained: 1, not satisfying node.labels.disk==ssd: 1). The service is kept";
-    assert!(ran.err.starts_with(why), "{}", ran.err);
+    assert!(cmd.err.starts_with(why), "{}", cmd.err);
 }
 
 #[test]
-fn a_daemon_that_is_not_ours_is_never_asked_for_a_plan() {
-    let asked = std::sync::Arc::new(AtomicBool::new(false));
-    let seen = asked.clone();
+fn no_dry_run_is_sent_to_a_docker_daemon() {
+    let version_requested = std::sync::Arc::new(AtomicBool::new(false));
+    let seen = version_requested.clone();
     let daemon = start("docker", move |request| match request.path.as_str() {
         "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
         "/version" => {
@@ -92,38 +92,38 @@ fn a_daemon_that_is_not_ours_is_never_asked_for_a_plan() {
         other => error(500, other),
     });
     let create = ["service", "create", "--mode", "global", "-q"];
-    ok(&run(
+    assert_success(&run(
         &daemon,
         &[&create[..], &["--no-resolve-image", "a"]].concat(),
     ));
-    assert!(asked.load(Ordering::SeqCst));
+    assert!(version_requested.load(Ordering::SeqCst));
     let updates = daemon
-        .asked()
+        .request_lines()
         .into_iter()
-        .filter(|asked| asked.contains("/update"));
+        .filter(|line| line.contains("/update"));
     assert_eq!(updates.count(), 0);
 }
 
 #[test]
-fn a_daemon_that_goes_away_ends_the_wait() {
+fn an_unavailable_daemon_ends_the_wait() {
     let daemon = start("gone", |request| match request.method.as_str() {
         "GET" if request.path.starts_with("/services/web") => json(SERVICE),
         "POST" => json(r#"{"Warnings":null}"#),
-        _ => Answer {
+        _ => MockResponse {
             hang_up: true,
             ..error(503, "the swarm has no leader")
         },
     });
     let socket = daemon.socket.to_str().unwrap();
-    let begun = std::time::Instant::now();
-    let (code, words) = on_terminal(socket, &["service", "update", "-q", "web"]);
+    let started_at = std::time::Instant::now();
+    let (code, stderr) = on_terminal(socket, &["service", "update", "-q", "web"]);
     assert_eq!(code, 1);
-    assert!(begun.elapsed() < Duration::from_secs(30));
-    let lines: Vec<&str> = words.lines().collect();
+    assert!(started_at.elapsed() < Duration::from_secs(30));
+    let lines: Vec<&str> = stderr.lines().collect();
     let why = "Error response from daemon: the swarm has no leader";
     assert!(
         lines[0].starts_with(&format!("{why}; retrying for 1")),
-        "{words}"
+        "{stderr}"
     );
-    assert_eq!(lines[1..], [why], "{words}");
+    assert_eq!(lines[1..], [why], "{stderr}");
 }

@@ -17,7 +17,7 @@ pub(crate) struct Request {
 }
 
 /// A scripted response.
-pub(crate) struct Answer {
+pub(crate) struct MockResponse {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
@@ -25,8 +25,8 @@ pub(crate) struct Answer {
     pub(crate) hang_up: bool,
 }
 
-pub(crate) fn json(text: &str) -> Answer {
-    Answer {
+pub(crate) fn json(text: &str) -> MockResponse {
+    MockResponse {
         status: 200,
         headers: vec![("Content-Type", "application/json".to_owned())],
         body: text.into(),
@@ -34,8 +34,8 @@ pub(crate) fn json(text: &str) -> Answer {
     }
 }
 
-pub(crate) fn error(status: u16, message: &str) -> Answer {
-    Answer {
+pub(crate) fn error(status: u16, message: &str) -> MockResponse {
+    MockResponse {
         status,
         ..json(&serde_json::json!({ "message": message }).to_string())
     }
@@ -54,8 +54,11 @@ impl Drop for Daemon {
     }
 }
 
-/// Starts a daemon. `answer` receives each request except pings, without the version prefix in its path.
-pub(crate) fn start(name: &str, answer: impl FnMut(&Request) -> Answer + Send + 'static) -> Daemon {
+/// Starts a daemon. `handler` receives each request except pings, without the version prefix in its path.
+pub(crate) fn start(
+    name: &str,
+    handler: impl FnMut(&Request) -> MockResponse + Send + 'static,
+) -> Daemon {
     let directory =
         std::env::temp_dir().join(format!("starling-cli-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&directory);
@@ -63,13 +66,13 @@ pub(crate) fn start(name: &str, answer: impl FnMut(&Request) -> Answer + Send + 
     let socket = directory.join("d.sock");
     let listener = UnixListener::bind(&socket).unwrap();
     let requests = Arc::new(Mutex::new(Vec::new()));
-    let answer = Arc::new(Mutex::new(answer));
+    let handler = Arc::new(Mutex::new(handler));
     let shared = requests.clone();
     // The thread exits with the test process, and each connection closes with its client.
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
-            let (requests, answer) = (shared.clone(), answer.clone());
-            std::thread::spawn(move || serve(stream, &requests, &*answer));
+            let (requests, handler) = (shared.clone(), handler.clone());
+            std::thread::spawn(move || serve(stream, &requests, &*handler));
         }
     });
     Daemon {
@@ -81,7 +84,7 @@ pub(crate) fn start(name: &str, answer: impl FnMut(&Request) -> Answer + Send + 
 
 impl Daemon {
     /// Returns the requests as `METHOD path`, without the pings.
-    pub(crate) fn asked(&self) -> Vec<String> {
+    pub(crate) fn request_lines(&self) -> Vec<String> {
         self.requests
             .lock()
             .unwrap()
@@ -91,7 +94,7 @@ impl Daemon {
     }
 
     /// Returns the credentials that were sent, with their requests as `METHOD path`.
-    pub(crate) fn with_credentials(&self) -> Vec<String> {
+    pub(crate) fn authenticated_requests(&self) -> Vec<String> {
         let requests = self.requests.lock().unwrap();
         requests
             .iter()
@@ -120,16 +123,16 @@ impl Daemon {
     }
 }
 
-fn serve<F: FnMut(&Request) -> Answer>(
+fn serve<F: FnMut(&Request) -> MockResponse>(
     stream: UnixStream,
     requests: &Mutex<Vec<Request>>,
-    answer: &Mutex<F>,
+    handler: &Mutex<F>,
 ) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut stream = stream;
     while let Some(request) = read(&mut reader) {
-        let answer = if request.path == "/_ping" {
-            Answer {
+        let response = if request.path == "/_ping" {
+            MockResponse {
                 status: 200,
                 headers: vec![("Api-Version", "1.50".to_owned())],
                 body: Vec::new(),
@@ -137,19 +140,19 @@ fn serve<F: FnMut(&Request) -> Answer>(
             }
         } else {
             requests.lock().unwrap().push(request.clone());
-            let mut answer = answer.lock().unwrap();
-            answer(&request)
+            let mut handler = handler.lock().unwrap();
+            handler(&request)
         };
-        let mut head = format!("HTTP/1.1 {} X\r\n", answer.status);
-        for (name, value) in &answer.headers {
+        let mut head = format!("HTTP/1.1 {} X\r\n", response.status);
+        for (name, value) in &response.headers {
             head.push_str(&format!("{name}: {value}\r\n"));
         }
-        head.push_str(&format!("Content-Length: {}\r\n\r\n", answer.body.len()));
+        head.push_str(&format!("Content-Length: {}\r\n\r\n", response.body.len()));
         if stream
             .write_all(head.as_bytes())
-            .and_then(|()| stream.write_all(&answer.body))
+            .and_then(|()| stream.write_all(&response.body))
             .is_err()
-            || answer.hang_up
+            || response.hang_up
         {
             return;
         }
@@ -179,7 +182,7 @@ fn read(reader: &mut BufReader<UnixStream>) -> Option<Request> {
     let body = if chunked {
         read_chunks(reader)?
     } else {
-        exactly(reader, length)?
+        read_bytes(reader, length)?
     };
     Some(Request {
         method,
@@ -189,7 +192,7 @@ fn read(reader: &mut BufReader<UnixStream>) -> Option<Request> {
     })
 }
 
-fn exactly(reader: &mut impl Read, length: usize) -> Option<Vec<u8>> {
+fn read_bytes(reader: &mut impl Read, length: usize) -> Option<Vec<u8>> {
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
     Some(body)
@@ -201,8 +204,8 @@ fn read_chunks(reader: &mut BufReader<UnixStream>) -> Option<Vec<u8>> {
         let mut size = String::new();
         reader.read_line(&mut size).ok()?;
         let size = usize::from_str_radix(size.trim(), 16).ok()?;
-        body.extend(exactly(reader, size)?);
-        exactly(reader, 2)?;
+        body.extend(read_bytes(reader, size)?);
+        read_bytes(reader, 2)?;
         if size == 0 {
             return Some(body);
         }
