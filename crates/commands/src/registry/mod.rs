@@ -1,5 +1,5 @@
-//! Registry credentials, stored as Docker's client does: in `config.json` or in a helper that it names. They are only
-//! sent to the daemon, and never appear in a message.
+//! Registry credentials, stored as Docker's client does: in `config.json` or in a helper that it names. They are sent
+//! only to the daemon, and never appear in errors or logs.
 
 mod file;
 mod helper;
@@ -42,7 +42,7 @@ impl fmt::Debug for Credentials {
 
 /// Credentials in the API's format.
 #[derive(Serialize)]
-struct Sent<'a> {
+struct AuthConfig<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     username: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -60,8 +60,8 @@ impl Credentials {
         *self == Credentials::default()
     }
 
-    fn sent_to<'a>(&'a self, registry: &'a str) -> Sent<'a> {
-        Sent {
+    fn sent_to<'a>(&'a self, registry: &'a str) -> AuthConfig<'a> {
+        AuthConfig {
             username: &self.username,
             password: &self.password,
             serveraddress: registry,
@@ -125,9 +125,9 @@ pub fn known(directory: &Path) -> Vec<String> {
     let Ok(file) = ConfigFile::read(directory) else {
         return Vec::new();
     };
-    let kept = file.helper("").map(|name| Helper::new(name).list());
+    let from_helper = file.helper("").map(|name| Helper::new(name).list());
     let mut all = file.registries();
-    all.extend(kept.and_then(Result::ok).unwrap_or_default());
+    all.extend(from_helper.and_then(Result::ok).unwrap_or_default());
     all.sort();
     all.dedup();
     all
@@ -143,24 +143,24 @@ mod tests {
     }
 
     #[test]
-    fn of_the_images_registry() {
+    fn header_has_credentials_for_the_image_registry() {
         let directory = std::env::temp_dir().join(format!("starling-auth-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let write = |json: &str| std::fs::write(directory.join("config.json"), json).unwrap();
         write(r#"{"auths":{"localhost:5000":{"auth":"bWU6c2U6Y3JldA=="}}}"#);
-        let there = Some(directory.as_path());
+        let config_dir = Some(directory.as_path());
         assert_eq!(
-            decoded(there, "localhost:5000/a/b:1"),
+            decoded(config_dir, "localhost:5000/a/b:1"),
             r#"{"username":"me","password":"se:cret","serveraddress":"localhost:5000"}"#
         );
-        assert_eq!(decoded(there, "nginx"), "{}");
+        assert_eq!(decoded(config_dir, "nginx"), "{}");
         write(r#"{"auths":{"https://index.docker.io/v1/":{"auth":"bWU6","identitytoken":"t"}}}"#);
         assert_eq!(
-            decoded(there, "docker.io/library/nginx"),
+            decoded(config_dir, "docker.io/library/nginx"),
             r#"{"username":"me","serveraddress":"https://index.docker.io/v1/","identitytoken":"t"}"#
         );
         std::fs::remove_dir_all(&directory).unwrap();
-        assert_eq!(decoded(there, "nginx"), "{}");
+        assert_eq!(decoded(config_dir, "nginx"), "{}");
         assert_eq!(decoded(None, "nginx"), "{}");
     }
 
