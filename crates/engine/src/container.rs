@@ -105,8 +105,8 @@ impl Container {
             let turn = container.file.turn();
             let line = file::line(&record, &container.state.borrow());
             turn.add(&line, true)?;
-            let place = container.record.write();
-            *place.unwrap_or_else(PoisonError::into_inner) = Arc::new(record);
+            let guard = container.record.write();
+            *guard.unwrap_or_else(PoisonError::into_inner) = Arc::new(record);
             Ok(())
         })
         .await
@@ -114,20 +114,20 @@ impl Container {
 
     /// Keeps its secrets and configs in memory until it starts.
     pub(crate) fn inject(&self, injected: Injected) {
-        let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
-        *place = Some(injected);
+        let mut guard = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
+        *guard = Some(injected);
     }
 
     /// Its secrets and configs: kept here only until it runs.
     pub(crate) fn injected(&self) -> Option<Injected> {
-        let place = self.injected.lock();
-        place.unwrap_or_else(PoisonError::into_inner).clone()
+        let guard = self.injected.lock();
+        guard.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Drops the secrets and configs once the container is running or will never run.
     pub(crate) fn forget_injected(&self) {
-        let mut place = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
-        *place = None;
+        let mut guard = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
+        *guard = None;
     }
 
     /// Names of its volumes.

@@ -314,8 +314,8 @@ impl Engine {
 
     /// Sets the defaults for containers created from now on.
     pub fn set_defaults(&self, defaults: ContainerDefaults) {
-        let mut place = self.0.defaults.write();
-        *place
+        let mut guard = self.0.defaults.write();
+        *guard
             .as_deref_mut()
             .unwrap_or_else(|poisoned| poisoned.get_mut()) = defaults;
     }

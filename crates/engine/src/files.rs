@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_dockers_lines_or_the_hosts() {
+    fn hosts_file_has_dockers_entries_or_the_hosts() {
         let mut config = ContainerConfig {
             extra_hosts: vec!["10.0.0.9 db db.local".into()],
             ..ContainerConfig::default()
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hosts_options_hold_behind_the_resolver_unless_the_container_has_its_own() {
+    fn embedded_resolver_keeps_host_options_unless_overridden() {
         let check = |own: &[&str], host: &str, expected: &str| {
             let dns = DnsConfig {
                 options: own.iter().map(|option| (*option).to_owned()).collect(),

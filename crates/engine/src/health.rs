@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_filled_by_the_image_field_by_field() {
+    fn unset_fields_come_from_the_image() {
         let probe_of = |asked: Option<HealthConfig>| probe(asked.as_ref(), &image());
         let inherited = probe_of(None).unwrap().unwrap();
         assert_eq!(inherited.args, ["/bin/sh", "-c", "curl -f localhost"]);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn results_are_judged_as_docker_does() {
+    fn probe_results_change_health_as_in_docker() {
         let probe = Probe {
             args: words("x"),
             config: HealthConfig {

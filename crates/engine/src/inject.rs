@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_of_the_content_is_printed() {
+    fn debug_output_omits_the_content() {
         let injected = Injected {
             files: vec![InjectedFile {
                 target: "/run/secrets/a".into(),

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_the_host_has_needs_the_capability() {
+    fn exceeding_the_host_limit_needs_the_capability() {
         let (without, with) = ("000001fffeffffff", "000001ffffffffff");
         assert_eq!(refused("nofile", 20000, 20000, without), None);
         let text = refused("nofile", 1024, 20001, without).unwrap();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn this_host_can_give_what_it_has() {
+    fn the_hosts_own_limits_are_accepted() {
         let limits = std::fs::read_to_string("/proc/self/limits").unwrap();
         let (_, words) = NAMES.iter().find(|(name, _)| *name == "nofile").unwrap();
         let hard = hard_limit(&limits, words).unwrap();

@@ -24,7 +24,7 @@ use crate::record::{Phase, State};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::logs::LogOptions;
-use notices::Notices;
+use notices::DirWatcher;
 use parts::Log;
 use position::Start;
 use rustix::fs::inotify::WatchFlags;
@@ -77,16 +77,16 @@ impl Engine {
 
 /// The engine's inotify watches on log directories.
 pub(crate) struct Watches {
-    writes: Notices,
+    writes: DirWatcher,
     /// Separate, so that waiting for a rotation does not wake up on every line.
-    rotations: Notices,
+    rotations: DirWatcher,
 }
 
 impl Watches {
     pub(crate) fn new() -> Watches {
         Watches {
-            writes: Notices::new(WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::MOVED_TO),
-            rotations: Notices::new(WatchFlags::MOVED_TO),
+            writes: DirWatcher::new(WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::MOVED_TO),
+            rotations: DirWatcher::new(WatchFlags::MOVED_TO),
         }
     }
 

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_cleaned_by_their_text() {
+    fn paths_are_cleaned_lexically() {
         let cases = [
             ("/", "/"),
             ("/srv//app/", "/srv/app"),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_is_joined_by_name() {
+    fn the_environment_is_merged_by_name() {
         let image = ImageConfig {
             env: words("PATH=/bin A=image B=image"),
             ..image("", "sh")
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_network_brings_the_hosts_name() {
+    fn host_network_mode_uses_the_hosts_hostname() {
         let config = ContainerConfig {
             network: NetworkMode::Host,
             ..ContainerConfig::default()

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sets_are_of_what_the_host_has() {
+    fn cpusets_must_exist_on_the_host() {
         for asked in ["0", "1-3", "0,8-9"] {
             assert_eq!(check_set("CPUs", asked, "0-3,8-9"), Ok(()));
         }

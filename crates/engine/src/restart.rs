@@ -149,7 +149,7 @@ mod tests {
     use RestartPolicy::{Always, No, OnFailure, UnlessStopped};
 
     #[test]
-    fn policies_decide_after_a_run_and_when_a_daemon_begins() {
+    fn policies_apply_after_an_exit_and_at_daemon_startup() {
         for (policy, exit_code, restart_count, stopped_by_hand, expected) in [
             (No, 1, 0, false, (false, false)),
             (Always, 0, 99, false, (true, true)),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_until_a_run_lasts() {
+    fn the_delay_doubles_until_a_run_lasts_long_enough() {
         assert_eq!(next_delay(None, Duration::ZERO), FIRST_DELAY);
         assert_eq!(
             next_delay(Some(FIRST_DELAY), Duration::ZERO),

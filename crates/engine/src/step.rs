@@ -108,7 +108,7 @@ impl Engine {
     ) -> Result<Ended, StepError> {
         let mut id = create::new_id()?;
         id.replace_range(id.len() - MARK.len().., MARK);
-        let ended = self.carry_out(&id, Arc::new(step), output).await;
+        let ended = self.execute_step(&id, Arc::new(step), output).await;
         if self.0.get(&id).is_none() {
             let engine = self.clone();
             blocking(move || {
@@ -165,7 +165,7 @@ impl Engine {
         Ok(name)
     }
 
-    async fn carry_out(
+    async fn execute_step(
         &self,
         id: &str,
         step: Arc<Step>,
@@ -236,7 +236,7 @@ impl Engine {
         let remap = self.remap(&record.config);
         let mut lent = step.lent.clone();
         for (number, tree) in step.trees.iter().enumerate() {
-            lent.push(self.lend(tree, &record.id, number, remap.is_some())?);
+            lent.push(self.expose_tree(tree, &record.id, number, remap.is_some())?);
         }
         record
             .config

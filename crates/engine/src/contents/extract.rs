@@ -66,17 +66,17 @@ impl Extraction<'_> {
         Ok(())
     }
 
-    fn check_writable(&self, place: &OwnedFd) -> Result<(), FilesError> {
-        if is_kernel_fs(place)? {
+    fn check_writable(&self, target_dir: &OwnedFd) -> Result<(), FilesError> {
+        if is_kernel_fs(target_dir)? {
             return Err(FilesError::kernel_files());
         }
-        if !rustix::fs::fstatvfs(place)?
+        if !rustix::fs::fstatvfs(target_dir)?
             .f_flag
             .contains(StatVfsMountFlags::RDONLY)
         {
             return Ok(());
         }
-        let what = match is_same_mount(place, self.root)? {
+        let what = match is_same_mount(target_dir, self.root)? {
             true => "container rootfs",
             false => "mounted volume",
         };

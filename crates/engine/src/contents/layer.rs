@@ -16,7 +16,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 /// A path without symlinks, and its metadata in the layers.
-pub(crate) type Stop = (Vec<u8>, Option<Metadata>);
+pub(crate) type ResolvedPath = (Vec<u8>, Option<Metadata>);
 
 /// Removes the engine's mount points and those for `targets` from `upper`, and returns a tar of the rest. Reads fail
 /// once `is_wanted` returns false. The tar does not borrow the paths.
@@ -53,15 +53,15 @@ pub(crate) fn of_step<F: Fn() -> bool>(
         member
     });
     let tar = Tar::new(members, Owners::default(), &KEPT_ATTRIBUTES);
-    Ok(WhileWanted { tar, is_wanted })
+    Ok(CancellableReader { tar, is_wanted })
 }
 
-struct WhileWanted<F> {
+struct CancellableReader<F> {
     tar: Tar,
     is_wanted: F,
 }
 
-impl<F: Fn() -> bool> Read for WhileWanted<F> {
+impl<F: Fn() -> bool> Read for CancellableReader<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match (self.is_wanted)() {
             true => self.tar.read(buffer),
@@ -115,14 +115,14 @@ fn unlink(root: &Node, path: &[u8], flags: AtFlags) -> rustix::io::Result<()> {
 }
 
 /// Resolves `path` in unmounted layers. Returns each component from the root, including missing ones.
-pub(crate) fn resolve(lower: &[PathBuf], path: &[u8]) -> io::Result<Vec<Stop>> {
+pub(crate) fn resolve(lower: &[PathBuf], path: &[u8]) -> io::Result<Vec<ResolvedPath>> {
     let parts = |path: &[u8]| -> Vec<Vec<u8>> {
         path.rsplit(|byte| *byte == b'/')
             .map(<[u8]>::to_vec)
             .collect()
     };
     let (mut left, mut links) = (parts(path), 0);
-    let mut stack: Vec<(Stop, Vec<PathBuf>)> = Vec::new();
+    let mut stack: Vec<(ResolvedPath, Vec<PathBuf>)> = Vec::new();
     while let Some(name) = left.pop() {
         if name == b".." {
             stack.pop();

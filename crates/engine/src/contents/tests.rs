@@ -37,14 +37,14 @@ fn unpack(root: &Path, tar: impl Read) -> Result<(), super::FilesError> {
     .run(tar)
 }
 
-fn two() -> [tempfile::TempDir; 2] {
+fn two_directories() -> [tempfile::TempDir; 2] {
     [(); 2].map(|()| tempfile::tempdir().unwrap())
 }
 
 #[test]
 fn attributes_of_any_length_and_long_links_survive() {
-    let [from, to] = two();
-    // The length of a record gets a third digit among these.
+    let [from, to] = two_directories();
+    // Within this range, the PAX record's length grows from two digits to three.
     let lengths = 70..85;
     for length in lengths.clone() {
         let file = from.path().join(length.to_string());
@@ -81,9 +81,9 @@ fn attributes_of_any_length_and_long_links_survive() {
 }
 
 #[test]
-fn a_file_that_changes_its_size_leaves_the_tar_whole() {
+fn a_tar_stays_valid_when_a_file_changes_size() {
     for (later, copied) in [("a", "a\0\0"), ("abcdef", "abc")] {
-        let [from, to] = two();
+        let [from, to] = two_directories();
         fs::write(from.path().join("f"), "xyz").unwrap();
         let (mut tar, mut header) = (pack(from.path(), "f"), [0; 512]);
         tar.read_exact(&mut header).unwrap();
@@ -94,8 +94,8 @@ fn a_file_that_changes_its_size_leaves_the_tar_whole() {
 }
 
 #[test]
-fn a_tar_that_breaks_off_leaves_no_half_file() {
-    let [from, to] = two();
+fn a_truncated_tar_leaves_no_partial_file() {
+    let [from, to] = two_directories();
     fs::write(from.path().join("f"), [1; 2000]).unwrap();
     assert!(unpack(to.path(), pack(from.path(), "f").take(1500)).is_err());
     assert_eq!(fs::read_dir(to.path()).unwrap().count(), 0);
@@ -103,12 +103,12 @@ fn a_tar_that_breaks_off_leaves_no_half_file() {
 
 #[test]
 fn paths_are_named_and_followed_as_in_docker() {
-    let place = tempfile::tempdir().unwrap();
-    fs::create_dir(place.path().join("d")).unwrap();
+    let temp = tempfile::tempdir().unwrap();
+    fs::create_dir(temp.path().join("d")).unwrap();
     for (name, target) in [("l", "../../d"), ("d/dangling", "/l/new"), ("loop", "loop")] {
-        symlink(target, place.path().join(name)).unwrap();
+        symlink(target, temp.path().join(name)).unwrap();
     }
-    let root = Node::of_host(place.path()).unwrap();
+    let root = Node::of_host(temp.path()).unwrap();
     for (path, name, target) in [
         ("/", "/", ""),
         (".", ".", ""),

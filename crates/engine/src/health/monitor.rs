@@ -60,7 +60,7 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
                 result = run(&engine, container, &probe) => result,
             };
             if let Some(result) = result {
-                judge(&engine, container, number, &probe, result);
+                record_result(&engine, container, number, &probe, result);
             }
         }
     };
@@ -126,7 +126,7 @@ async fn too_slow(timeout: Duration, program: Option<ExecHandle>) -> String {
     }
 }
 
-fn judge(
+fn record_result(
     engine: &Engine,
     container: &Arc<Container>,
     run: u64,
@@ -167,7 +167,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn durations_read_as_gos() {
+    fn durations_are_formatted_as_in_go() {
         for (millis, text) in [
             (500, "500ms"),
             (1500, "1.5s"),

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn default_options_count_for_the_default_driver() {
+    fn default_options_apply_to_the_default_driver() {
         let default = driver("local", &[("max-size", "1k"), ("max-file", "2")]);
         let default = LogConfig::default().with(default).unwrap();
         let same = default.with(driver("", &[("max-file", "7")])).unwrap();

@@ -5,7 +5,7 @@ use super::Watched;
 use super::follow::{self, Batch};
 use super::link::Link;
 use super::message::Sender;
-use super::notices::Notices;
+use super::notices::DirWatcher;
 use super::parts::Log;
 use super::position::Start;
 use crate::container::Container;
@@ -52,7 +52,7 @@ struct Backlog {
 pub(super) fn spawn(
     container: &Arc<Container>,
     log: Arc<Log>,
-    notices: &Notices,
+    notices: &DirWatcher,
     (address, format): (LogAddress, LogFormat),
     room: Option<u64>,
 ) -> io::Result<()> {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_mode_that_does_not_block_drops_lines() {
+    async fn only_non_blocking_mode_drops_lines() {
         assert_eq!(after_a_stall(None).await, "aabbccddeeff");
         assert_eq!(after_a_stall(Some(7)).await, "aabbcc");
     }

@@ -13,15 +13,15 @@ type Map = BTreeMap<String, String>;
 const SHORT: usize = 12;
 
 #[derive(Default)]
-pub(super) struct Marks {
+pub(super) struct LogAttributes {
     /// `None` unless a tag was requested.
     pub(super) tag: Option<String>,
     /// Labels and variables. Secrets are never among them: a record has none.
     pub(super) chosen: Map,
 }
 
-impl Marks {
-    pub(super) fn of(record: &ContainerRecord) -> Result<Marks, String> {
+impl LogAttributes {
+    pub(super) fn of(record: &ContainerRecord) -> Result<LogAttributes, String> {
         let options = &record.config.log.options;
         let labels = record
             .process
@@ -35,11 +35,11 @@ impl Marks {
             .filter_map(|pair| pair.split_once('='));
         let mut chosen = choose(options, "labels", labels)?;
         chosen.extend(choose(options, "env", variables)?);
-        let tag = template(options)?.map(|tag| tag.render(&facts(record), &docker::call));
+        let tag = template(options)?.map(|tag| tag.render(&template_fields(record), &docker::call));
         let tag = tag.transpose().map_err(|why| wrong("tag", why))?;
         // A line feed would start another syslog message.
         let tag = tag.map(|tag| tag.replace(char::is_control, " "));
-        Ok(Marks {
+        Ok(LogAttributes {
             tag: tag.filter(|tag| !tag.is_empty()),
             chosen,
         })
@@ -51,7 +51,7 @@ impl Marks {
 /// # Errors
 /// Returns a message if a template or a regular expression is invalid.
 pub fn attributes(record: &ContainerRecord) -> Result<Map, String> {
-    let Marks { tag, mut chosen } = Marks::of(record)?;
+    let LogAttributes { tag, mut chosen } = LogAttributes::of(record)?;
     chosen.extend(tag.map(|tag| ("tag".into(), tag)));
     Ok(chosen)
 }
@@ -102,7 +102,7 @@ fn wrong(option: &str, why: impl std::fmt::Display) -> String {
 }
 
 /// The fields available to Docker's tag templates.
-fn facts(record: &ContainerRecord) -> Value {
+fn template_fields(record: &ContainerRecord) -> Value {
     let (config, words) = (&record.config, record.process.args());
     json!({
         "ID": short(&record.id),

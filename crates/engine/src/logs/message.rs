@@ -1,7 +1,7 @@
 //! Formats a line for syslog or journald, with Docker's fields.
 
 use super::LogLine;
-use super::marks::{Marks, short};
+use super::marks::{LogAttributes, short};
 use crate::record::ContainerRecord;
 use crate::{clock, host};
 use model::logs::LogStream;
@@ -21,7 +21,7 @@ const NANOS: i64 = 1_000_000_000;
 pub(super) struct Sender {
     record: Arc<ContainerRecord>,
     format: LogFormat,
-    marks: Marks,
+    marks: LogAttributes,
     host: String,
 }
 
@@ -29,7 +29,7 @@ impl Sender {
     pub(super) fn new(record: Arc<ContainerRecord>, format: LogFormat) -> Sender {
         Sender {
             // The options were validated when the container was created.
-            marks: Marks::of(&record).unwrap_or_default(),
+            marks: LogAttributes::of(&record).unwrap_or_default(),
             host: host::hostname(),
             record,
             format,
@@ -163,7 +163,7 @@ mod tests {
 
     /// The time zone is per process, so the test reruns itself with a known zone.
     #[test]
-    fn syslog_has_four_formats_and_the_old_ones_local_time() {
+    fn syslog_has_four_formats_and_old_ones_use_local_time() {
         if std::env::var("TZ").as_deref() != Ok(ZONE) {
             let mut again = std::process::Command::new(std::env::current_exe().unwrap());
             again.arg("syslog_has_four_formats").env("TZ", ZONE);

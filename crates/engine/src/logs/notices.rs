@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 const BUFFER: usize = 4096;
 
 /// Events of one kind. The inotify instance is created for the first subscriber.
-pub(super) struct Notices {
+pub(super) struct DirWatcher {
     kind: WatchFlags,
     running: Mutex<Option<(Arc<Shared>, AbortHandle)>>,
 }
@@ -33,9 +33,9 @@ pub(super) struct Subscription {
     changes: watch::Receiver<()>,
 }
 
-impl Notices {
-    pub(super) fn new(kind: WatchFlags) -> Notices {
-        Notices {
+impl DirWatcher {
+    pub(super) fn new(kind: WatchFlags) -> DirWatcher {
+        DirWatcher {
             kind,
             running: Mutex::default(),
         }
@@ -74,7 +74,7 @@ impl Notices {
     }
 }
 
-impl Drop for Notices {
+impl Drop for DirWatcher {
     fn drop(&mut self) {
         if let Some((_, task)) = &*lock(&self.running) {
             task.abort();
@@ -86,13 +86,13 @@ impl Shared {
     async fn run(self: Arc<Self>) {
         while self.instance.readable().await.is_ok() {
             // This fails when there are no events.
-            let _ = self.instance.try_io(|| self.hand_out());
+            let _ = self.instance.try_io(|| self.dispatch_events());
             tokio::task::yield_now().await;
         }
     }
 
     /// Dispatches the events from one read.
-    fn hand_out(&self) -> io::Result<()> {
+    fn dispatch_events(&self) -> io::Result<()> {
         let mut buffer = [MaybeUninit::uninit(); BUFFER];
         let mut reader = inotify::Reader::new(&self.instance, &mut buffer);
         let watches = lock(&self.watches);

@@ -81,7 +81,7 @@ impl Fixture {
         self.append(&text);
     }
 
-    /// As the supervisor does it.
+    /// Rotates the log files as the supervisor does.
     fn rotate(&self) {
         let _ = std::fs::rename(self.rotated(1), self.rotated(2));
         std::fs::rename(self.path(), self.rotated(1)).unwrap();
@@ -91,7 +91,7 @@ impl Fixture {
         Log::open(&self.path(), 3).unwrap()
     }
 
-    fn ends(&self) {
+    fn exit_container(&self) {
         self.state.send_modify(|state| state.phase = Phase::Exited);
     }
 
@@ -155,7 +155,7 @@ async fn tail_counts_back_through_rotated_files() {
 }
 
 #[tokio::test]
-async fn tail_looks_through_more_than_one_block() {
+async fn tail_spans_several_blocks() {
     let fixture = Fixture::new();
     let mut text = String::new();
     for second in 0..5000 {
@@ -232,12 +232,12 @@ async fn a_follower_sees_new_lines_and_ends_with_the_container() {
     fixture.append(end);
     assert_eq!(next(&mut stream).await, 2);
     fixture.lines(3..5);
-    fixture.ends();
+    fixture.exit_container();
     assert_eq!(collect(stream).await, [3, 4]);
 }
 
 #[tokio::test]
-async fn a_follower_may_come_before_the_log() {
+async fn a_follower_can_start_before_the_log_exists() {
     let fixture = Fixture::new();
     let mut stream = fixture.open(following());
     fixture.lines(0..1);
@@ -245,7 +245,7 @@ async fn a_follower_may_come_before_the_log() {
 }
 
 #[tokio::test]
-async fn a_follower_goes_through_rotations() {
+async fn a_follower_continues_across_rotations() {
     let fixture = Fixture::new();
     fixture.lines(0..2);
     let mut stream = fixture.open(LogOptions {
@@ -265,7 +265,7 @@ async fn a_follower_goes_through_rotations() {
     fixture.lines(7..8);
     fixture.rotate();
     fixture.lines(8..9);
-    fixture.ends();
+    fixture.exit_container();
     assert_eq!(collect(stream).await, [6, 7, 8]);
 }
 
@@ -281,7 +281,7 @@ async fn until_ends_a_follower() {
 }
 
 #[tokio::test]
-async fn a_follower_goes_on_when_the_file_was_cut() {
+async fn a_follower_continues_after_truncation() {
     let fixture = Fixture::new();
     let cut = |lines| {
         std::fs::write(fixture.path(), "").unwrap();
@@ -301,12 +301,12 @@ async fn a_follower_goes_on_when_the_file_was_cut() {
     }
     fixture.append("{\"log\":\"half a line");
     cut(19..20);
-    fixture.ends();
+    fixture.exit_container();
     assert_eq!(collect(stream).await, [19]);
 }
 
 #[tokio::test]
-async fn a_follower_can_be_told_where_the_past_ends() {
+async fn a_follower_can_request_a_marker_after_the_backlog() {
     let fixture = Fixture::new();
     fixture.lines(0..2);
     let options = LogOptions {
@@ -319,7 +319,7 @@ async fn a_follower_can_be_told_where_the_past_ends() {
     let mark = tokio::time::timeout(DEADLINE, stream.next()).await.unwrap();
     assert_eq!(mark.unwrap().data, b"");
     fixture.lines(2..3);
-    fixture.ends();
+    fixture.exit_container();
     assert_eq!(collect(stream).await, [2]);
 }
 

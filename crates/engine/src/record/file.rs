@@ -139,8 +139,8 @@ impl RecordFile {
     }
 
     /// Locks the file for writing. Encode the line afterwards, so that the newest comes last.
-    pub(crate) fn turn(&self) -> Turn<'_> {
-        Turn {
+    pub(crate) fn turn(&self) -> WriteGuard<'_> {
+        WriteGuard {
             path: &self.path,
             _held: self.writing.lock().unwrap_or_else(PoisonError::into_inner),
         }
@@ -148,12 +148,12 @@ impl RecordFile {
 }
 
 /// The right to write to a container's file.
-pub(crate) struct Turn<'a> {
+pub(crate) struct WriteGuard<'a> {
     path: &'a Path,
     _held: MutexGuard<'a, ()>,
 }
 
-impl Turn<'_> {
+impl WriteGuard<'_> {
     /// Appends a line, recreating the file if it was lost. May block.
     pub(crate) fn add(&self, line: &[u8], durably: bool) -> io::Result<()> {
         let mut options = OpenOptions::new();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_happens_to_a_line_the_others_count() {
+    fn a_damaged_line_does_not_affect_the_others() {
         let record = ContainerRecord::default();
         let first = line(&record, &state(1));
         let both = [first.clone(), line(&record, &state(2))].concat();
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_added_after_a_cut_one_and_old_ones_dropped() {
+    fn lines_are_appended_after_a_torn_line_and_old_ones_dropped() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(NAME);
         let file = RecordFile::new(directory.path());

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_whole_version_of_each_row_counts() {
+    fn the_latest_intact_version_of_each_row_wins() {
         let rows = [
             value("a", state(Phase::Exited, 3)),
             value("a", state(Phase::Created, 0)),

@@ -83,7 +83,7 @@ impl Tree {
 
 impl Engine {
     /// Makes a tree available at a host path until the step `id` has started. Blocks.
-    pub(super) fn lend(
+    pub(super) fn expose_tree(
         &self,
         tree: &Tree,
         id: &str,

@@ -1,6 +1,6 @@
 //! Attaches to a container's main process.
 
-use super::relay::{Live, Relay, Stdin};
+use super::relay::{LiveProcess, Relay, Stdin};
 use super::{StreamError, TerminalSize, Wanted};
 use crate::container::Container;
 use crate::engine::Engine;
@@ -75,7 +75,7 @@ impl Engine {
         ContainerView { record, state }: ContainerView,
         mut wanted: Wanted,
         keys: DetachKeys,
-    ) -> Result<Live, StreamError> {
+    ) -> Result<LiveProcess, StreamError> {
         wanted.stdin &= record.config.open_stdin;
         let stdin = match wanted.stdin {
             false => Stdin::Ignored,
@@ -90,7 +90,7 @@ impl Engine {
         };
         let mut states = container.state.subscribe();
         let supervisor = self.0.supervisor();
-        Ok(Live {
+        Ok(LiveProcess {
             attachment: supervisor
                 .attach(&container.id, Process::Run(run), wanted)
                 .await?,

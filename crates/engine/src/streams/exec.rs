@@ -1,7 +1,7 @@
 //! Execs: additional processes in a running container.
 
 use super::execs::{Exec, ExecConfig, ExecPhase, ExecView};
-use super::relay::{Live, Relay, Stdin};
+use super::relay::{LiveProcess, Relay, Stdin};
 use super::{StreamError, TerminalSize, Wanted};
 use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
@@ -99,7 +99,7 @@ impl Engine {
         let mut relay = Relay::default();
         if attaches {
             let live = self.attach_to_exec(&exec).await?;
-            relay.live = Some(Live { lease, ..live });
+            relay.live = Some(LiveProcess { lease, ..live });
         }
         if phase == ExecPhase::Created {
             exec.phase.send_replace(ExecPhase::Starting);
@@ -174,7 +174,7 @@ impl Engine {
         )))
     }
 
-    async fn attach_to_exec(&self, exec: &Exec) -> Result<Live, StreamError> {
+    async fn attach_to_exec(&self, exec: &Exec) -> Result<LiveProcess, StreamError> {
         let (config, id) = (&exec.config, exec.id.clone());
         let keys = DetachKeys::parse(&config.detach_keys).map_err(StreamError::Invalid)?;
         let stdin = match config.wanted.stdin {
@@ -184,7 +184,7 @@ impl Engine {
         };
         let (supervisor, process) = (self.0.supervisor(), Process::Session(id.clone()));
         let mut phases = exec.phase.subscribe();
-        Ok(Live {
+        Ok(LiveProcess {
             attachment: supervisor
                 .attach(&exec.container, process, config.wanted)
                 .await?,

@@ -20,11 +20,11 @@ pub type Piece = (LogStream, Vec<u8>);
 pub struct Relay {
     /// Earlier output, which is sent first.
     pub(super) earlier: Option<BoxStream<'static, Vec<LogLine>>>,
-    pub(super) live: Option<Live>,
+    pub(super) live: Option<LiveProcess>,
 }
 
 /// A process that runs or is about to.
-pub(super) struct Live {
+pub(super) struct LiveProcess {
     pub(super) attachment: Attachment,
     pub(super) stdin: Stdin,
     /// Resolves when the engine knows how the process exited, or that it will not start.
@@ -47,7 +47,7 @@ pub(super) enum Stdin {
 }
 
 /// What a client does at the end of its input.
-enum Then {
+enum AfterInput {
     Listens,
     Leaves,
     Detaches,
@@ -84,9 +84,9 @@ impl Relay {
     }
 }
 
-impl Live {
+impl LiveProcess {
     async fn run(self, from: impl AsyncRead + Unpin, to: &mpsc::Sender<Piece>) {
-        let Live {
+        let LiveProcess {
             attachment,
             stdin,
             over,
@@ -99,9 +99,9 @@ impl Live {
         let stays = async move {
             let client = async {
                 match pass_input(from, &mut input, stdin).await {
-                    Then::Listens => to.closed().await,
-                    Then::Leaves => {}
-                    Then::Detaches => detached(),
+                    AfterInput::Listens => to.closed().await,
+                    AfterInput::Leaves => {}
+                    AfterInput::Detaches => detached(),
                 }
             };
             // Dropping the input then ends the output of a process that never started.
@@ -129,7 +129,11 @@ async fn pass_output(mut output: Output, to: &mpsc::Sender<Piece>) {
     }
 }
 
-async fn pass_input(mut from: impl AsyncRead + Unpin, input: &mut Input, mut stdin: Stdin) -> Then {
+async fn pass_input(
+    mut from: impl AsyncRead + Unpin,
+    input: &mut Input,
+    mut stdin: Stdin,
+) -> AfterInput {
     let (mut read, mut passed) = (Vec::with_capacity(MAX_CHUNK), Vec::new());
     while let Ok(1..) = from.read_buf(&mut read).await {
         let (detaches, bytes) = match &mut stdin {
@@ -138,21 +142,21 @@ async fn pass_input(mut from: impl AsyncRead + Unpin, input: &mut Input, mut std
             Stdin::Once | Stdin::Shared => (false, &read),
         };
         if input.write(bytes).await.is_err() {
-            return Then::Listens;
+            return AfterInput::Listens;
         }
         if detaches {
-            return Then::Detaches;
+            return AfterInput::Detaches;
         }
         read.clear();
         passed.clear();
     }
     match stdin {
-        Stdin::Ignored => Then::Listens,
+        Stdin::Ignored => AfterInput::Listens,
         Stdin::Once => {
             // This fails if the process has exited.
             let _ = input.close().await;
-            Then::Listens
+            AfterInput::Listens
         }
-        Stdin::Shared | Stdin::Terminal(_) => Then::Leaves,
+        Stdin::Shared | Stdin::Terminal(_) => AfterInput::Leaves,
     }
 }

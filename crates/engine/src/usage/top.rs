@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_described_and_one_that_is_gone_is_not() {
+    fn only_existing_processes_are_described() {
         let (pid, parent) = (std::process::id(), std::os::unix::process::parent_id());
         let rows = table(
             &columns("-o pid,ppid,args").unwrap(),

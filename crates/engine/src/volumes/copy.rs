@@ -52,18 +52,18 @@ fn copy_from(
 }
 
 /// The image's layers as one read-only, detached tree that disappears when the descriptor is closed.
-fn merged(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
+fn merged(lower: &[PathBuf], mount_point: &Path, empty: &Path) -> io::Result<OwnedFd> {
     if let [only] = lower {
         return Ok(open(only)?);
     }
-    overlay(lower, place, empty)
+    overlay(lower, mount_point, empty)
 }
 
 /// Like [`merged`], but always an overlay mount, even for one layer.
-pub(crate) fn overlay(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn overlay(lower: &[PathBuf], mount_point: &Path, empty: &Path) -> io::Result<OwnedFd> {
     match sandbox::takes_single_layers() {
         true => Ok(by_context(lower, empty)?),
-        false => by_mount(lower, place, empty),
+        false => by_mount(lower, mount_point, empty),
     }
 }
 
@@ -99,14 +99,14 @@ fn by_context(lower: &[PathBuf], empty: &Path) -> rustix::io::Result<OwnedFd> {
 
 /// Uses mount(2), which takes all layers in one page of options. It briefly needs a mount point: the volume, which is
 /// empty and not being populated by anything else.
-fn by_mount(lower: &[PathBuf], place: &Path, empty: &Path) -> io::Result<OwnedFd> {
+fn by_mount(lower: &[PathBuf], mount_point: &Path, empty: &Path) -> io::Result<OwnedFd> {
     let (_layers, names) = layers(lower, empty)?;
     let options = CString::new(format!("lowerdir={}", names.join(":")))?;
     let flags = MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
-    rustix::mount::mount("overlay", place, "overlay", flags, options.as_c_str())?;
+    rustix::mount::mount("overlay", mount_point, "overlay", flags, options.as_c_str())?;
     let clone = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    let tree = rustix::mount::open_tree(rustix::fs::CWD, place, clone);
-    rustix::mount::unmount(place, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
+    let tree = rustix::mount::open_tree(rustix::fs::CWD, mount_point, clone);
+    rustix::mount::unmount(mount_point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
     Ok(tree?)
 }
 
@@ -155,12 +155,12 @@ pub(crate) fn copy(
         FileType::Symlink => {
             let link = rustix::fs::readlinkat(from, name, Vec::new())?;
             rustix::fs::symlinkat(link, to, name)?;
-            place(to, name, &stat)
+            set_owner_and_times(to, name, &stat)
         }
         kind @ (FileType::Fifo | FileType::CharacterDevice | FileType::BlockDevice) => {
             let mode = Mode::from_raw_mode(stat.st_mode);
             rustix::fs::mknodat(to, name, kind, mode, stat.st_rdev)?;
-            place(to, name, &stat)?;
+            set_owner_and_times(to, name, &stat)?;
             // The umask has cleared some bits.
             rustix::fs::chmodat(to, name, mode, AtFlags::empty())?;
             Ok(())
@@ -197,7 +197,7 @@ fn finish(to: BorrowedFd<'_>, stat: &Stat) -> io::Result<()> {
     Ok(())
 }
 
-fn place(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
+fn set_owner_and_times(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
     let (uid, gid) = owner(stat);
     let flags = AtFlags::SYMLINK_NOFOLLOW;
     rustix::fs::chownat(to, name, uid, gid, flags)?;

@@ -34,7 +34,7 @@ pub(super) fn unmount(mounts: &Path, container: &str) -> io::Result<()> {
     for entry in std::fs::read_dir(mounts)? {
         let entry = entry?;
         if entry.file_name().to_string_lossy().starts_with(container) {
-            take_away(&entry.path())?;
+            remove_mount(&entry.path())?;
         }
     }
     Ok(())
@@ -43,13 +43,13 @@ pub(super) fn unmount(mounts: &Path, container: &str) -> io::Result<()> {
 /// Removes the temporary mounts that earlier daemons left.
 pub(super) fn clear(mounts: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(mounts)? {
-        take_away(&entry?.path())?;
+        remove_mount(&entry?.path())?;
     }
     Ok(())
 }
 
 /// Only the mount point itself is removed, never what is in it.
-fn take_away(path: &Path) -> io::Result<()> {
+fn remove_mount(path: &Path) -> io::Result<()> {
     match rustix::mount::unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
         Ok(()) | Err(rustix::io::Errno::INVAL) => {}
         Err(errno) => return Err(errno.into()),

@@ -25,7 +25,7 @@ fn bind(source: &Path, target: &str, create_source: bool) -> MountConfig {
 }
 
 #[tokio::test]
-async fn a_container_is_what_was_asked_for() {
+async fn a_container_matches_its_configuration() {
     let host = Host::new().await;
     std::fs::write(host.path("shared"), "from the host\n").unwrap();
     std::fs::set_permissions(host.path("shared"), Permissions::from_mode(0o644)).unwrap();
@@ -195,7 +195,7 @@ async fn names_are_unique_and_containers_are_found_by_them() {
 }
 
 #[tokio::test]
-async fn what_is_made_for_a_container_does_not_depend_on_the_umask() {
+async fn container_file_modes_do_not_depend_on_the_umask() {
     let host = Host::new().await;
     let volume = |target: &str| MountConfig {
         origin: Default::default(),

@@ -8,7 +8,7 @@ use test_support::{eventually, in_time};
 /// Short enough for a test, long enough for a busy machine to run a shell.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-fn checked(host: &Host, name: &str, check: &str, script: &str) -> ContainerConfig {
+fn with_health_check(host: &Host, name: &str, check: &str, script: &str) -> ContainerConfig {
     ContainerConfig {
         healthcheck: Some(HealthConfig {
             test: vec!["CMD-SHELL".into(), check.into()],
@@ -36,7 +36,7 @@ async fn a_check_reports_health_and_its_changes() {
     let host = Host::new().await;
     let mut events = host.engine().events();
     let check = "test $MINE = 1 && cat /state";
-    let mut config = checked(&host, "a", check, "exec sleep 1000");
+    let mut config = with_health_check(&host, "a", check, "exec sleep 1000");
     config.env = vec!["MINE=1".into()];
     let state = host.path("state");
     std::fs::create_dir(&state).unwrap();
@@ -86,12 +86,12 @@ async fn a_check_reports_health_and_its_changes() {
 }
 
 #[tokio::test]
-async fn a_check_that_takes_too_long_or_cannot_run_has_failed() {
+async fn a_check_fails_if_it_times_out_or_cannot_run() {
     let host = Host::new().await;
-    let mut slow = checked(&host, "slow", "echo begun; sleep 1000", "exec sleep 1000");
+    let mut slow = with_health_check(&host, "slow", "echo begun; sleep 1000", "exec sleep 1000");
     slow.healthcheck.as_mut().unwrap().timeout = INTERVAL;
     let slow = started(&host, slow).await;
-    let mut missing = checked(&host, "missing", "", "exec sleep 1000");
+    let mut missing = with_health_check(&host, "missing", "", "exec sleep 1000");
     missing.healthcheck.as_mut().unwrap().test = vec!["CMD".into(), "/nothing".into()];
     let missing = started(&host, missing).await;
     for (id, text) in [(&slow, "exceeded timeout (100ms)"), (&missing, "/nothing")] {
@@ -107,17 +107,21 @@ async fn a_check_that_takes_too_long_or_cannot_run_has_failed() {
 }
 
 #[tokio::test]
-async fn the_check_goes_on_after_a_restart_of_the_daemon() {
+async fn checks_continue_after_a_daemon_restart() {
     let mut host = Host::new().await;
     let check = "echo x >> /count; test $(wc -l < /count) -lt 1000000";
-    let id = started(&host, checked(&host, "a", check, "exec sleep 1000")).await;
+    let id = started(
+        &host,
+        with_health_check(&host, "a", check, "exec sleep 1000"),
+    )
+    .await;
     eventually("healthy", || {
         status(&host, &id) == Some(HealthStatus::Healthy)
     })
     .await;
     let record = host.path("data/containers").join(&id).join("record");
     // Only this test waits for the write: after a crash the daemon would just probe again.
-    eventually("what is healthy is written down", || {
+    eventually("the healthy status is persisted", || {
         let text = std::fs::read_to_string(&record).unwrap();
         text.contains(r#""status":"Healthy""#)
     })

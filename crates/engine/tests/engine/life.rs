@@ -17,7 +17,9 @@ async fn the_life_cycle_is_reported_in_events() {
     let engine = host.engine();
     let mut events = engine.events();
     let id = started(&host, host.shell("a", "exit 3")).await;
-    let state = in_time("its end", engine.wait(&id)).await.unwrap();
+    let state = in_time("the container's exit", engine.wait(&id))
+        .await
+        .unwrap();
     assert_eq!(state.exit_code, 3);
     engine.remove(&id, false).await.unwrap();
     for action in ["create", "start", "die", "destroy"] {
@@ -59,7 +61,7 @@ async fn a_stop_sends_the_stop_signal_first() {
 }
 
 #[tokio::test]
-async fn a_stop_kills_what_does_not_listen_with_all_its_children() {
+async fn a_stop_kills_all_processes_if_the_signal_is_ignored() {
     let host = Host::new().await;
     let engine = host.engine();
     let script = "trap '' TERM; sleep 1001 & sleep 1001 & echo up; while :; do sleep 0.1; done";
@@ -71,9 +73,9 @@ async fn a_stop_kills_what_does_not_listen_with_all_its_children() {
     while host.output(&id).await != "up\n" {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let asked = Instant::now();
+    let stop_started = Instant::now();
     in_time("the stop", engine.stop(&id, None)).await.unwrap();
-    assert!(asked.elapsed() >= Duration::from_millis(300));
+    assert!(stop_started.elapsed() >= Duration::from_millis(300));
     let state = engine.inspect(&id).unwrap().state;
     assert_eq!((state.phase, state.exit_code), (Phase::Exited, 137));
 }
@@ -119,7 +121,7 @@ async fn a_missing_command_does_not_start() {
 }
 
 #[tokio::test]
-async fn too_much_memory_is_seen() {
+async fn an_oom_kill_is_reported() {
     let host = Host::new().await;
     let mut events = host.engine().events();
     let config = ContainerConfig {
@@ -141,11 +143,11 @@ async fn too_much_memory_is_seen() {
 }
 
 #[tokio::test]
-async fn many_containers_start_and_go_beside_one_another() {
+async fn many_containers_start_and_are_removed_concurrently() {
     const COUNT: usize = 40;
     let host = Host::new().await;
     let engine = host.engine();
-    let begun = Instant::now();
+    let start_time = Instant::now();
     let starts = (0..COUNT).map(|n| {
         let config = host.shell(&format!("c{n}"), "sleep 1000");
         let engine = engine.clone();
@@ -157,7 +159,7 @@ async fn many_containers_start_and_go_beside_one_another() {
     for start in starts.collect::<Vec<_>>() {
         in_time("a start", start).await.unwrap();
     }
-    println!("{COUNT} containers: {:?}", begun.elapsed());
+    println!("{COUNT} containers: {:?}", start_time.elapsed());
     let running = engine
         .list()
         .iter()

@@ -50,7 +50,7 @@ async fn options_reach_the_container() {
 }
 
 #[tokio::test]
-async fn paths_and_programs_are_taken_as_docker_takes_them() {
+async fn paths_and_entrypoints_are_interpreted_as_in_docker() {
     let host = Host::new().await;
     host.import("entry:1", &["ENTRYPOINT [\"echo\", \"of the image\"]"])
         .await;
@@ -76,7 +76,7 @@ async fn paths_and_programs_are_taken_as_docker_takes_them() {
 }
 
 #[tokio::test]
-async fn what_only_the_image_or_the_host_knows_is_refused_at_the_start() {
+async fn errors_that_depend_on_the_image_or_host_fail_the_start() {
     let host = Host::new().await;
     let base = || host.shell("x", "true");
     let sysctl = ("net.core.nope".to_owned(), "1".to_owned());
@@ -120,7 +120,10 @@ async fn what_only_the_image_or_the_host_knows_is_refused_at_the_start() {
     ];
     for (config, expected) in cases {
         let engine = host.engine();
-        let id = engine.create(config).await.expect("it is made");
+        let id = engine
+            .create(config)
+            .await
+            .expect("the container is created");
         let error = engine.start(&id).await.unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");
         engine.remove(&id, false).await.unwrap();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use test_support::{eventually, in_time};
 
-/// A container with a volume of its own, in which it writes a file before it goes on.
+/// A container that writes a file to its anonymous volume and then runs `then`.
 fn with_volume(host: &Host, name: &str, then: &str) -> ContainerConfig {
     let volume = MountConfig {
         origin: Default::default(),
@@ -20,13 +20,13 @@ fn with_volume(host: &Host, name: &str, then: &str) -> ContainerConfig {
     }
 }
 
-struct Pair {
+struct Containers {
     runs: String,
     ended: String,
     pid: i32,
 }
 
-async fn pair(host: &Host) -> Pair {
+async fn pair(host: &Host) -> Containers {
     let engine = host.engine();
     let runs = with_volume(host, "runs", "exec sleep 1000");
     let runs = engine.create(runs).await.unwrap();
@@ -34,16 +34,18 @@ async fn pair(host: &Host) -> Pair {
     let ended = with_volume(host, "ended", "exit 3");
     let ended = engine.create(ended).await.unwrap();
     engine.start(&ended).await.unwrap();
-    in_time("its end", engine.wait(&ended)).await.unwrap();
-    eventually("the end's record", || {
+    in_time("the container's exit", engine.wait(&ended))
+        .await
+        .unwrap();
+    eventually("the exit is persisted", || {
         host.record(&ended).contains("\"Exited\"")
     })
     .await;
     let pid = engine.inspect(&runs).unwrap().state.pid;
-    Pair { runs, ended, pid }
+    Containers { runs, ended, pid }
 }
 
-fn kept(host: &Host) -> usize {
+fn intact_volumes(host: &Host) -> usize {
     let volumes = host.names_in("volumes");
     let files = volumes
         .iter()
@@ -53,7 +55,7 @@ fn kept(host: &Host) -> usize {
         .count()
 }
 
-fn alive(pid: i32) -> bool {
+fn is_alive(pid: i32) -> bool {
     let comm = std::fs::read_to_string(format!("/proc/{pid}/comm"));
     comm.is_ok_and(|comm| comm == "sleep\n")
 }
@@ -62,7 +64,7 @@ fn alive(pid: i32) -> bool {
 type Damage = fn(PathBuf);
 
 #[tokio::test]
-async fn a_damaged_record_costs_no_container() {
+async fn a_damaged_record_loses_no_container() {
     let mut host = Host::new().await;
     let pair = pair(&host).await;
     let damages: [(&str, Damage); 6] = [
@@ -83,7 +85,7 @@ async fn a_damaged_record_costs_no_container() {
             std::fs::write(file, text).unwrap();
         }),
         ("with its whole directory", |file| {
-            // Do it atomically: unlike a dead daemon's, the last engine's threads may still write there.
+            // Remove it atomically: unlike a dead daemon, the closed engine may have threads that still write there.
             let directory = file.parent().unwrap();
             let gone = directory.with_extension("gone");
             std::fs::rename(directory, &gone).unwrap();
@@ -106,16 +108,20 @@ async fn a_damaged_record_costs_no_container() {
         // Its exit status may be lost, but not the fact that it ran.
         let state = engine.inspect("ended").expect(what).state;
         assert_eq!(state.phase, Phase::Exited, "{what}");
-        assert_eq!((alive(pair.pid), kept(&host)), (true, 2), "{what}");
+        assert_eq!(
+            (is_alive(pair.pid), intact_volumes(&host)),
+            (true, 2),
+            "{what}"
+        );
         assert!(!engine.images().keeps_everything());
     }
     host.engine().remove("runs", true).await.unwrap();
     host.engine().remove("ended", false).await.unwrap();
-    assert_eq!(kept(&host), 0);
+    assert_eq!(intact_volumes(&host), 0);
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_at_all_is_left_alone() {
+async fn an_unreadable_container_is_left_untouched() {
     let mut host = Host::new().await;
     let pair = pair(&host).await;
     let containers = host.path("data/containers");
@@ -133,7 +139,7 @@ async fn what_cannot_be_read_at_all_is_left_alone() {
         assert!(engine.images().keeps_everything());
         let error = engine.inspect(&pair.runs[..12]).unwrap_err().to_string();
         assert!(error.contains("cannot be read"), "{error}");
-        assert_eq!((alive(pair.pid), kept(&host)), (true, 2));
+        assert_eq!((is_alive(pair.pid), intact_volumes(&host)), (true, 2));
         assert_eq!(host.names_in("containers").len(), 2);
         assert_eq!(host.names_in("rootfs").len(), 2);
         // A prune must not remove them as unused either.
@@ -146,8 +152,8 @@ async fn what_cannot_be_read_at_all_is_left_alone() {
     assert_eq!((state.phase, state.pid), (Phase::Running, pair.pid));
 }
 
-/// What version 0.1.0 had in its database: the same JSON with the format's number, after its checksum.
-fn released_row(record: &str) -> Vec<u8> {
+/// Returns a database row of version 0.1.0: a checksum, then the record's JSON with format 1.
+fn v0_1_row(record: &str) -> Vec<u8> {
     let last = record.lines().last().unwrap();
     let json = last[9..].replacen("\"format\":2", "\"format\":1", 1);
     let sum = crc32c::crc32c(json.as_bytes()).to_le_bytes();
@@ -155,17 +161,17 @@ fn released_row(record: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn containers_of_the_first_version_are_taken_over() {
+async fn containers_of_version_0_1_are_migrated() {
     let mut host = Host::new().await;
     let pair = pair(&host).await;
     host.close();
     let mut database = b"anything before".to_vec();
     for id in [&pair.runs, &pair.ended] {
-        database.extend(released_row(&host.record(id)));
+        database.extend(v0_1_row(&host.record(id)));
         std::fs::remove_file(host.path("data/containers").join(id).join("record")).unwrap();
         std::fs::remove_file(host.path("data/rootfs").join(id).join("record")).unwrap();
     }
-    // Left behind by a full disk, which that version's database could not be opened with.
+    // Left behind by a full disk. Version 0.1.0 could not open its database with these files.
     std::fs::create_dir_all(host.path("data/db/blobs")).unwrap();
     std::fs::write(host.path("data/db/snap.0000.generating"), "").unwrap();
     std::fs::write(host.path("data/db/db"), database).unwrap();
@@ -175,7 +181,7 @@ async fn containers_of_the_first_version_are_taken_over() {
         assert_eq!((state.phase, state.pid), (Phase::Running, pair.pid));
         let state = host.engine().inspect("ended").unwrap().state;
         assert_eq!((state.phase, state.exit_code), (Phase::Exited, 3));
-        assert_eq!(kept(&host), 2);
+        assert_eq!(intact_volumes(&host), 2);
         host.close();
         if !interrupted {
             // The host lost its power before one of the new files was on disk.
@@ -197,7 +203,7 @@ async fn containers_of_the_first_version_are_taken_over() {
 const SMALL_DISK: &str = "ENGINE_TEST_SMALL_DISK";
 
 #[test]
-fn a_full_disk_costs_no_container_and_is_forgotten_when_there_is_room() {
+fn the_engine_recovers_from_a_full_disk_without_losing_containers() {
     let disk = tempfile::tempdir().unwrap();
     let script = "mount -t tmpfs -o size=24m small \"$0\" && exec \"$1\" --ignored --exact records::on_a_small_disk";
     let output = Command::new("unshare")
@@ -207,7 +213,7 @@ fn a_full_disk_costs_no_container_and_is_forgotten_when_there_is_room() {
         .env(SMALL_DISK, disk.path())
         .env("TMPDIR", disk.path())
         .output()
-        .expect("unshare of util-linux");
+        .expect("unshare (util-linux) is installed");
     let text = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -234,12 +240,12 @@ async fn on_a_small_disk() {
     host.open().await;
     let state = host.engine().inspect("runs").unwrap().state;
     assert_eq!((state.phase, state.pid), (Phase::Running, pair.pid));
-    assert_eq!((host.engine().list().len(), kept(&host)), (2, 2));
+    assert_eq!((host.engine().list().len(), intact_volumes(&host)), (2, 2));
     std::fs::remove_file(ballast).unwrap();
     drop(ballast_file);
     let next = host.shell("next", "echo works");
     assert_eq!(host.run(next).await.1, "works\n");
     host.close();
     host.open().await;
-    assert_eq!((host.engine().list().len(), kept(&host)), (3, 2));
+    assert_eq!((host.engine().list().len(), intact_volumes(&host)), (3, 2));
 }

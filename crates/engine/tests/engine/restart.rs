@@ -38,11 +38,16 @@ async fn containers_outlive_the_daemon() {
     host.close();
     let process = Pid::from_raw(ending).unwrap();
     kill_process(process, Signal::USR1).unwrap();
-    eventually("it has ended", || test_kill_process(process).is_err()).await;
+    eventually("the process has exited", || {
+        test_kill_process(process).is_err()
+    })
+    .await;
     host.open().await;
     let state = host.engine().inspect(&runs).unwrap().state;
     assert_eq!((state.phase, state.pid), (Phase::Running, pid));
-    in_time("its end", host.engine().wait(&ends)).await.unwrap();
+    in_time("the container's exit", host.engine().wait(&ends))
+        .await
+        .unwrap();
     let state = host.engine().inspect(&ends).unwrap().state;
     assert_eq!((state.phase, state.exit_code), (Phase::Exited, 7));
     assert_eq!(host.output(&ends).await, "waits\nlast words\n");
@@ -60,7 +65,9 @@ async fn containers_outlive_the_daemon() {
 async fn an_exit_is_persisted_before_it_is_acknowledged() {
     let mut host = Host::new().await;
     let id = started(&host, "a", "exit 5").await;
-    in_time("its end", host.engine().wait(&id)).await.unwrap();
+    in_time("the container's exit", host.engine().wait(&id))
+        .await
+        .unwrap();
     eventually("the record", || host.record(&id).contains("\"Exited\"")).await;
     host.close();
     host.open().await;
@@ -69,11 +76,13 @@ async fn an_exit_is_persisted_before_it_is_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_dead_supervisor_takes_its_containers_along_and_is_replaced() {
+async fn a_dead_supervisor_is_replaced_and_its_containers_exit() {
     let host = Host::new().await;
     let id = started(&host, "a", "sleep 1000").await;
     host.kill_supervisor();
-    let state = in_time("its end", host.engine().wait(&id)).await.unwrap();
+    let state = in_time("the container's exit", host.engine().wait(&id))
+        .await
+        .unwrap();
     assert_ne!(state.exit_code, 0, "{state:?}");
     assert!(!state.error.is_empty(), "{state:?}");
     // The new supervisor runs new containers once it is up.
@@ -88,7 +97,9 @@ async fn a_dead_supervisor_takes_its_containers_along_and_is_replaced() {
         }
     })
     .await;
-    let state = in_time("its end", host.engine().wait(&next)).await.unwrap();
+    let state = in_time("the container's exit", host.engine().wait(&next))
+        .await
+        .unwrap();
     assert_eq!(state.exit_code, 4);
 }
 

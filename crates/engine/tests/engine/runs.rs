@@ -5,13 +5,13 @@ use engine::{ContainerConfig, Phase, RestartPolicy, StopOptions, WaitCondition};
 use std::time::Duration;
 use test_support::{eventually, in_time};
 
-const AT_ONCE: StopOptions = StopOptions {
+const IMMEDIATELY: StopOptions = StopOptions {
     signal: None,
     timeout: Some(Duration::ZERO),
 };
 
 #[test]
-fn each_run_has_its_own_end() {
+fn each_run_reports_its_own_exit() {
     on_threads(async |host| {
         let engine = host.engine();
         let counts = host.shell("a", "echo >> /runs; exit $(wc -l < /runs)");
@@ -19,14 +19,14 @@ fn each_run_has_its_own_end() {
         for run in 1..=20_u8 {
             let end = engine.wait_for("a", WaitCondition::NextExit).unwrap();
             engine.start("a").await.unwrap();
-            let state = in_time("its end", end).await;
+            let state = in_time("the container's exit", end).await;
             assert_eq!((state.run, state.exit_code), (run.into(), run.into()));
         }
     });
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_an_earlier_run_never_ends_a_later_one() {
+async fn a_stale_exit_does_not_affect_a_later_run() {
     let mut host = Host::new().await;
     let id = host
         .engine()
@@ -42,7 +42,7 @@ async fn the_end_of_an_earlier_run_never_ends_a_later_one() {
         // The next daemon receives this exit twice: in the list, and as a report.
         host.open().await;
         assert_eq!(
-            in_time("its end", host.engine().wait("a"))
+            in_time("the container's exit", host.engine().wait("a"))
                 .await
                 .unwrap()
                 .run,
@@ -54,14 +54,17 @@ async fn the_end_of_an_earlier_run_never_ends_a_later_one() {
             .acknowledge(&id, run)
             .await
             .unwrap();
-        host.engine().pause("a").await.expect("it runs");
+        host.engine()
+            .pause("a")
+            .await
+            .expect("the container is running");
         host.engine().unpause("a").await.unwrap();
         assert!(host.engine().inspect("a").unwrap().state.is_in(run + 1));
     }
 }
 
 #[test]
-fn commands_at_the_same_time_leave_whole_runs() {
+fn concurrent_commands_keep_start_and_die_events_paired() {
     on_threads(async |host| {
         let engine = host.engine();
         let config = ContainerConfig {
@@ -74,9 +77,9 @@ fn commands_at_the_same_time_leave_whole_runs() {
             let all = async {
                 tokio::join!(
                     engine.start("a"),
-                    engine.restart("a", AT_ONCE),
-                    engine.stop_with("a", AT_ONCE),
-                    engine.restart("a", AT_ONCE)
+                    engine.restart("a", IMMEDIATELY),
+                    engine.stop_with("a", IMMEDIATELY),
+                    engine.restart("a", IMMEDIATELY)
                 )
             };
             let results = in_time("all commands", all).await;
@@ -86,13 +89,13 @@ fn commands_at_the_same_time_leave_whole_runs() {
             );
         }
         engine.remove("a", true).await.unwrap();
-        let told = std::iter::from_fn(|| Some(events.try_recv().ok()?.action.name()));
-        let told: Vec<_> = told
+        let actions = std::iter::from_fn(|| Some(events.try_recv().ok()?.action.name()));
+        let actions: Vec<_> = actions
             .filter(|name| name == "start" || name == "die")
             .collect();
         assert!(
-            told.len() >= 30 && told.chunks(2).all(|run| run == ["start", "die"]),
-            "{told:?}"
+            actions.len() >= 30 && actions.chunks(2).all(|run| run == ["start", "die"]),
+            "{actions:?}"
         );
         assert_eq!(engine.supervisor().list().await.unwrap(), []);
     });
@@ -119,7 +122,7 @@ async fn a_restart_that_fails_is_tried_again() {
 }
 
 #[tokio::test]
-async fn what_a_power_loss_leaves_of_a_container_that_removes_itself_goes() {
+async fn auto_remove_containers_are_removed_after_a_power_loss() {
     let mut host = Host::new().await;
     let mut id = String::new();
     for name in ["whole", "cut"] {
@@ -141,7 +144,7 @@ async fn what_a_power_loss_leaves_of_a_container_that_removes_itself_goes() {
 }
 
 #[tokio::test]
-async fn a_removal_that_was_cut_short_takes_volumes_only_if_it_was_to() {
+async fn an_interrupted_removal_deletes_volumes_only_if_requested() {
     let mut host = Host::new().await;
     host.import("keeps:1", &["VOLUME /data"]).await;
     for (mark, left) in [("removed", 0), ("removed-alone", 1)] {
@@ -160,7 +163,7 @@ async fn a_removal_that_was_cut_short_takes_volumes_only_if_it_was_to() {
 }
 
 #[tokio::test]
-async fn a_volume_without_a_record_goes_only_if_nothing_is_in_it() {
+async fn a_volume_without_a_record_is_removed_only_if_empty() {
     let mut host = Host::new().await;
     host.close();
     for made in ["begun", "empty/_data", "full/_data/kept"] {

@@ -31,10 +31,10 @@ impl Host {
     pub(crate) async fn new() -> Host {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let root = rustix::process::geteuid().is_root();
-        assert!(root, "this test makes containers: run it as root");
+        assert!(root, "this test creates containers: run it as root");
         let busybox = Path::new(BUSYBOX).exists();
         assert!(busybox, "this test needs {BUSYBOX}: install busybox-static");
-        // What containers see must not depend on it.
+        // File modes in containers must not depend on the umask.
         umask(Mode::from_raw_mode(0o077));
         let directory = tempfile::tempdir().unwrap();
         let tar = make_image(directory.path());
@@ -62,46 +62,46 @@ impl Host {
         host
     }
 
-    /// Another image with the same content.
+    /// Imports the busybox tar again under another name.
     pub(crate) async fn import(&self, name: &str, changes: &[&str]) {
         let tar = tokio::fs::File::open(self.path("image.tar")).await.unwrap();
         let imported = self
             .images
             .import(tar, Some(name), image_config(changes), "");
-        imported.await.expect("it is imported");
+        imported.await.expect("the image is imported");
     }
 
-    /// The same image with further layers, each with a file of its own in `/data`.
+    /// Loads the busybox image with `further` extra layers, each of which adds one file to `/data`.
     pub(crate) async fn load_layers(&self, name: &str, further: usize) {
-        let place = self.path("layers");
-        std::fs::create_dir(&place).unwrap();
-        std::fs::copy(self.path("image.tar"), place.join("0.tar")).unwrap();
+        let staging = self.path("layers");
+        std::fs::create_dir(&staging).unwrap();
+        std::fs::copy(self.path("image.tar"), staging.join("0.tar")).unwrap();
         for number in 1..=further {
             let layer = self.path(&format!("layer{number}"));
             std::fs::create_dir_all(layer.join("data")).unwrap();
             std::fs::write(layer.join("data").join(number.to_string()), "").unwrap();
-            tar(&layer, &place.join(format!("{number}.tar")));
+            tar(&layer, &staging.join(format!("{number}.tar")));
         }
         let names: Vec<String> = (0..=further)
             .map(|number| format!("{number}.tar"))
             .collect();
-        let digest = |name: &String| Digest::of(&std::fs::read(place.join(name)).unwrap());
+        let digest = |name: &String| Digest::of(&std::fs::read(staging.join(name)).unwrap());
         let ids: Vec<String> = names.iter().map(|name| digest(name).to_string()).collect();
         let config = format!(
             r#"{{"architecture":"amd64","os":"linux","config":{{}},"rootfs":{{"type":"layers","diff_ids":{ids:?}}}}}"#
         );
         let manifest =
             format!(r#"[{{"Config":"config.json","RepoTags":["{name}"],"Layers":{names:?}}}]"#);
-        std::fs::write(place.join("config.json"), config).unwrap();
-        std::fs::write(place.join("manifest.json"), manifest).unwrap();
+        std::fs::write(staging.join("config.json"), config).unwrap();
+        std::fs::write(staging.join("manifest.json"), manifest).unwrap();
         let archive = self.path("layers.tar");
-        tar(&place, &archive);
+        tar(&staging, &archive);
         let archive = tokio::fs::File::open(archive).await.unwrap();
         let loaded = self.images.load(archive, Progress::none()).await;
-        loaded.expect("it is loaded");
+        loaded.expect("the image is loaded");
     }
 
-    /// Opens the engine, again after [`Host::close`].
+    /// Opens the engine, or reopens it after [`Host::close`].
     pub(crate) async fn open(&mut self) {
         let config = EngineConfig {
             networks: Default::default(),
@@ -134,7 +134,7 @@ impl Host {
         self.path("exec")
     }
 
-    /// A shell script that is to run in a container.
+    /// Returns the configuration of a container that runs a shell script.
     pub(crate) fn shell(&self, name: &str, script: &str) -> ContainerConfig {
         ContainerConfig {
             name: name.into(),
@@ -147,9 +147,14 @@ impl Host {
     /// Runs a container until it exits.
     pub(crate) async fn run(&self, config: ContainerConfig) -> (State, String) {
         let engine = self.engine();
-        let id = engine.create(config).await.expect("it is made");
-        engine.start(&id).await.expect("it starts");
-        let state = in_time("its end", engine.wait(&id)).await.unwrap();
+        let id = engine
+            .create(config)
+            .await
+            .expect("the container is created");
+        engine.start(&id).await.expect("the container starts");
+        let state = in_time("the container's exit", engine.wait(&id))
+            .await
+            .unwrap();
         (state, self.output(&id).await)
     }
 
@@ -167,7 +172,7 @@ impl Host {
         String::from_utf8(bytes).unwrap()
     }
 
-    /// The supervisors of this host, by their command line.
+    /// Finds this host's supervisor processes by their command line.
     pub(crate) fn supervisors(&self) -> Vec<Pid> {
         let exec_root = self.exec_root().display().to_string();
         let processes = std::fs::read_dir("/proc").unwrap().flatten();

@@ -9,10 +9,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use test_support::{eventually, in_time};
 
 fn volume(name: &str, target: &str) -> MountConfig {
-    with(target, |volume| volume.name = name.into())
+    volume_with(target, |volume| volume.name = name.into())
 }
 
-fn with(target: &str, change: impl FnOnce(&mut VolumeMount)) -> MountConfig {
+fn volume_with(target: &str, change: impl FnOnce(&mut VolumeMount)) -> MountConfig {
     let mut volume = VolumeMount::default();
     change(&mut volume);
     MountConfig {
@@ -23,7 +23,7 @@ fn with(target: &str, change: impl FnOnce(&mut VolumeMount)) -> MountConfig {
     }
 }
 
-fn mounting(host: &Host, name: &str, script: &str, mount: MountConfig) -> ContainerConfig {
+fn with_mount(host: &Host, name: &str, script: &str, mount: MountConfig) -> ContainerConfig {
     ContainerConfig {
         mounts: vec![mount],
         ..host.shell(name, script)
@@ -38,7 +38,7 @@ fn names(engine: &Engine) -> Vec<String> {
 #[tokio::test]
 async fn a_named_volume_outlives_its_containers_and_the_daemon() {
     let mut host = Host::new().await;
-    let writes = mounting(
+    let writes = with_mount(
         &host,
         "a",
         "echo kept > /data/file",
@@ -50,7 +50,7 @@ async fn a_named_volume_outlives_its_containers_and_the_daemon() {
         (Phase::Exited, 0),
         "{output}"
     );
-    // In use, also when nothing runs.
+    // A stopped container still counts as a user of the volume.
     let error = host.engine().remove_volume("data", true).await.unwrap_err();
     let id = host.engine().inspect("a").unwrap().record.id.clone();
     let expected = format!("remove data: volume is in use - [{id}]");
@@ -61,7 +61,7 @@ async fn a_named_volume_outlives_its_containers_and_the_daemon() {
     assert!(engine.remove_volume("data", false).await.is_err());
     engine.remove("a", false).await.unwrap();
     assert_eq!(names(engine), ["data"]);
-    let reads = mounting(&host, "b", "cat /d/e/file", volume("data", "/d/e"));
+    let reads = with_mount(&host, "b", "cat /d/e/file", volume("data", "/d/e"));
     assert_eq!(host.run(reads).await.1, "kept\n");
     let mut events = engine.volume_events();
     engine.remove("b", false).await.unwrap();
@@ -75,9 +75,9 @@ async fn a_named_volume_outlives_its_containers_and_the_daemon() {
 }
 
 #[tokio::test]
-async fn a_volume_without_a_name_goes_with_its_container() {
+async fn an_anonymous_volume_is_removed_with_its_container() {
     let mut host = Host::new().await;
-    let config = mounting(&host, "a", "touch /data/x; ls /data", volume("", "/data"));
+    let config = with_mount(&host, "a", "touch /data/x; ls /data", volume("", "/data"));
     assert_eq!(host.run(config).await.1, "x\n");
     let all = host.engine().volumes();
     let [view] = all.as_slice() else {
@@ -95,16 +95,16 @@ async fn a_volume_without_a_name_goes_with_its_container() {
 }
 
 #[tokio::test]
-async fn what_a_crash_left_of_a_container_is_taken_away() {
+async fn container_leftovers_are_removed_after_a_crash() {
     let mut host = Host::new().await;
-    let config = mounting(&host, "a", "true", volume("", "/data"));
+    let config = with_mount(&host, "a", "true", volume("", "/data"));
     let unfinished = host.engine().create(config).await.unwrap();
-    let config = mounting(&host, "b", "true", volume("", "/data"));
+    let config = with_mount(&host, "b", "true", volume("", "/data"));
     let removed = host.engine().create(config).await.unwrap();
-    let named = mounting(&host, "c", "true", volume("named", "/data"));
+    let named = with_mount(&host, "c", "true", volume("named", "/data"));
     let other = host.engine().create(named).await.unwrap();
     host.close();
-    // The crash came before its record was written; and just after the container was removed.
+    // Simulate crashes before a container's record was written, and just after a container was removed.
     let containers = host.path("data/containers");
     for id in [&unfinished, &other] {
         std::fs::remove_file(containers.join(id).join("record")).unwrap();
@@ -121,12 +121,12 @@ async fn what_a_crash_left_of_a_container_is_taken_away() {
 }
 
 #[tokio::test]
-async fn no_content_is_lost_with_the_record_of_a_volume() {
+async fn a_damaged_volume_record_loses_no_data() {
     /// Stands for the original content with one bit flipped.
     const FLIPPED: &str = "flipped";
     let mut host = Host::new().await;
     let writes = |host: &Host, name: &str| {
-        mounting(
+        with_mount(
             host,
             name,
             "cat /d/kept; echo x > /d/kept",
@@ -175,41 +175,41 @@ async fn no_content_is_lost_with_the_record_of_a_volume() {
 async fn an_empty_volume_is_filled_from_the_image() {
     let host = Host::new().await;
     let script = "ls /etc; stat -c %a /etc";
-    let filled = mounting(&host, "a", script, volume("filled", "/etc"));
+    let filled = with_mount(&host, "a", script, volume("filled", "/etc"));
     // The engine's own files are mounted over it.
     let output = host.run(filled).await.1;
     assert_eq!(output, "hostname\nhosts\npasswd\nresolv.conf\n755\n");
     let root = host.path("data/volumes/filled/_data");
     assert!(root.join("passwd").exists());
     std::fs::remove_file(root.join("passwd")).unwrap();
-    let again = mounting(&host, "b", "cat /data/passwd", volume("filled", "/data"));
+    let again = with_mount(&host, "b", "cat /data/passwd", volume("filled", "/data"));
     assert_ne!(host.run(again).await.0.exit_code, 0);
-    let mount = with("/etc", |volume| {
+    let mount = volume_with("/etc", |volume| {
         volume.name = "bare".into();
         volume.no_copy = true;
     });
-    let bare = mounting(&host, "c", "cat /etc/passwd", mount);
+    let bare = with_mount(&host, "c", "cat /etc/passwd", mount);
     assert_ne!(host.run(bare).await.0.exit_code, 0);
 }
 
 #[tokio::test]
 async fn a_volume_is_filled_from_an_image_of_many_layers() {
-    /// More than fit where the kernel takes all paths in one value of 255 bytes.
+    /// Too many layers for old kernels, which limit the list of paths to 255 bytes.
     const LAYERS: usize = 40;
     let host = Host::new().await;
     host.load_layers("layers:1", LAYERS).await;
     let script = "ls /data | wc -l; grep -c lowerdir+ /proc/mounts";
-    let mut config = mounting(&host, "a", script, volume("data", "/data"));
+    let mut config = with_mount(&host, "a", script, volume("data", "/data"));
     config.image = "layers:1".into();
     let output = host.run(config).await.1;
-    let (files, way) = output.trim_end().split_once('\n').unwrap();
+    let (files, lowerdir_count) = output.trim_end().split_once('\n').unwrap();
     assert_eq!(files, LAYERS.to_string());
-    // Otherwise it depends on the kernel.
-    assert!(way == "0" || !sandbox::acts_old(), "{output}");
+    // Unless an old kernel is simulated, the use of `lowerdir+` depends on the host's kernel.
+    assert!(lowerdir_count == "0" || !sandbox::acts_old(), "{output}");
 }
 
 #[tokio::test]
-async fn volumes_of_the_image_are_made() {
+async fn volumes_declared_by_the_image_are_created() {
     let host = Host::new().await;
     host.import("with-volume:1", &["VOLUME /etc"]).await;
     let mut config = host.shell("a", "cat /etc/passwd; mount | grep -c ' /etc '");
@@ -218,14 +218,14 @@ async fn volumes_of_the_image_are_made() {
     assert_eq!(output, "root:x:0:0:root:/root:/bin/sh\n1\n");
     assert_eq!(names(host.engine()).len(), 1);
     // A user's mount at the same target replaces it.
-    let mut config = mounting(&host, "b", "true", volume("mine", "/etc/"));
+    let mut config = with_mount(&host, "b", "true", volume("mine", "/etc/"));
     config.image = "with-volume:1".into();
     host.run(config).await;
     assert_eq!(names(host.engine()).len(), 2);
 }
 
 #[tokio::test]
-async fn a_part_of_a_volume_is_mounted_and_nothing_beside_it() {
+async fn a_subpath_mount_exposes_only_the_subpath() {
     let host = Host::new().await;
     let request = VolumeRequest {
         name: "data".into(),
@@ -238,19 +238,19 @@ async fn a_part_of_a_volume_is_mounted_and_nothing_beside_it() {
     symlink("/etc", root.join("out")).unwrap();
     symlink("a/b", root.join("in")).unwrap();
     let part = |subpath: &str| {
-        with("/data", |volume| {
+        volume_with("/data", |volume| {
             volume.name = "data".into();
             volume.subpath = subpath.into();
         })
     };
     for (name, subpath) in [("one", "a/b"), ("two", "in")] {
-        let config = mounting(&host, name, "cat /data/file; ls /data", part(subpath));
+        let config = with_mount(&host, name, "cat /data/file; ls /data", part(subpath));
         assert_eq!(host.run(config).await.1, "part\nfile\n", "{subpath}");
     }
-    let file = mounting(&host, "three", "cat /data", part("a/b/file"));
+    let file = with_mount(&host, "three", "cat /data", part("a/b/file"));
     assert_eq!(host.run(file).await.1, "part\n");
     for (name, subpath) in [("four", "out"), ("five", "../.."), ("six", "none")] {
-        let config = mounting(&host, name, "true", part(subpath));
+        let config = with_mount(&host, name, "true", part(subpath));
         host.engine().create(config).await.unwrap();
         let error = host.engine().start(name).await.unwrap_err().to_string();
         assert!(error.contains("cannot access the subpath"), "{error}");
@@ -269,7 +269,7 @@ async fn a_device_is_mounted_while_a_container_runs() {
         ("o", "size=64k,uid=7,nosuid"),
     ];
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let mount = with("/data", |volume| {
+    let mount = volume_with("/data", |volume| {
         volume.name = "memory".into();
         volume.options = options.into();
     });
@@ -278,7 +278,7 @@ async fn a_device_is_mounted_while_a_container_runs() {
     let two = ["a", "b"];
     for name in two {
         let script = "stat -c %u /data; touch /data/x; sleep 1000";
-        let config = mounting(&host, name, script, mount.clone());
+        let config = with_mount(&host, name, script, mount.clone());
         engine.create(config).await.unwrap();
     }
     let alone = device();
@@ -288,9 +288,9 @@ async fn a_device_is_mounted_while_a_container_runs() {
     }
     eventually("the file", || root.join("x").exists()).await;
     engine.remove("a", true).await.unwrap();
-    assert_ne!(device(), alone, "b needs it");
+    assert_ne!(device(), alone, "container b still uses the mount");
     engine.remove("b", true).await.unwrap();
-    eventually("the end of the mount", || device() == alone).await;
+    eventually("the device is unmounted", || device() == alone).await;
     assert!(!root.join("x").exists());
     engine.remove_volume("memory", false).await.unwrap();
 }
@@ -304,12 +304,12 @@ async fn a_failed_device_mount_is_reported() {
         ("o", "password=hunter2"),
     ];
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let mount = with("/data", |volume| {
+    let mount = volume_with("/data", |volume| {
         volume.name = "bad".into();
         volume.options = options.into();
         volume.no_copy = true;
     });
-    let config = mounting(&host, "a", "true", mount);
+    let config = with_mount(&host, "a", "true", mount);
     host.engine().create(config).await.unwrap();
     let error = host.engine().start("a").await.unwrap_err();
     let text = error.to_string();
@@ -321,7 +321,7 @@ async fn a_failed_device_mount_is_reported() {
 }
 
 #[tokio::test]
-async fn volumes_are_made_and_cleaned_up_by_hand() {
+async fn volumes_are_created_and_pruned_explicitly() {
     let host = Host::new().await;
     let engine = host.engine();
     let request = |name: &str| VolumeRequest {
@@ -339,7 +339,7 @@ async fn volumes_are_made_and_cleaned_up_by_hand() {
     engine.create_volume(request("left")).await.unwrap();
     let unnamed = engine.create_volume(request("")).await.unwrap();
     assert!(unnamed.volume.labels.contains_key(ANONYMOUS_LABEL));
-    let config = mounting(&host, "a", "true", volume("used", "/data"));
+    let config = with_mount(&host, "a", "true", volume("used", "/data"));
     engine.create(config).await.unwrap();
     let anonymous = |volume: &engine::Volume| volume.labels.contains_key(ANONYMOUS_LABEL);
     let pruned = engine.prune_volumes(anonymous).await;
