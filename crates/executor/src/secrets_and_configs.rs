@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn files_and_variables_are_made() {
+    fn files_and_variables_are_created() {
         let task = task(|spec| {
             let container = &mut spec.container;
             container.secrets = vec![secret("s1", "plain"), secret("s2", "/made")];

@@ -15,14 +15,14 @@ const SUPERVISOR: &str = env!("CARGO_BIN_EXE_executor-supervisor");
 /// An engine and its tasks.
 struct Host {
     tasks: OnceCell<Tasks>,
-    below: support::Host,
+    engine_host: support::Host,
 }
 
 impl Host {
     async fn new() -> Host {
         Host {
             tasks: OnceCell::new(),
-            below: support::Host::new().await,
+            engine_host: support::Host::new().await,
         }
     }
 
@@ -32,11 +32,11 @@ impl Host {
 
     fn close(&mut self) {
         self.tasks.take();
-        self.below.close();
+        self.engine_host.close();
     }
 
     async fn open(&mut self) {
-        self.below.open().await;
+        self.engine_host.open().await;
     }
 }
 
@@ -44,6 +44,6 @@ impl std::ops::Deref for Host {
     type Target = support::Host;
 
     fn deref(&self) -> &support::Host {
-        &self.below
+        &self.engine_host
     }
 }

@@ -15,8 +15,8 @@ use tokio::net::TcpListener;
 async fn registry() -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let requests = Arc::clone(&asked);
+    let received = Arc::new(Mutex::new(Vec::new()));
+    let requests = Arc::clone(&received);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 8192];
@@ -34,21 +34,21 @@ async fn registry() -> (String, Arc<Mutex<Vec<String>>>) {
             let _ = stream.write_all(answer.as_bytes()).await;
         }
     });
-    (addr, asked)
+    (addr, received)
 }
 
 async fn online() -> Host {
     let mut host = Host::new().await;
     host.close();
-    host.below.offline = false;
+    host.engine_host.offline = false;
     host.open().await;
     host
 }
 
 #[tokio::test]
-async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
+async fn credentials_are_sent_and_a_refusal_is_reported() {
     let host = online().await;
-    let (addr, asked) = registry().await;
+    let (addr, received) = registry().await;
     let mut task = task("t1", &format!("{addr}/private:1"), "true");
     let json = r#"{"username":"me","password":"hunter2"}"#;
     task.registry_auth = Some(RegistryAuth(BASE64_STANDARD.encode(json)));
@@ -67,11 +67,11 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
     assert!(reason.iter().any(|word| text.contains(word)), "{text}");
     assert!(!text.contains("hunter2"), "{text}");
     let basic = format!("Basic {}", BASE64_STANDARD.encode("me:hunter2")).to_ascii_lowercase();
-    let asked = asked.lock().unwrap().clone();
-    let sent = asked
+    let received = received.lock().unwrap().clone();
+    let sent = received
         .iter()
         .any(|request| request.to_ascii_lowercase().contains(&basic));
-    assert!(sent, "{asked:?}");
+    assert!(sent, "{received:?}");
     // Malformed credentials are reported but not printed.
     task.id = "t2".into();
     task.registry_auth = Some(RegistryAuth("hunter2".into()));
@@ -85,17 +85,17 @@ async fn credentials_go_to_the_registry_and_its_refusal_to_the_user() {
 #[tokio::test]
 async fn a_tag_is_pulled_once_per_spec() {
     let host = online().await;
-    let (addr, asked) = registry().await;
+    let (addr, received) = registry().await;
     let name = format!("{addr}/here:1");
     host.engine().images().tag(IMAGE, &name).unwrap();
-    let count = || asked.lock().unwrap().len();
+    let count = || received.lock().unwrap().len();
     let prepare = async |id: &str, script: &str| {
         let task = task(id, &name, script);
         let none = SecretsAndConfigs::new();
         let prepared = prepare_with(host.tasks(), &task, &none);
         in_time("the preparation", prepared)
             .await
-            .expect("it is here");
+            .expect("the local image is used");
     };
     prepare("t1", "true").await;
     let once = count();

@@ -58,7 +58,7 @@ fn files_below(path: &std::path::Path, found: &mut Vec<std::path::PathBuf>) {
 }
 
 #[tokio::test]
-async fn secrets_are_files_and_variables_and_nowhere_on_the_disk() {
+async fn secrets_are_injected_but_never_written_to_disk() {
     let mut host = Host::new().await;
     let script = "cat /run/secrets/password; echo; echo $PASSWORD | wc -c; \
         stat -c '%u %g %a' /run/secrets/password; sleep 1000";

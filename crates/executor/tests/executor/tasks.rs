@@ -87,7 +87,9 @@ async fn a_task_is_managed_by_its_id() {
     assert_eq!((found.len(), &found[0].task), (1, &id));
     assert_eq!(outcome::status(&found[0].container), status);
     in_time("the stop", tasks.stop(&id)).await.unwrap();
-    let exit = in_time("its end", tasks.wait(&id)).await.unwrap();
+    let exit = in_time("the container's exit", tasks.wait(&id))
+        .await
+        .unwrap();
     assert_eq!(exit.code, 137);
     tasks.remove(&id).await.unwrap();
     tasks.remove(&id).await.expect("a second call succeeds");
@@ -103,7 +105,9 @@ async fn a_failed_start_uses_dockers_message() {
     let host = Host::new().await;
     let mut task = task("t1", IMAGE, "");
     Arc::make_mut(&mut task.spec).container.command = vec!["nope".into()];
-    prepare(host.tasks(), &task).await.expect("it is made");
+    prepare(host.tasks(), &task)
+        .await
+        .expect("the container is created");
     let error = host.tasks().start(&"t1".into()).await.unwrap_err();
     assert!(error.permanent);
     assert_eq!(
@@ -130,7 +134,7 @@ async fn an_unavailable_image_is_a_permanent_error() {
 async fn a_local_image_is_used_when_its_registry_is_down() {
     let mut host = Host::new().await;
     host.close();
-    host.below.offline = false;
+    host.engine_host.offline = false;
     host.open().await;
     let name = "127.0.0.1:1/here:1";
     host.engine().images().tag(IMAGE, name).unwrap();
