@@ -48,9 +48,9 @@ const PAX_KEYS: [&str; 14] = [
 ];
 
 /// SplitMix64.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -81,18 +81,18 @@ impl Dice {
 }
 
 /// `case` returns whether its input was accepted.
-fn fuzz(case: impl Fn(&mut Dice) -> bool) {
-    test_support::fuzz(CASES, |seed| case(&mut Dice(seed)));
+fn fuzz(case: impl Fn(&mut Rng) -> bool) {
+    test_support::fuzz(CASES, |seed| case(&mut Rng(seed)));
 }
 
 /// Mutates headers before computing their checksums, because the reader stops at a bad checksum.
-fn odd_tar(dice: &mut Dice) -> Vec<u8> {
+fn odd_tar(rng: &mut Rng) -> Vec<u8> {
     let mut tar = tar::Builder::new(Vec::new());
-    for _ in 0..=dice.below(3) {
-        let mut records: Vec<_> = (0..dice.below(5))
-            .map(|_| (dice.pick(&PAX_KEYS), dice.pick(&NUMBERS).as_bytes()))
+    for _ in 0..=rng.below(3) {
+        let mut records: Vec<_> = (0..rng.below(5))
+            .map(|_| (rng.pick(&PAX_KEYS), rng.pick(&NUMBERS).as_bytes()))
             .collect();
-        if dice.below(8) == 0 {
+        if rng.below(8) == 0 {
             records.extend([
                 ("GNU.sparse.major", &b"1"[..]),
                 ("GNU.sparse.minor", b"0"),
@@ -101,24 +101,24 @@ fn odd_tar(dice: &mut Dice) -> Vec<u8> {
         }
         tar.append_pax_extensions(records).unwrap();
         let mut data = [(); 3]
-            .map(|()| format!("{}\n", dice.pick(&NUMBERS)))
+            .map(|()| format!("{}\n", rng.pick(&NUMBERS)))
             .concat()
             .into_bytes();
-        let kind = dice.pick(b"000000123456SLKxgV");
+        let kind = rng.pick(b"000000123456SLKxgV");
         data.resize(
             if b"123456".contains(&kind) {
                 0
             } else {
-                dice.pick(&[0, 3, 515])
+                rng.pick(&[0, 3, 515])
             },
             0,
         );
-        let mut header = dice.pick(&[Header::new_gnu(), Header::new_ustar(), Header::new_old()]);
+        let mut header = rng.pick(&[Header::new_gnu(), Header::new_ustar(), Header::new_old()]);
         header.set_path("a/b").unwrap();
         header.set_entry_type(EntryType::new(kind));
         header.set_size(data.len() as u64);
-        for _ in 0..dice.below(3) {
-            dice.scribble(header.as_mut_bytes());
+        for _ in 0..rng.below(3) {
+            rng.scribble(header.as_mut_bytes());
         }
         header.set_cksum();
         tar.append(&header, &data[..]).unwrap();
@@ -145,20 +145,20 @@ fn read_tar(bytes: &[u8]) -> io::Result<()> {
 
 #[test]
 fn tars_are_read_or_refused() {
-    fuzz(|dice| {
-        let mut bytes = odd_tar(dice);
-        if dice.below(50) == 0 {
+    fuzz(|rng| {
+        let mut bytes = odd_tar(rng);
+        if rng.below(50) == 0 {
             let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
             gzip.write_all(&bytes).unwrap();
             bytes = gzip.finish().unwrap();
         }
-        dice.damage(&mut bytes);
+        rng.damage(&mut bytes);
         read_tar(&bytes).is_ok()
     });
 }
 
 /// Uses few names, so that entries pass through each other's links, which point to the test's own directory `outside`.
-fn tar_of_links(dice: &mut Dice, outside: &str) -> Vec<u8> {
+fn tar_of_links(rng: &mut Rng, outside: &str) -> Vec<u8> {
     let names = [
         "a",
         "b",
@@ -185,14 +185,14 @@ fn tar_of_links(dice: &mut Dice, outside: &str) -> Vec<u8> {
         "..",
     ];
     let mut tar = tar::Builder::new(Vec::new());
-    for _ in 0..=dice.below(4) {
+    for _ in 0..=rng.below(4) {
         let records = [
-            ("path", dice.pick(&names).as_bytes()),
-            ("linkpath", dice.pick(&targets).as_bytes()),
+            ("path", rng.pick(&names).as_bytes()),
+            ("linkpath", rng.pick(&targets).as_bytes()),
         ];
         tar.append_pax_extensions(records).unwrap();
         let mut header = Header::new_ustar();
-        header.set_entry_type(EntryType::new(dice.pick(b"0012225")));
+        header.set_entry_type(EntryType::new(rng.pick(b"0012225")));
         header.set_mode(0o4777);
         header.set_uid(7);
         header.set_size(0);
@@ -203,7 +203,7 @@ fn tar_of_links(dice: &mut Dice, outside: &str) -> Vec<u8> {
 }
 
 #[test]
-fn no_links_lead_out_of_layers() {
+fn links_cannot_escape_layers() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(&directory.path().join("store")).unwrap();
     let outside = directory.path().join("outside");
@@ -223,10 +223,10 @@ fn no_links_lead_out_of_layers() {
         })
     };
     let before = look();
-    fuzz(|dice| {
+    fuzz(|rng| {
         let mut staged: Vec<layers::StagedLayer> = Vec::new();
         for _ in 0..2 {
-            let tar = tar_of_links(dice, outside.to_str().unwrap());
+            let tar = tar_of_links(rng, outside.to_str().unwrap());
             let below = staged.last().map(|below| below.layer.chain_id.clone());
             let unpacked = layers::unpack_blob(&store, &tar[..]);
             staged.extend(
@@ -255,24 +255,24 @@ fn good_documents() -> [Value; 3] {
     ]
 }
 
-fn mutate(dice: &mut Dice, value: &mut Value) {
-    let goes_deeper = dice.below(8) > 0;
+fn mutate(rng: &mut Rng, value: &mut Value) {
+    let goes_deeper = rng.below(8) > 0;
     match value {
         Value::Object(fields) if goes_deeper && !fields.is_empty() => {
-            let at = dice.below(fields.len());
-            mutate(dice, fields.values_mut().nth(at).unwrap());
+            let at = rng.below(fields.len());
+            mutate(rng, fields.values_mut().nth(at).unwrap());
         }
-        Value::Array(items) if goes_deeper && !items.is_empty() => mutate(dice, &mut items[0]),
+        Value::Array(items) if goes_deeper && !items.is_empty() => mutate(rng, &mut items[0]),
         Value::Array(items) => {
             items.resize(MAX_LAYERS + 1, items.first().cloned().unwrap_or_default())
         }
-        Value::String(text) if dice.below(2) == 0 => {
-            let at = dice.below(text.len() + 1);
-            let odd = [dice.pick(&NUMBERS), "é", "/../", ":"];
+        Value::String(text) if rng.below(2) == 0 => {
+            let at = rng.below(text.len() + 1);
+            let odd = [rng.pick(&NUMBERS), "é", "/../", ":"];
             *text = text
                 .chars()
                 .take(at)
-                .chain(dice.pick(&odd).chars())
+                .chain(rng.pick(&odd).chars())
                 .chain(text.chars().skip(at + 1))
                 .collect();
         }
@@ -287,9 +287,9 @@ fn mutate(dice: &mut Dice, value: &mut Value) {
                 {},
                 [null],
                 format!("sha512:{:0128}", 0),
-                dice.pick(&MANIFEST_TYPES)
+                rng.pick(&MANIFEST_TYPES)
             ]);
-            *value = dice.pick(others.as_array().unwrap());
+            *value = rng.pick(others.as_array().unwrap());
         }
     }
 }
@@ -301,11 +301,11 @@ fn manifests_and_configurations_are_read_or_refused() {
     let is_sound = |digest: &Digest| {
         digest.is_sha256() && digest.hex().bytes().all(|byte| byte.is_ascii_hexdigit())
     };
-    fuzz(|dice| {
-        let mut document = dice.pick(&good);
-        (0..=dice.below(3)).for_each(|_| mutate(dice, &mut document));
+    fuzz(|rng| {
+        let mut document = rng.pick(&good);
+        (0..=rng.below(3)).for_each(|_| mutate(rng, &mut document));
         let mut bytes = document.to_string().into_bytes();
-        dice.damage(&mut bytes);
+        rng.damage(&mut bytes);
         if let Ok(config) = ConfigDocument::parse(&bytes) {
             assert!(
                 config.diff_ids().len() <= MAX_LAYERS && config.diff_ids().iter().all(is_sound)

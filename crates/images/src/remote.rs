@@ -95,7 +95,7 @@ impl Images {
         let destination = destination.await.map_err(failed)?;
         let mut listed = Vec::new();
         for (entry, manifest) in entries.iter().zip(&manifests) {
-            bring(&destination, &name, &entry.source, manifest).await?;
+            ensure_in_repository(&destination, &name, &entry.source, manifest).await?;
             listed.push(json!({
                 "mediaType": manifest.media_type, "digest": manifest.digest,
                 "size": manifest.bytes.len(), "platform": entry.platform,
@@ -164,7 +164,7 @@ fn check_list(name: &Reference, entries: &[ListEntry]) -> Result<(), String> {
 }
 
 /// Ensures that the repository of `name` has the image.
-async fn bring(
+async fn ensure_in_repository(
     destination: &Destination,
     name: &Reference,
     source: &Reference,

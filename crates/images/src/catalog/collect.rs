@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::state::Known;
+use super::state::CatalogEntry;
 use super::{Images, Inner, Pruned};
 use crate::error::StoreError;
 use crate::record::{ImageId, ImageRecord};
@@ -21,7 +21,7 @@ impl Inner {
         self.uses().insert(id.clone(), Instant::now());
     }
 
-    fn is_collectable(&self, known: &Known) -> bool {
+    fn is_collectable(&self, known: &CatalogEntry) -> bool {
         let used = self.uses().get(&known.stored.id).copied();
         known.stored.pulled.is_some() && used.is_none_or(|at| at.elapsed() >= GRACE)
     }
@@ -53,7 +53,7 @@ impl Images {
         let mut images: Vec<_> = {
             let state = self.inner.state();
             let parents = state.parents();
-            let mut known: Vec<&Known> = state.images().collect();
+            let mut known: Vec<&CatalogEntry> = state.images().collect();
             known.retain(|known| {
                 self.inner.is_collectable(known) && !parents.contains(&known.stored.id)
             });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::state::{Known, State, Stored};
+use super::state::{CatalogEntry, State, Stored};
 use crate::error::LookupError;
 use crate::record::{ImageId, ImageRecord};
 use crate::reference::{AnyReference, Reference};
@@ -60,7 +60,7 @@ fn only<'a>(mut matches: impl Iterator<Item = &'a Stored>) -> Option<Stored> {
 }
 
 /// With a digest, finds the image pulled by that digest, or the tag's image if it has the digest. Otherwise by tag.
-fn by_name<'a>(state: &'a State, name: &Reference) -> Option<&'a Known> {
+fn by_name<'a>(state: &'a State, name: &Reference) -> Option<&'a CatalogEntry> {
     let Some(digest) = name.digest() else {
         return state.named(&name.clone().or_latest());
     };
@@ -78,7 +78,7 @@ fn by_name<'a>(state: &'a State, name: &Reference) -> Option<&'a Known> {
     })
 }
 
-fn by_prefix<'a>(state: &'a State, text: &str) -> Result<Option<&'a Known>, LookupError> {
+fn by_prefix<'a>(state: &'a State, text: &str) -> Result<Option<&'a CatalogEntry>, LookupError> {
     let prefix = text.strip_prefix("sha256:").unwrap_or(text);
     if prefix.is_empty()
         || !prefix

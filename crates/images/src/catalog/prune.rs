@@ -3,7 +3,7 @@
 use std::sync::MutexGuard;
 
 use super::Images;
-use super::state::Known;
+use super::state::CatalogEntry;
 use crate::error::StoreError;
 use crate::record::{ImageId, ImageRecord};
 use crate::types::Removed;
@@ -61,7 +61,7 @@ impl Images {
         let mut pruned = Pruned::default();
         let mut next = child.parent.clone();
         while let Some(id) = next.take().filter(|id| !is_used(id)) {
-            let should_remove = |known: &Known| {
+            let should_remove = |known: &CatalogEntry| {
                 let is_nameless = known.stored.names().next().is_none();
                 next = known.record.parent.clone().filter(|_| is_nameless);
                 is_nameless
@@ -76,7 +76,7 @@ impl Images {
         &self,
         write: &MutexGuard<'_, ()>,
         id: &ImageId,
-        should_remove: impl FnOnce(&Known) -> bool,
+        should_remove: impl FnOnce(&CatalogEntry) -> bool,
         pruned: &mut Pruned,
     ) -> Result<(), StoreError> {
         let state = self.inner.state();

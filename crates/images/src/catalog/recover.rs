@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::state::{Known, State, Stored, VERSION};
+use super::state::{CatalogEntry, State, Stored, VERSION};
 use crate::error::{OpenError, StoreError};
 use crate::record::ImageId;
 use crate::store::Store;
@@ -14,7 +14,7 @@ pub(super) fn recover(store: &Store) -> Result<State, OpenError> {
     give_each_name_once(&mut images);
     let mut state = State::default();
     for (id, stored) in images {
-        match Known::read(store, stored.clone()) {
+        match CatalogEntry::read(store, stored.clone()) {
             Ok(known) => state.insert(known),
             Err(why) => {
                 tracing::warn!(

@@ -78,7 +78,7 @@ impl Stored {
 }
 
 /// An image in memory.
-pub(crate) struct Known {
+pub(crate) struct CatalogEntry {
     pub(crate) stored: Stored,
     pub(crate) record: Arc<ImageRecord>,
     /// Chain IDs, lowest first.
@@ -89,7 +89,7 @@ pub(crate) struct Known {
     pub(crate) layers: Vec<Layer>,
 }
 
-impl Known {
+impl CatalogEntry {
     /// Loads the data that a record refers to. The error describes what is missing or damaged.
     pub(super) fn read(store: &Store, stored: Stored) -> Result<Self, String> {
         let bytes = store
@@ -167,22 +167,22 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
 /// All images, and the image that each name refers to.
 #[derive(Default)]
 pub(crate) struct State {
-    images: BTreeMap<ImageId, Known>,
+    images: BTreeMap<ImageId, CatalogEntry>,
     names: BTreeMap<Reference, ImageId>,
     /// Images that cannot be used, because some of their data is missing or unreadable.
     damaged: BTreeMap<ImageId, Stored>,
 }
 
 impl State {
-    pub(crate) fn get(&self, id: &ImageId) -> Option<&Known> {
+    pub(crate) fn get(&self, id: &ImageId) -> Option<&CatalogEntry> {
         self.images.get(id)
     }
 
-    pub(crate) fn named(&self, name: &Reference) -> Option<&Known> {
+    pub(crate) fn named(&self, name: &Reference) -> Option<&CatalogEntry> {
         self.names.get(name).and_then(|id| self.images.get(id))
     }
 
-    pub(crate) fn images(&self) -> impl Iterator<Item = &Known> {
+    pub(crate) fn images(&self) -> impl Iterator<Item = &CatalogEntry> {
         self.images.values()
     }
 
@@ -197,7 +197,7 @@ impl State {
             .collect()
     }
 
-    pub(super) fn insert(&mut self, known: Known) {
+    pub(super) fn insert(&mut self, known: CatalogEntry) {
         let id = known.stored.id.clone();
         self.names.retain(|_, owner| *owner != id);
         self.names
@@ -252,7 +252,7 @@ impl Inner {
         let mut known = Vec::new();
         for stored in puts {
             let id = stored.id.clone();
-            let read = Known::read(&self.store, stored);
+            let read = CatalogEntry::read(&self.store, stored);
             let damaged =
                 |why| StoreError::new(format!("use the image {id}"), std::io::Error::other(why));
             known.push(read.map_err(damaged)?);
@@ -290,7 +290,11 @@ impl Inner {
             );
             return Ok(Collected::default());
         }
-        let needed: BTreeSet<Held> = self.state().images().flat_map(Known::needs).collect();
+        let needed: BTreeSet<Held> = self
+            .state()
+            .images()
+            .flat_map(CatalogEntry::needs)
+            .collect();
         let mut collected = Collected::default();
         let mut doomed = Vec::new();
         self.holds.remove_free(

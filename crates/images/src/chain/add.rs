@@ -35,7 +35,9 @@ impl Images {
     pub fn add_packed(&self, parent: &Chain, blob: impl Read) -> Result<Chain, ChainError> {
         let tar = compression::decompress(blob).map_err(unpack::corrupt)?;
         let tar = tar.map_err(|Unsupported(name)| LayerError::Compression(name))?;
-        self.add_layer(parent, |to| Ok(pour(tar, to).map_err(unpack::corrupt)?))
+        self.add_layer(parent, |to| {
+            Ok(copy_buffered(tar, to).map_err(unpack::corrupt)?)
+        })
     }
 
     /// Stacks the top layer of `top` on another parent. Blocks.
@@ -57,7 +59,7 @@ impl Images {
         tar: impl Read,
     ) -> Result<Chain, ChainError> {
         let write = |to: &mut dyn Write| {
-            pour(tar, to)
+            copy_buffered(tar, to)
                 .map_err(|error| ChainError::from(StoreError::new("create a layer", error)))
         };
         let directory = self.begin_draft(parent)?;
@@ -106,7 +108,7 @@ impl Images {
 }
 
 /// Copies in chunks that are large enough to justify a system call.
-fn pour(mut from: impl Read, to: &mut dyn Write) -> io::Result<()> {
+fn copy_buffered(mut from: impl Read, to: &mut dyn Write) -> io::Result<()> {
     let mut block = vec![0; relay::BLOCK];
     while block.len() == relay::BLOCK {
         relay::fill(&mut from, &mut block)?;
@@ -124,7 +126,7 @@ fn record<E: From<ChainError>>(
     let path = directory.path().join(DRAFT_BLOB);
     let file = crate::store::create(&path).map_err(ChainError::from)?;
     let produce = |feeder: &mut Feeder| {
-        let both = Both {
+        let both = TeeWriter {
             file,
             feeder,
             written: 0,
@@ -150,7 +152,7 @@ fn record<E: From<ChainError>>(
 }
 
 /// Writes to the blob and to the other thread.
-struct Both<'a> {
+struct TeeWriter<'a> {
     file: File,
     feeder: &'a mut Feeder,
     written: u64,
@@ -164,7 +166,7 @@ enum Failure {
     Consumer,
 }
 
-impl Write for Both<'_> {
+impl Write for TeeWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let bytes = &bytes[..bytes.len().min(relay::BLOCK)];
         let passed = match self.feeder.feed(bytes) {

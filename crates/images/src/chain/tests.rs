@@ -25,7 +25,7 @@ fn add(images: &Images, parent: &Chain, name: &str) -> Chain {
 }
 
 #[test]
-fn only_what_was_kept_is_found_after_a_crash_and_stays_while_it_is_held() {
+fn only_kept_chains_survive_a_crash_and_held_ones_survive_gc() {
     let directory = tempfile::tempdir().unwrap();
     let images = open(directory.path());
     let kept = add(&images, &add(&images, &Chain::default(), "a"), "b");
@@ -59,7 +59,7 @@ fn equal_drafts_become_one_layer_and_neither_loses_its_files() {
 }
 
 #[test]
-fn a_layer_on_another_parent_takes_its_directories_from_there() {
+fn a_restacked_layer_inherits_directory_modes_from_its_new_parent() {
     let directory = tempfile::tempdir().unwrap();
     let images = open(directory.path());
     let [top, parent] = ["d/file", "d/"].map(|name| add(&images, &Chain::default(), name));

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_bytes_arrive_whatever_their_number() {
+    fn streams_of_any_length_arrive_complete() {
         for length in [0, 1, BLOCK, BLOCK + 1, (AHEAD + 4) * BLOCK + 7] {
             let bytes: Vec<u8> = (0..length).map(|n| (n % 251) as u8).collect();
             let mut got = Vec::new();

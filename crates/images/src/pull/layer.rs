@@ -64,13 +64,13 @@ pub(super) struct Job {
 }
 
 /// Why a download ended early.
-enum Ended {
+enum DownloadError {
     Registry(RegistryError),
     /// The consumer of the bytes has failed and returns its own error.
     Consumer,
 }
 
-impl From<RegistryError> for Ended {
+impl From<RegistryError> for DownloadError {
     fn from(error: RegistryError) -> Self {
         Self::Registry(error)
     }
@@ -144,13 +144,13 @@ impl Job {
     ) -> Result<StagedLayer, PullError> {
         let (id, progress) = (self.digest.short(), source.progress);
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
-        let arriving = Arriving {
+        let incoming = DownloadReader {
             pieces,
             piece: Bytes::new(),
             missing: self.size,
         };
         let job = self.clone();
-        let consumer = blocking(move || job.receive(arriving));
+        let consumer = blocking(move || job.receive(incoming));
         let meter = progress.meter(id, "Downloading", self.size);
         let mut received = 0;
         meter(received);
@@ -158,11 +158,16 @@ impl Job {
             received += piece.len() as u64;
             meter(received);
             let sender = sender.clone();
-            async move { sender.send(piece).await.map_err(|_| Ended::Consumer) }
+            async move {
+                sender
+                    .send(piece)
+                    .await
+                    .map_err(|_| DownloadError::Consumer)
+            }
         };
         let line = stop.run_until_cancelled(source.registry.blob(&self.digest, self.size, take));
         let (ended, staged) = tokio::join!(line, consumer);
-        if let Some(Err(Ended::Registry(error))) = ended {
+        if let Some(Err(DownloadError::Registry(error))) = ended {
             return Err(explain(source.reference, LAYER)(error));
         }
         let staged = staged??;
@@ -171,8 +176,8 @@ impl Job {
         Ok(staged)
     }
 
-    fn receive(&self, arriving: Arriving) -> Result<StagedLayer, PullError> {
-        let mut tee = Tee::new(arriving, self.inner.store.new_blob()?);
+    fn receive(&self, incoming: DownloadReader) -> Result<StagedLayer, PullError> {
+        let mut tee = Tee::new(incoming, self.inner.store.new_blob()?);
         let staged = self.stage(&mut tee);
         if matches!(staged, Err(PullError::Store(_))) {
             return staged;
@@ -195,14 +200,14 @@ impl Job {
 }
 
 /// A blocking reader over a download.
-struct Arriving {
+struct DownloadReader {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,
     /// The number of bytes not yet received.
     missing: u64,
 }
 
-impl Read for Arriving {
+impl Read for DownloadReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() && self.missing > 0 {
             self.piece = self

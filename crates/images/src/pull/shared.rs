@@ -25,7 +25,7 @@ struct Flight {
     /// Distinguishes this pull from a later one for the same request.
     number: u64,
     outcome: watch::Receiver<Option<Outcome>>,
-    audience: Audience,
+    subscribers: Subscribers,
     waiting: usize,
     task: AbortHandle,
 }
@@ -61,9 +61,9 @@ impl Flights {
     {
         let mut flights = self.flights();
         let flight = flights.entry(request.clone()).or_insert_with(|| {
-            let audience = Audience::default();
+            let subscribers = Subscribers::default();
             let (sender, outcome) = watch::channel(None);
-            let pull = start(audience.progress());
+            let pull = start(subscribers.progress());
             let task = tokio::spawn(async move {
                 let result = pull.await;
                 sender.send_replace(Some(result));
@@ -71,13 +71,13 @@ impl Flights {
             Flight {
                 number: next_number(),
                 outcome,
-                audience,
+                subscribers,
                 waiting: 0,
                 task: task.abort_handle(),
             }
         });
         flight.waiting += 1;
-        flight.audience.add(progress);
+        flight.subscribers.add(progress);
         let waiter = Waiter {
             flights: self.clone(),
             request,
@@ -125,19 +125,19 @@ impl Drop for Waiter {
 
 /// The listeners for a pull's progress.
 #[derive(Clone, Default)]
-struct Audience(Arc<Mutex<AudienceState>>);
+struct Subscribers(Arc<Mutex<SubscribersState>>);
 
 #[derive(Default)]
-struct AudienceState {
+struct SubscribersState {
     listeners: Vec<Progress>,
     /// The latest message for each item, in order of first appearance.
     last: Vec<ProgressMessage>,
 }
 
-impl Audience {
+impl Subscribers {
     fn progress(&self) -> Progress {
-        let audience = self.clone();
-        Progress::new(move |message| audience.broadcast(message))
+        let subscribers = self.clone();
+        Progress::new(move |message| subscribers.broadcast(message))
     }
 
     fn broadcast(&self, message: ProgressMessage) {
@@ -164,7 +164,7 @@ impl Audience {
         state.listeners.push(listener);
     }
 
-    fn state(&self) -> MutexGuard<'_, AudienceState> {
+    fn state(&self) -> MutexGuard<'_, SubscribersState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

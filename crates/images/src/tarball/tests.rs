@@ -134,7 +134,7 @@ fn pax_values_may_be_any_bytes() {
 }
 
 #[test]
-fn what_the_tar_crate_writes_is_read() {
+fn archives_from_the_tar_crate_are_read() {
     let mut builder = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_mode(0o4755);
@@ -171,7 +171,7 @@ fn damaged_tars_are_refused() {
     assert_eq!(
         read_all(&tar).unwrap().len(),
         2,
-        "the end may be the end of the stream"
+        "the end-of-archive marker is optional"
     );
     for length in 1..tar.len() {
         // A tar that is cut between two members, or in the last block's padding, looks complete.
@@ -191,7 +191,7 @@ fn damaged_tars_are_refused() {
     assert!(read_all(&tar).is_err(), "a name of more than 1 MiB");
     let mut tar = Vec::new();
     member(&mut tar, "long", b'L', b"name");
-    assert!(read_all(&tar).is_err(), "a long name of nothing");
+    assert!(read_all(&tar).is_err(), "a long name without a member");
     let mut tar = Vec::new();
     member(&mut tar, "odd", b'?', b"");
     assert_eq!(

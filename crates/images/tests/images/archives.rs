@@ -155,7 +155,7 @@ async fn old_archives_with_links_between_layers_are_loaded() {
 }
 
 #[tokio::test]
-async fn what_is_saved_can_be_loaded_again_with_the_same_ids() {
+async fn save_and_load_preserve_ids() {
     let store = TestStore::new();
     let (base, top) = (simple_layer("base"), simple_layer("top"));
     let first = config(&[&base, &top], "one");
@@ -244,7 +244,7 @@ fn manifest(archive: &[u8]) -> Value {
 }
 
 #[tokio::test]
-async fn skopeo_reads_what_we_save_and_we_read_what_skopeo_and_umoci_write() {
+async fn archives_are_compatible_with_skopeo_and_umoci() {
     let store = TestStore::new();
     store
         .load(simple_archive("x", &["busybox:1"]))
@@ -356,7 +356,7 @@ async fn a_newer_image_takes_the_name() {
 }
 
 #[tokio::test]
-async fn wrong_archives_change_nothing() {
+async fn invalid_archives_change_nothing() {
     let store = TestStore::new();
     store
         .load(simple_archive("there", &["there:1"]))
@@ -467,7 +467,7 @@ async fn a_reader_that_fails_or_disconnects_changes_nothing() {
 }
 
 #[tokio::test]
-async fn no_name_or_link_of_an_archive_leads_to_a_file_of_the_host() {
+async fn archive_paths_and_links_cannot_reach_host_files() {
     let (store, host) = (TestStore::new(), tempfile::tempdir().unwrap());
     let layer = simple_layer("the host's");
     let file = host.path().join("layer.tar").display().to_string();

@@ -63,7 +63,7 @@ async fn damaged_tars_are_refused_with_a_reason() {
         let text = store
             .import(packed[..cut].to_vec())
             .await
-            .expect_err("a gzip that is cut")
+            .expect_err("a truncated gzip stream")
             .to_string();
         assert!(
             text.starts_with("the tar is damaged or cut short: "),
@@ -76,7 +76,7 @@ async fn damaged_tars_are_refused_with_a_reason() {
     let text = store
         .import(wrong)
         .await
-        .expect_err("a wrong checksum of gzip")
+        .expect_err("a wrong gzip checksum")
         .to_string();
     assert!(
         text.starts_with("the tar is damaged or cut short: "),

@@ -130,7 +130,7 @@ async fn the_same_tar_shares_its_layer() {
 }
 
 #[tokio::test]
-async fn wrong_requests_change_nothing() {
+async fn invalid_imports_change_nothing() {
     let store = TestStore::new();
     let before = store.contents();
     let digest = format!("x@sha256:{}", "0".repeat(64));

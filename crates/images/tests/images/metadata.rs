@@ -1,4 +1,4 @@
-//! What a daemon finds after a restart, a crash, and damage.
+//! The store's state after a restart, a crash, or damage to its files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn summary(images: &Images) -> Vec<String> {
     images.list().iter().map(line).collect()
 }
 
-async fn filled() -> TestStore {
+async fn populated_store() -> TestStore {
     let store = TestStore::new();
     store
         .load(simple_archive("1", &["a:1", "a:2"]))
@@ -34,7 +34,7 @@ async fn filled() -> TestStore {
 
 #[tokio::test]
 async fn images_survive_a_restart() {
-    let store = filled().await;
+    let store = populated_store().await;
     let before = summary(&store.images);
     assert_eq!(before.len(), 3);
     let store = store.reopen();
@@ -46,7 +46,7 @@ async fn images_survive_a_restart() {
 #[tokio::test]
 async fn a_damaged_record_loses_no_image() {
     for damage in [&b""[..], b"half a rec", b"[]", b"{}"] {
-        let store = filled().await;
+        let store = populated_store().await;
         let image = store.images.inspect("b:1").unwrap();
         let record = store
             .path("records")
@@ -64,7 +64,7 @@ async fn a_damaged_record_loses_no_image() {
 
 #[tokio::test]
 async fn records_of_a_later_version_are_not_touched() {
-    let store = filled().await;
+    let store = populated_store().await;
     let record = store.path("records").join(&store.entries("records")[0]);
     let later = br#"{"version":7,"what":"is to come"}"#;
     std::fs::write(&record, later).unwrap();
@@ -79,7 +79,7 @@ async fn records_of_a_later_version_are_not_touched() {
 
 #[tokio::test]
 async fn a_name_on_two_images_belongs_to_the_later_one() {
-    let store = filled().await;
+    let store = populated_store().await;
     let (old, new) = (
         store.images.inspect("a:1").unwrap(),
         store.images.inspect("a:2").unwrap(),
@@ -98,7 +98,7 @@ async fn a_name_on_two_images_belongs_to_the_later_one() {
 
 #[tokio::test]
 async fn half_done_work_is_removed_at_open() {
-    let store = filled().await;
+    let store = populated_store().await;
     let temporary = store.path("tmp/layer-99/diff/etc");
     std::fs::create_dir_all(&temporary).unwrap();
     std::fs::write(temporary.join("half"), b"x").unwrap();
@@ -109,8 +109,8 @@ async fn half_done_work_is_removed_at_open() {
 }
 
 #[tokio::test]
-async fn what_no_image_needs_is_collected() {
-    let store = filled().await;
+async fn unreferenced_blobs_and_layers_are_collected() {
+    let store = populated_store().await;
     let (blobs, layers) = (store.entries("blobs/sha256"), store.entries("layers"));
     // Blobs and layers of a pull whose image was never recorded.
     let stray = images::Digest::of(b"stray");
@@ -171,10 +171,10 @@ fn files_of(store: &TestStore) -> [PathBuf; 4] {
 
 /// One unreadable file must not cause the others to be deleted: they may be the only copy of the image.
 #[tokio::test]
-async fn a_damaged_image_keeps_what_is_left_of_it_and_can_be_loaded_again() {
+async fn a_damaged_image_keeps_its_other_files_and_can_be_reloaded() {
     for (what, damage) in DAMAGES {
         for at in 0..4 {
-            let store = filled().await;
+            let store = populated_store().await;
             store.images.tag("b:1", "b:2").unwrap();
             let image = store.images.inspect("b:1").unwrap();
             let (file, before) = (&files_of(&store)[at], store.contents());
@@ -182,9 +182,9 @@ async fn a_damaged_image_keeps_what_is_left_of_it_and_can_be_loaded_again() {
             let context = format!("{} {what}", file.display());
             let store = store.reopen();
             // Damage to data that is not read at startup, like a layer's contents, goes undetected.
-            let is_known = store.images.inspect("b:1").is_err();
-            assert!(is_known || at >= 2, "{context}");
-            assert_eq!(store.images.keeps_everything(), is_known, "{context}");
+            let is_detected = store.images.inspect("b:1").is_err();
+            assert!(is_detected || at >= 2, "{context}");
+            assert_eq!(store.images.keeps_everything(), is_detected, "{context}");
             assert_eq!(store.images.gc().unwrap(), images::Collected::default());
             // Removing another image does not delete any of its files either.
             store.images.remove("a:2", true, &|_| Vec::new()).unwrap();
@@ -204,8 +204,8 @@ async fn a_damaged_image_keeps_what_is_left_of_it_and_can_be_loaded_again() {
 }
 
 #[tokio::test]
-async fn a_file_that_can_be_read_again_brings_its_image_back() {
-    let store = filled().await;
+async fn an_image_recovers_when_its_file_is_readable_again() {
+    let store = populated_store().await;
     let before = (summary(&store.images), store.contents());
     let [config, ..] = files_of(&store);
     let aside = store.path("aside");
@@ -221,7 +221,7 @@ async fn a_file_that_can_be_read_again_brings_its_image_back() {
 #[tokio::test]
 async fn a_damaged_image_can_be_removed() {
     for by_id in [false, true] {
-        let store = filled().await;
+        let store = populated_store().await;
         let image = store.images.inspect("b:1").unwrap();
         std::fs::write(&files_of(&store)[0], "").unwrap();
         let store = store.reopen();
@@ -247,7 +247,7 @@ async fn a_damaged_image_can_be_removed() {
 
 #[tokio::test]
 async fn the_name_of_a_damaged_image_is_not_used_as_an_id_prefix() {
-    let store = filled().await;
+    let store = populated_store().await;
     let [other, damaged] = ["a:1", "b:1"].map(|name| store.images.inspect(name).unwrap());
     let name = &other.id.hex()[..4];
     store.images.tag("b:1", name).unwrap();

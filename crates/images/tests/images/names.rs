@@ -39,7 +39,7 @@ fn remove(
 }
 
 #[tokio::test]
-async fn tags_are_given_and_moved() {
+async fn tags_are_added_and_moved() {
     let store = TestStore::new();
     let first = store.load(simple_archive("1", &["a:1"])).await.unwrap()[0]
         .id

@@ -116,7 +116,7 @@ async fn only_images_that_can_be_pulled_again_are_collected() {
     store.import(simple_layer("imported")).await.unwrap();
     commit(&store, parent, "committed", "");
     store.images.tag(tagged.as_str(), "mine").unwrap();
-    // As version 0.1.0 wrote it.
+    // Version 0.1.0 wrote records without the `pulled` field.
     let path = store.path(&format!("records/{}.json", unknown.hex()));
     let mut record: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     record.as_object_mut().unwrap().remove("pulled").unwrap();
@@ -156,7 +156,7 @@ async fn users_of_the_host_cannot_reach_setuid_programs_of_layers() {
             .success()
     };
     assert!(!is_reached());
-    // As after a careless copy of the data root.
+    // Loosen the permissions, as a careless copy of the data root would.
     for directory in program.ancestors().skip(1).take(4) {
         std::fs::set_permissions(directory, PermissionsExt::from_mode(0o755)).unwrap();
     }

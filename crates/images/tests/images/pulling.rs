@@ -72,7 +72,7 @@ async fn an_image_is_pulled_by_tag_and_by_digest() {
     ];
     assert_eq!(lines[lines.len() - 2..], want);
 
-    // Again: nothing is fetched.
+    // A second pull fetches nothing.
     let (progress, messages) = recorder();
     let again = store
         .images
@@ -103,7 +103,7 @@ async fn an_image_is_pulled_by_tag_and_by_digest() {
 }
 
 #[tokio::test]
-async fn names_with_digests_find_what_was_pulled_by_tag() {
+async fn an_image_pulled_by_tag_is_found_by_digest() {
     let registry = Registry::start();
     let pushed = registry.push(&simple_archive("1", &[]), "app:1", &[]);
     let store = TestStore::new();
@@ -513,7 +513,7 @@ async fn equal_requests_share_one_download() {
 
 /// Concurrent pulls of images with a common base fetch the base's blob once and do not interfere with each other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn different_images_with_common_layers_are_pulled_at_once() {
+async fn images_with_common_layers_are_pulled_concurrently() {
     let registry = Registry::start();
     let base = simple_layer(&"base".repeat(50_000));
     let names: Vec<String> = (0..4).map(|n| format!("app{n}:1")).collect();
@@ -553,7 +553,7 @@ async fn a_pull_without_waiters_is_aborted() {
     let store = TestStore::new();
     let name = registry.name("app:1");
     let before = store.contents();
-    // Dropped at its first wait.
+    // The pull is dropped after its first poll.
     {
         let pull = store.pull(&name);
         tokio::pin!(pull);
@@ -583,19 +583,19 @@ async fn a_damaged_blob_of_an_earlier_pull_is_fetched_again() {
     *damaged.last_mut().unwrap() ^= 4;
     for left in [&b""[..], b"something else", &damaged] {
         let store = TestStore::new();
-        let place = store
+        let blob_file = store
             .path("blobs/sha256")
             .join(blob.strip_prefix("sha256:").unwrap());
-        std::fs::write(&place, left).unwrap();
+        std::fs::write(&blob_file, left).unwrap();
         let id = store.pull(&registry.name("app:1")).await.unwrap().id;
         let rootfs = store.images.rootfs(&id).unwrap();
         assert_eq!(read_through(&rootfs.lower, "etc/content"), "x");
-        assert!(std::fs::read(&place).unwrap() == good);
+        assert!(std::fs::read(&blob_file).unwrap() == good);
     }
 }
 
 #[tokio::test]
-async fn what_a_registry_has_damaged_is_refused() {
+async fn corrupt_blobs_from_a_registry_are_refused() {
     let registry = Registry::start();
     let layer = simple_layer("x");
     let config_bytes = config(&[&layer], "sh");

@@ -17,7 +17,7 @@ async fn push(store: &TestStore, name: &str, auth: Option<Auth>) -> Result<Pushe
 }
 
 #[tokio::test]
-async fn a_pulled_image_keeps_its_digest_and_others_read_what_is_made_of_it() {
+async fn a_push_keeps_the_digest_and_derived_images_can_be_pulled() {
     let target = Registry::start();
     for options in [
         &["--format", "v2s2"][..],

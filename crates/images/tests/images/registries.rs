@@ -12,7 +12,7 @@ use crate::support::{TestStore, config, digest, recorder, simple_archive, simple
 
 /// As on Docker Hub: a separate server receives the credentials and issues a token for the repository.
 #[tokio::test]
-async fn tokens_are_fetched_and_ready_ones_are_used() {
+async fn tokens_are_fetched_or_supplied_by_the_caller() {
     let registry = TokenRegistry::start();
     let store = TestStore::new();
     let name = format!("{}/app:1", registry.address);
@@ -38,7 +38,7 @@ async fn tokens_are_fetched_and_ready_ones_are_used() {
 
 /// The registry fails once for each object.
 #[tokio::test]
-async fn a_pull_reports_what_it_waits_for() {
+async fn a_pull_reports_its_retries() {
     let layer = simple_layer(&"much ".repeat(100_000));
     let config = config(&[&layer], "x");
     let manifest = json!({

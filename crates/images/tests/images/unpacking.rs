@@ -71,7 +71,7 @@ async fn files_of_all_kinds_keep_their_attributes() {
     assert_eq!(
         metadata("bin").mtime(),
         1_100_000_000,
-        "a directory's time, although files were made in it"
+        "a directory keeps its mtime when files are created in it"
     );
     let own = metadata(".");
     assert_eq!(
@@ -81,7 +81,7 @@ async fn files_of_all_kinds_keep_their_attributes() {
 }
 
 #[tokio::test]
-async fn extended_attributes_are_set_and_overlays_own_are_not() {
+async fn xattrs_are_set_except_those_of_overlayfs() {
     let store = TestStore::new();
     // A capability set with a newline byte in it, as real ones have.
     let capability =
@@ -180,7 +180,7 @@ async fn sparse_files_keep_their_holes() {
 }
 
 #[tokio::test]
-async fn whiteouts_become_overlays() {
+async fn whiteouts_are_converted_for_overlayfs() {
     let store = TestStore::new();
     let members = [
         Member::dir("etc/"),
@@ -214,15 +214,15 @@ async fn whiteouts_become_overlays() {
     assert!(root.join("both-file").is_file() && root.join("late-file").is_file());
     assert!(
         opaque("both-dir") && opaque("late-dir"),
-        "what is below is hidden, what is here is not"
+        "a directory with a whiteout in the same layer is opaque"
     );
     let names: Vec<String> = listing(&root).into_keys().collect();
     assert!(!names.iter().any(|name| name.contains(".wh.")), "{names:?}");
 }
 
-/// The lower directories as the kernel sees them.
+/// Mounts the layers to check how the kernel merges them.
 #[tokio::test]
-async fn an_overlay_of_the_layers_shows_what_the_image_has() {
+async fn mounted_layers_show_the_images_files() {
     let store = TestStore::new();
     let base = tar(&[
         Member::dir("a/"),
@@ -363,7 +363,7 @@ async fn a_link_within_the_layer_may_be_followed() {
 
 /// Each of these tries to write or link something outside of the layer. The canary must stay as it is.
 #[tokio::test]
-async fn what_tries_to_leave_the_root_is_refused() {
+async fn entries_that_escape_the_root_are_refused() {
     let store = TestStore::new();
     let outside = tempfile::tempdir().unwrap();
     let canary = outside.path().join("canary");
@@ -424,7 +424,7 @@ async fn what_tries_to_leave_the_root_is_refused() {
 
 /// Links resolve as they will in the container, regardless of what exists on the host.
 #[tokio::test]
-async fn links_out_of_the_root_lead_into_it() {
+async fn symlinks_resolve_within_the_root() {
     let store = TestStore::new();
     let outside = tempfile::tempdir().unwrap();
     let canary = outside.path().join("canary");
@@ -531,7 +531,7 @@ async fn layered(store: &TestStore, layers: &[&[Member]]) -> Vec<std::path::Path
 
 /// Many builders write only new files, without their parent directories.
 #[tokio::test]
-async fn directories_without_entries_look_as_they_do_below() {
+async fn implicit_directories_inherit_attributes_from_lower_layers() {
     let store = TestStore::new();
     let lower = layered(
         &store,
@@ -588,7 +588,7 @@ async fn directories_without_entries_look_as_they_do_below() {
 }
 
 #[tokio::test]
-async fn hard_links_find_their_targets_later_and_below() {
+async fn hard_links_resolve_to_later_entries_and_lower_layers() {
     let store = TestStore::new();
     let lower = layered(
         &store,
@@ -621,7 +621,7 @@ async fn hard_links_find_their_targets_later_and_below() {
 
 /// Kaniko whites out a directory and then adds files to the new one without an entry for it.
 #[tokio::test]
-async fn what_was_hidden_may_be_filled_again() {
+async fn a_directory_can_be_refilled_after_its_whiteout() {
     let store = TestStore::new();
     let lower = layered(
         &store,
@@ -649,7 +649,7 @@ async fn absolute_names_are_within_the_root() {
 }
 
 #[tokio::test]
-async fn entries_that_cannot_be_made_are_errors() {
+async fn invalid_entries_are_errors() {
     let store = TestStore::new();
     let before = store.contents();
     for (members, want) in [
