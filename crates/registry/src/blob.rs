@@ -14,14 +14,14 @@ use crate::retry::Attempts;
 const PROGRESS: u64 = 64 << 10;
 
 /// Why an attempt ended.
-enum Stop<E> {
+enum AttemptError<E> {
     /// The registry or the connection failed.
     Transfer(RegistryError),
     /// The consumer of the bytes failed.
     Consumer(E),
 }
 
-impl<E> From<RegistryError> for Stop<E> {
+impl<E> From<RegistryError> for AttemptError<E> {
     fn from(error: RegistryError) -> Self {
         Self::Transfer(error)
     }
@@ -47,12 +47,12 @@ impl Repository {
                 .await
             {
                 Ok(()) => return Ok(()),
-                Err(Stop::Consumer(error)) => return Err(error),
+                Err(AttemptError::Consumer(error)) => return Err(error),
                 // The connection broke after the last byte.
-                Err(Stop::Transfer(RegistryError::Broken { .. })) if received == size => {
+                Err(AttemptError::Transfer(RegistryError::Broken { .. })) if received == size => {
                     return Ok(());
                 }
-                Err(Stop::Transfer(error)) => error,
+                Err(AttemptError::Transfer(error)) => error,
             };
             if received - before >= PROGRESS {
                 attempts.reset();
@@ -69,15 +69,15 @@ impl Repository {
         size: u64,
         received: &mut u64,
         take: &mut impl FnMut(Bytes) -> F,
-    ) -> Result<(), Stop<E>> {
-        let wrong = || Stop::Transfer(RegistryError::Verification(digest.clone()));
+    ) -> Result<(), AttemptError<E>> {
+        let wrong = || AttemptError::Transfer(RegistryError::Verification(digest.clone()));
         let request = Request {
             path: &self.blob_path(digest),
             accept: &[],
             from: *received,
             missing: Missing::Blob,
         };
-        let mut answer = match self.connection.ask(request).await {
+        let mut answer = match self.connection.send_get(request).await {
             // The range is past the end: the blob is shorter than the manifest states.
             Err(RegistryError::Status { status: 416, .. }) => return Err(wrong()),
             answer => answer?,
@@ -116,7 +116,7 @@ impl Repository {
                 return Err(wrong());
             }
             *received += new.len() as u64;
-            take(new).await.map_err(Stop::Consumer)?;
+            take(new).await.map_err(AttemptError::Consumer)?;
         }
         if *received == size {
             Ok(())
@@ -124,7 +124,7 @@ impl Repository {
             Err(wrong())
         } else {
             // Without a content length, the end of the body may be a dropped connection.
-            Err(Stop::Transfer(RegistryError::Broken {
+            Err(AttemptError::Transfer(RegistryError::Broken {
                 registry: self.connection.registry.clone(),
                 why: "the transfer ended early".to_owned(),
             }))

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_only_whole_digests() {
+    fn only_complete_digests_are_parsed() {
         for (text, want) in [
             (EMPTY, Ok(())),
             ("sha256:", Err(DigestError::Length)),

@@ -34,7 +34,7 @@ impl Registries {
             from: 0,
             missing: Missing::Name,
         };
-        connection.ask(request).await?;
+        connection.send_get(request).await?;
         Ok(LoggedIn {
             identity_token: connection.authorization.identity_token().await,
         })
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_mean_registries() {
+    fn login_addresses_map_to_registries() {
         for (address, want) in [
             ("", "docker.io"),
             ("https://index.docker.io/v1/", "docker.io"),

@@ -73,7 +73,7 @@ impl Registries {
             .at(&mirror.0, Authorization::new(None, scope), on_wait)
             .await?;
         connection.is_mirror = true;
-        connection.greet().await?;
+        connection.ping().await?;
         Ok(Repository::new(connection, reference.path()))
     }
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mirrors_are_plain_urls_and_stand_for_the_hub_alone() {
+    fn mirrors_are_plain_urls_and_apply_only_to_docker_hub() {
         for wrong in [
             "m.test",
             "m.test:5000",

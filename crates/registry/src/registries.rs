@@ -145,10 +145,10 @@ impl Registries {
             authorization,
             on_wait,
         };
-        match connection.greet().await {
+        match connection.ping().await {
             Err(RegistryError::Unreachable { url, why }) if insecure => {
                 connection.base = format!("http://{host}");
-                match connection.greet().await {
+                match connection.ping().await {
                     // The TLS error is more informative, unless the server does not speak TLS.
                     Err(RegistryError::Unreachable { .. }) if !why.starts_with(PLAIN_HTTP) => {
                         return Err(RegistryError::Unreachable { url, why });
@@ -240,7 +240,7 @@ pub(crate) struct Request<'a> {
 impl Connection {
     /// Pings the registry and handles its authentication challenge. An unreachable registry is not retried: a service's
     /// task is tried on another node, or a local image is used.
-    pub(crate) async fn greet(&self) -> Result<(), RegistryError> {
+    pub(crate) async fn ping(&self) -> Result<(), RegistryError> {
         let url = format!("{}/v2/", self.base);
         let mut attempts = Attempts::default();
         loop {
@@ -279,7 +279,7 @@ impl Connection {
     }
 
     /// Sends a GET request.
-    pub(crate) async fn ask(&self, request: Request<'_>) -> Result<Response, RegistryError> {
+    pub(crate) async fn send_get(&self, request: Request<'_>) -> Result<Response, RegistryError> {
         let build = |url| {
             let mut builder = self.client.get(url).header(ACCEPT_ENCODING, "identity");
             for kind in request.accept {

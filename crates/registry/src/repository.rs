@@ -144,7 +144,7 @@ impl Connection {
         &self,
         request: Request<'_>,
     ) -> Result<(Document, Option<String>), RegistryError> {
-        let mut answer = self.ask(request).await?;
+        let mut answer = self.send_get(request).await?;
         let header = |name| {
             let value = answer.headers().get(name)?;
             value.to_str().ok().map(str::to_owned)

@@ -49,14 +49,16 @@ impl Attempts {
         }
         let own = FIRST_WAIT * 2u32.pow(self.failed - 1);
         match error {
-            RegistryError::Unreachable { .. } | RegistryError::Broken { .. } => Some(spread(own)),
+            RegistryError::Unreachable { .. } | RegistryError::Broken { .. } => {
+                Some(with_jitter(own))
+            }
             RegistryError::Status {
                 status: 500..,
                 retry_after,
                 ..
             } => match retry_after {
                 Some(asked) => Some(*asked).filter(|asked| *asked <= LONGEST_WAIT),
-                None => Some(spread(own)),
+                None => Some(with_jitter(own)),
             },
             // Without `Retry-After`, this is a quota that more requests would only use up.
             RegistryError::RateLimited { retry_after, .. } => {
@@ -68,7 +70,7 @@ impl Attempts {
 }
 
 /// Adds up to 25% of random jitter, so that hosts that made a request at the same time do not retry together.
-fn spread(wait: Duration) -> Duration {
+fn with_jitter(wait: Duration) -> Duration {
     let chance = RandomState::new().build_hasher().finish() % 256;
     wait + wait * u32::try_from(chance).unwrap_or(0) / 1024
 }
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_grow_and_end() {
+    fn backoff_grows_and_attempts_are_limited() {
         let mut attempts = Attempts::default();
         let mut waits = Vec::new();
         while let Some(wait) = attempts.after(&status(503, None)) {

@@ -349,7 +349,7 @@ fn ids_are_distinguished_from_names() {
 }
 
 #[test]
-fn references_are_texts_in_json() {
+fn references_serialize_as_json_strings() {
     let reference = Reference::parse_normalized("busybox:1").unwrap();
     let json = serde_json::to_string(&reference).unwrap();
     assert_eq!(json, r#""docker.io/library/busybox:1""#);
@@ -367,7 +367,7 @@ proptest::proptest! {
     }
 
     #[test]
-    fn texts_that_look_like_references(text in "([a-zA-Z0-9._-]{1,6}(:[0-9]{0,3})?/)?[a-z0-9._/-]{0,12}(:[A-Za-z0-9._-]{0,6})?(@sha256:[0-9a-f]{64})?") {
+    fn reference_like_strings_round_trip(text in "([a-zA-Z0-9._-]{1,6}(:[0-9]{0,3})?/)?[a-z0-9._/-]{0,12}(:[A-Za-z0-9._-]{0,6})?(@sha256:[0-9a-f]{64})?") {
         if let Ok(reference) = Reference::parse_normalized(&text) {
             proptest::prop_assert_eq!(Reference::parse_normalized(&reference.to_string()).unwrap(), reference.clone());
             proptest::prop_assert_eq!(Reference::parse_normalized(&reference.familiar()).unwrap(), reference);

@@ -89,7 +89,7 @@ async fn a_large_blob_resumes_after_dropped_connections() {
 }
 
 #[tokio::test]
-async fn a_registry_without_ranges_gives_a_blob_whole() {
+async fn a_download_restarts_if_the_registry_ignores_ranges() {
     let content = content();
     let tries = AtomicUsize::new(0);
     let served = content.clone();
@@ -187,7 +187,7 @@ async fn a_token_server_outage_is_not_a_wrong_password() {
 }
 
 #[tokio::test]
-async fn identity_tokens_are_given_at_login_and_taken_for_pulls() {
+async fn identity_tokens_are_issued_at_login_and_used_for_pulls() {
     let mock = with_tokens(|head| {
         let login = head.method == "GET"
             && head.path.contains("offline_token=true")
@@ -240,7 +240,7 @@ async fn a_login_with_a_wrong_password_is_refused() {
 }
 
 #[tokio::test]
-async fn tags_come_in_pages() {
+async fn tag_lists_are_paginated() {
     let mock = Mock::start(|head| {
         if head.path.ends_with("/tags/list") {
             let next = "Link: </v2/app/tags/list?last=b&n=2>; rel=\"next\"";
@@ -296,7 +296,7 @@ async fn certificates_of_a_registry_are_used() {
         registries.login(&address, user()).await.map(drop)
     };
     std::fs::create_dir(&host_dir).unwrap();
-    // As Notepad saves it.
+    // Add a BOM and CRLF line endings, as Notepad does.
     let pem = format!("\u{feff}{}", registry.cert.pem().replace('\n', "\r\n"));
     std::fs::write(host_dir.join("ca.crt"), pem).unwrap();
     std::fs::write(host_dir.join("client.cert"), client.cert.pem()).unwrap();
@@ -312,15 +312,16 @@ async fn certificates_of_a_registry_are_used() {
 
 #[tokio::test]
 async fn an_unreachable_registry_is_not_retried() {
-    let nobody = Mock::silent();
-    let (error, waits) = repository(&nobody, None).await;
+    let closed = Mock::silent();
+    let (error, waits) = repository(&closed, None).await;
     let error = error.err().unwrap().to_string();
-    let start = format!("Get \"https://{}/v2/\": ", nobody.address);
+    let start = format!("Get \"https://{}/v2/\": ", closed.address);
     assert!(error.starts_with(&start), "{error}");
     assert!(waits.lock().unwrap().is_empty());
 }
 
-/// A mock that responds with `reply` but stalls on the first request that matches `stalls`, and short timeouts.
+/// Returns a mock that responds with `reply` but stalls on the first request that matches `stalls`, and settings with
+/// short timeouts.
 fn stalling(stalls: fn(&Head) -> bool, reply: fn() -> Reply) -> (Mock, Settings) {
     let seen = AtomicUsize::new(0);
     let mock = Mock::start(move |head| {
@@ -357,7 +358,7 @@ async fn a_stalled_request_is_retried() {
 }
 
 #[tokio::test]
-async fn a_search_asks_the_index_or_reads_the_catalogue() {
+async fn a_search_queries_the_index_or_reads_the_catalogue() {
     let mock = Mock::start(|head| match head.path.as_str() {
         "/v1/search?q=a+b&n=2" => Reply::new(
             200,
@@ -369,17 +370,17 @@ async fn a_search_asks_the_index_or_reads_the_catalogue() {
         _ => Reply::new(404, ""),
     });
     let registries = Registries::new(Settings::default()).unwrap();
-    let there = |name: &str| format!("{}/{name}", mock.address);
+    let qualified = |name: &str| format!("{}/{name}", mock.address);
     for (words, want) in [
         ("a b", &["indexed"][..]),
         ("App", &["app", "team/app"]),
         ("none", &[]),
     ] {
-        let found = registries.search(&there(words), 2, None).await.unwrap();
+        let found = registries.search(&qualified(words), 2, None).await.unwrap();
         let names: Vec<_> = found.into_iter().map(|one| one.name).collect();
         assert_eq!(
             names,
-            want.iter().map(|name| there(name)).collect::<Vec<_>>()
+            want.iter().map(|name| qualified(name)).collect::<Vec<_>>()
         );
     }
 }

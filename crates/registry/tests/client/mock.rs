@@ -74,7 +74,7 @@ impl Reply {
     }
 }
 
-/// The registry.
+/// A mock registry.
 pub(crate) struct Mock {
     /// `127.0.0.1:port`
     pub(crate) address: String,
@@ -120,11 +120,11 @@ impl Mock {
     pub(crate) fn requests(&self) -> Vec<Head> {
         self.requests
             .lock()
-            .expect("no test panicked in it")
+            .expect("the lock is not poisoned")
             .clone()
     }
 
-    /// How many requests had this in their path.
+    /// Counts the requests whose path contains `part`.
     pub(crate) fn count(&self, part: &str) -> usize {
         let requests = self.requests();
         requests
@@ -166,7 +166,7 @@ fn serve(
     stream.read_exact(&mut body)?;
     request.body = String::from_utf8_lossy(&body).into_owned();
     log.lock()
-        .expect("no test panicked in it")
+        .expect("the lock is not poisoned")
         .push(request.clone());
     let reply = answer(&request);
     let mut out = format!(

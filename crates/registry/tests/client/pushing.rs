@@ -94,7 +94,7 @@ async fn a_stall_is_retried_and_a_wrong_digest_is_rejected() {
 }
 
 #[tokio::test]
-async fn the_token_is_for_push_and_mount_and_stays_with_the_registry() {
+async fn the_token_covers_push_and_mount_and_is_not_sent_to_other_hosts() {
     let challenge = |head: &crate::Head| {
         Reply::new(401, "").with(format!(
             "WWW-Authenticate: Bearer realm=\"http://{}/token\"",
