@@ -16,7 +16,7 @@ use crate::files::Files;
 use crate::run::Runner;
 use crate::slots::Slots;
 use crate::solve::Build;
-use crate::usage::Keeper;
+use crate::usage::RecordStore;
 use crate::{
     Budget, Error, Export, Exported, Progress, Prune, Record, Request, Result, Session, Solved,
     Source, Warning,
@@ -65,10 +65,15 @@ impl Builder {
             let images = engine.images().clone();
             let contexts = Contexts::open(&directory.join("contexts"))?;
             let runner = Runner::open(engine, &directory.join("run"))?;
-            let keepers: Vec<Box<dyn Keeper>> =
+            let record_stores: Vec<Box<dyn RecordStore>> =
                 vec![Box::new(contexts.clone()), Box::new(runner.clone())];
             Ok(Shared {
-                cache: Arc::new(Cache::open(&directory, images.clone(), keepers, budget)),
+                cache: Arc::new(Cache::open(
+                    &directory,
+                    images.clone(),
+                    record_stores,
+                    budget,
+                )),
                 files: Files::new(contexts.clone(), images.clone()),
                 slots: Slots::new(),
                 directory,
@@ -100,7 +105,7 @@ impl Builder {
             .solve()
             .boxed()
             .await;
-        solved.map_err(Error::advised)
+        solved.map_err(Error::with_advice)
     }
 
     /// Reads and checks the Dockerfile, and builds nothing.
@@ -148,7 +153,7 @@ impl Builder {
             .export(export)
             .boxed()
             .await
-            .map_err(Error::advised)
+            .map_err(Error::with_advice)
     }
 
     /// Lists the cache records that match `filters`: see [`Prune::filters`].

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 
 use crate::cancel::blocking;
 use crate::snapshot::Snapshot;
-use crate::usage::Keeper;
+use crate::usage::RecordStore;
 use crate::{Error, Result};
 pub use budget::{Amount, Budget};
 use journal::{Journal, Line};
@@ -164,7 +164,7 @@ pub(crate) struct Cache {
     /// Locked before the index, and held during disk I/O.
     journal: Mutex<Journal>,
     turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
-    keepers: Vec<Box<dyn Keeper>>,
+    record_stores: Vec<Box<dyn RecordStore>>,
     budget: Budget,
     wake: Notify,
 }
@@ -178,7 +178,7 @@ impl Cache {
     pub(crate) fn open(
         directory: &Path,
         images: Images,
-        keepers: Vec<Box<dyn Keeper>>,
+        record_stores: Vec<Box<dyn RecordStore>>,
         budget: Budget,
     ) -> Self {
         let (journal, lines) = Journal::open(directory);
@@ -188,7 +188,7 @@ impl Cache {
             index: Mutex::new(index),
             journal: Mutex::new(journal),
             turns: Mutex::default(),
-            keepers,
+            record_stores,
             budget,
             wake: Notify::new(),
         }

@@ -30,12 +30,12 @@ use crate::files::archive::{BLOCK, Unpack};
 use crate::files::layer::Layer;
 use crate::files::spool::{Incoming, Scratch};
 use crate::files::tree::{Index, Node, Tree};
-use crate::usage::{Keeper, Record};
+use crate::usage::{Record, RecordStore};
 pub use client::{ClientDirectory, Offered, Selection, Transfer};
 use fetched::FetchCache;
 pub(crate) use git::{Checkout, GitSource};
 use mirrors::Mirrors;
-pub(crate) use opened::{IgnoreFile, Opened};
+pub(crate) use opened::{IgnoreFile, OpenContext};
 
 /// The default file name.
 const DOCKERFILE: &str = "Dockerfile";
@@ -63,7 +63,7 @@ impl Contexts {
     }
 }
 
-impl Keeper for Contexts {
+impl RecordStore for Contexts {
     fn records(&self) -> Vec<Record> {
         [self.mirrors.records(), self.fetch_cache.records()].concat()
     }

@@ -97,7 +97,7 @@ impl Error {
     }
 
     /// Adds advice if the cause is a full disk.
-    pub(crate) fn advised(mut self) -> Self {
+    pub(crate) fn with_advice(mut self) -> Self {
         if self.message.contains(NO_SPACE) {
             self.message += "; `starling builder prune` frees what earlier builds have left";
         }

@@ -30,11 +30,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::progress::Vertex;
 use crate::session::Session;
 use crate::snapshot::{self, Snapshot};
-use copy::{Copying, Part};
+use copy::{CopyJob, Part};
 use disk::Disk;
-use hash::{Hashed, Hashing};
+use hash::{FileHasher, Hashed};
 use layer::Layer;
-use select::Chooser;
+use select::Selector;
 use tree::{Content, Index, Listed, Node, Owner, Tree};
 
 /// The maximum number of cached hashes of snapshot files, at about 200 bytes each. At the limit, all are dropped.
@@ -53,7 +53,7 @@ pub(crate) enum Source {
 pub(crate) struct Prepared {
     /// The files' contribution to the step's cache key.
     pub(crate) hash: String,
-    copying: Arc<Copying>,
+    copying: Arc<CopyJob>,
     source: Source,
 }
 
@@ -91,7 +91,7 @@ impl Files {
         let only_paths = parts.iter().all(|part| matches!(part, Part::Path { .. }));
         let question =
             only_paths.then(|| format!("{:?}", (&step.sources, step.parents, &step.exclude)));
-        let copying = Arc::new(Copying {
+        let copying = Arc::new(CopyJob {
             step: step.clone(),
             parts,
             exclude,
@@ -162,13 +162,13 @@ impl Files {
             source,
             Some(format!("mount {path}")),
             move |tree, cancel| {
-                let chosen = Chooser {
+                let chosen = Selector {
                     tree,
                     exclude: &Patterns::default(),
                     cancel,
                 }
                 .exactly(path.as_bytes())?;
-                let mut hashing = Hashing::default();
+                let mut hashing = FileHasher::default();
                 if chosen.top.is_directory() {
                     hashing.node(b"", &chosen.top, cancel)?;
                 }
@@ -266,7 +266,7 @@ impl Files {
             Source::Context(context) => context.0.clone(),
         };
         blocking(move |cancel| {
-            let chosen = Chooser {
+            let chosen = Selector {
                 tree: &*tree,
                 exclude: &Patterns::default(),
                 cancel,

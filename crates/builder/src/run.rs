@@ -22,7 +22,7 @@ use crate::progress::Vertex;
 use crate::request::RunOptions;
 use crate::session::Session;
 use crate::snapshot::Snapshot;
-use crate::usage::{Keeper, Record};
+use crate::usage::{Record, RecordStore};
 use caches::Caches;
 pub(crate) use config::check;
 
@@ -103,7 +103,7 @@ async fn execute(engine: &Engine, step: Step, output: mpsc::Sender<Piece>) -> Re
     }
 }
 
-impl Keeper for Runner {
+impl RecordStore for Runner {
     fn records(&self) -> Vec<Record> {
         self.caches.records()
     }

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_always_runs_and_more_need_cpus_and_memory() {
+    fn slots_beyond_the_first_need_cpus_and_memory() {
         let slots = Slots {
             cpus: 2,
             ..Slots::new()

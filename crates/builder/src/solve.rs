@@ -31,7 +31,7 @@ pub(crate) struct Outcome {
     pub(crate) root: Snapshot,
     pub(crate) document: Value,
     /// Each step comes after its parent.
-    pub(crate) steps: Vec<Done>,
+    pub(crate) steps: Vec<StepResult>,
     /// `BUILDKIT_INLINE_CACHE`.
     pub(crate) inline: bool,
     pub(crate) origin: Origin,
@@ -68,23 +68,23 @@ impl Solved {
 
 /// The outcome of a step. The default stands for `scratch`, and for a step that is neither needed nor cached.
 #[derive(Clone, Default)]
-pub(crate) struct Done {
+pub(crate) struct StepResult {
     /// See [`crate::cache::Made::state`].
     pub(crate) state: String,
     pub(crate) snapshot: Snapshot,
     /// `None` for an image.
     pub(crate) cached: Option<Arc<Cached>>,
     /// The imported cache that has the step's files, if they were not needed locally.
-    pub(crate) elsewhere: Option<Offer>,
+    pub(crate) unfetched: Option<Offer>,
 }
 
-impl From<Arc<Cached>> for Done {
+impl From<Arc<Cached>> for StepResult {
     fn from(cached: Arc<Cached>) -> Self {
         Self {
             state: cached.made.state(),
             snapshot: cached.snapshot.clone(),
             cached: Some(cached),
-            elsewhere: None,
+            unfetched: None,
         }
     }
 }

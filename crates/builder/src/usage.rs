@@ -75,7 +75,7 @@ pub struct Space {
 }
 
 /// A store for data other than steps that counts against the cache's budget. Both methods may block.
-pub(crate) trait Keeper: Send + Sync {
+pub(crate) trait RecordStore: Send + Sync {
     /// Lists all records. Called after builds, so unchanged records should not be measured again.
     fn records(&self) -> Vec<Record>;
 

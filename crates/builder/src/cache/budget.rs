@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn one_size_alone_is_the_limit() {
+    fn a_single_size_setting_is_the_limit() {
         let size = "1%".parse().ok();
         for budget in [
             Budget {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::filter::Filter;
 use super::{Cache, Slot, layers, lock, now, record_id, time};
-use crate::usage::Keeper;
+use crate::usage::RecordStore;
 use crate::{Error, Prune, Record, RecordKind, Result, Space};
 
 /// Records unused for this long are removed even within the budget, as in Docker.
@@ -26,7 +26,7 @@ struct Item<'a> {
 
 enum Owner<'a> {
     Index(Slot),
-    Keeper(&'a dyn Keeper),
+    RecordStore(&'a dyn RecordStore),
 }
 
 impl Item<'_> {
@@ -60,10 +60,10 @@ impl Cache {
                 .map(|build| time(build.began) - ROUNDING..=time(build.ended))
                 .collect()
         };
-        for keeper in &self.keepers {
-            items.extend(keeper.records().into_iter().map(|record| Item {
+        for record_store in &self.record_stores {
+            items.extend(record_store.records().into_iter().map(|record| Item {
                 spared: builds.iter().any(|build| build.contains(&record.last_used)),
-                owner: Owner::Keeper(&**keeper),
+                owner: Owner::RecordStore(&**record_store),
                 record,
             }));
         }
@@ -136,7 +136,7 @@ impl Cache {
         } = &item.record;
         match &item.owner {
             _ if *in_use => Ok(false),
-            Owner::Keeper(keeper) => keeper
+            Owner::RecordStore(record_store) => record_store
                 .remove(id)
                 .map_err(Error::because(format!("cannot remove {id}"))),
             Owner::Index(slot) => {

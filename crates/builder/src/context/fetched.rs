@@ -16,7 +16,7 @@ use super::mirrors::id_of;
 use crate::cancel::blocking;
 use crate::error::Result;
 use crate::files::spool::{Incoming, Scratch, Stored, Sum};
-use crate::usage::{Keeper, Record, RecordKind};
+use crate::usage::{Record, RecordKind, RecordStore};
 
 /// The note's format version. It is also part of the file name, so a file of another format is never replaced.
 const FORMAT: u32 = 1;
@@ -143,7 +143,7 @@ impl FetchCache {
     }
 }
 
-impl Keeper for FetchCache {
+impl RecordStore for FetchCache {
     fn records(&self) -> Vec<Record> {
         let entries = fs::read_dir(&self.directory)
             .into_iter()

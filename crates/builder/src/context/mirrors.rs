@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use images::Digest;
 
 use super::{Context, Selection};
-use crate::usage::{Keeper, Record, RecordKind};
+use crate::usage::{Record, RecordKind, RecordStore};
 
 /// The maximum number of contexts kept. Each Dockerfile of a project may request a different part of it.
 const MAX_MIRRORS: usize = 64;
@@ -88,7 +88,7 @@ impl Mirrors {
     }
 }
 
-impl Keeper for Mirrors {
+impl RecordStore for Mirrors {
     fn records(&self) -> Vec<Record> {
         let mirrors = self.lock();
         let mut records = BTreeMap::new();

@@ -40,7 +40,7 @@ pub(crate) enum IgnoreFile {
 }
 
 /// An open context from which files can be loaded.
-pub(crate) enum Opened {
+pub(crate) enum OpenContext {
     /// A client's directory. Files are transferred on demand.
     Directory(Contexts, Box<dyn ClientDirectory>),
     /// An upload. The client has left out the ignored files.
@@ -57,26 +57,26 @@ impl Contexts {
         keep_git_dir: bool,
         session: &Arc<dyn Session>,
         vertex: &Vertex,
-    ) -> Result<Opened> {
+    ) -> Result<OpenContext> {
         let scratch = self.scratch.clone();
         Ok(match source {
-            ContextSource::Empty => Opened::Remote(Context::default()),
+            ContextSource::Empty => OpenContext::Remote(Context::default()),
             ContextSource::Directory(name) => {
-                Opened::Directory(self.clone(), session.directory(name)?)
+                OpenContext::Directory(self.clone(), session.directory(name)?)
             }
             ContextSource::Upload(name) => {
-                Opened::Upload(self.upload(session.upload(name).await?, vertex).await?)
+                OpenContext::Upload(self.upload(session.upload(name).await?, vertex).await?)
             }
             ContextSource::Remote(url) if GitSource::is_git_url(url) => {
                 let source = GitSource::parse(url, None, keep_git_dir)?;
                 let tar = self.checkout(&source, session, vertex).await?.tar;
-                Opened::Remote(
+                OpenContext::Remote(
                     blocking(move |cancel| Context::of_tar(tar.open()?, &scratch, cancel)).await?,
                 )
             }
             ContextSource::Remote(url) => {
                 let file = self.download(url, None, vertex).await?;
-                Opened::Remote(
+                OpenContext::Remote(
                     blocking(move |cancel| Context::of_stream(file.open()?, &scratch, cancel))
                         .await?,
                 )
@@ -120,7 +120,7 @@ impl Read for Stream {
     }
 }
 
-impl Opened {
+impl OpenContext {
     /// Reads the Dockerfile. An empty `filename` selects the default name.
     pub(crate) async fn definition(&self, filename: &str, vertex: &Vertex) -> Result<Definition> {
         let filename = if filename.is_empty() {
@@ -142,7 +142,9 @@ impl Opened {
             .iter()
             .flat_map(|name| [name.clone(), format!("{name}{IGNORE_FILE}")])
             .collect();
-        let context = self.few(wanted, "transferring dockerfile:", vertex).await?;
+        let context = self
+            .load_files(wanted, "transferring dockerfile:", vertex)
+            .await?;
         let missing = match self {
             Self::Upload(_) => format!("Cannot locate specified Dockerfile: {filename}"),
             _ => format!("failed to read dockerfile: open {filename}: no such file or directory"),
@@ -168,7 +170,7 @@ impl Opened {
             return Ok(IgnoreFile::None);
         }
         let context = self
-            .few(vec![IGNORE_FILE.to_owned()], TRANSFERRING, vertex)
+            .load_files(vec![IGNORE_FILE.to_owned()], TRANSFERRING, vertex)
             .await?;
         blocking(move |_| {
             Ok(match context.text(IGNORE_FILE)? {
@@ -181,7 +183,7 @@ impl Opened {
     }
 
     /// Returns a context with at least these files, in their current state.
-    async fn few(
+    async fn load_files(
         &self,
         follow: Vec<String>,
         doing: &'static str,

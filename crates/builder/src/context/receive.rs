@@ -22,7 +22,7 @@ const QUEUE: usize = 64;
 const MAX_OPEN: usize = 256;
 /// The interval between progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// Files up to this many bytes are fetched again if their size and mtime are unreliable: see [`Listing::recognise`].
+/// Files up to this many bytes are fetched again if their size and mtime are unreliable: see [`Listing::match_unchanged`].
 const DOUBTED_SIZE: u64 = 64 << 10;
 /// The number of entries that a checkout can write within one clock tick.
 const ONE_TICK: usize = 256;
@@ -98,7 +98,7 @@ impl Contexts {
                 missing: BTreeSet::new(),
                 scratch,
             };
-            listing.recognise(&earlier, unique);
+            listing.match_unchanged(&earlier, unique);
             Ok(listing)
         })
         .await?;
@@ -137,7 +137,7 @@ struct Listing {
 impl Listing {
     /// Matches files by path, size, mode, mtime and stamp. This is unreliable if the mtime has whole seconds, as set by
     /// archives and package managers, or if another small project with the same key may have been written at that time.
-    fn recognise(&mut self, earlier: &[Context], unique_key: bool) {
+    fn match_unchanged(&mut self, earlier: &[Context], unique_key: bool) {
         let may_have_twin = !unique_key && self.entries.len() <= ONE_TICK;
         let looks = |entry: &Entry, stamp| (entry.size, entry.mode, entry.mtime, stamp);
         for (at, Offered { entry, stamp }) in self

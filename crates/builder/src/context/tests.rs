@@ -15,9 +15,9 @@ use crate::progress::Progress;
 struct Client {
     key: &'static str,
     files: BTreeMap<String, (String, u32)>,
-    asked: Arc<Mutex<Vec<String>>>,
+    requested: Arc<Mutex<Vec<String>>>,
     pieces: VecDeque<(usize, Bytes)>,
-    breaks: bool,
+    disconnects: bool,
 }
 
 #[async_trait]
@@ -49,13 +49,13 @@ impl Transfer for Client {
     fn request(&mut self, files: Vec<usize>) {
         for at in files {
             let (name, (text, _)) = self.files.iter().nth(at).unwrap();
-            self.asked.lock().unwrap().push(name.clone());
+            self.requested.lock().unwrap().push(name.clone());
             let (first, rest) = text.split_at(1);
             self.pieces.push_front((at, first.to_owned().into()));
             self.pieces
                 .extend([(at, rest.to_owned().into()), (at, Bytes::new())]);
         }
-        if self.breaks {
+        if self.disconnects {
             self.pieces.pop_back();
         }
     }
@@ -69,13 +69,13 @@ impl Transfer for Client {
     }
 }
 
-struct Story {
+struct Fixture {
     client: Client,
     contexts: Contexts,
     _directory: tempfile::TempDir,
 }
 
-impl Story {
+impl Fixture {
     fn new(key: &'static str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         Self {
@@ -93,7 +93,7 @@ impl Story {
     }
 
     async fn load(&self, path: &str) -> Result<Context> {
-        let opened = Opened::Directory(self.contexts.clone(), Box::new(self.client.clone()));
+        let opened = OpenContext::Directory(self.contexts.clone(), Box::new(self.client.clone()));
         let (paths, vertex) = (BTreeSet::from([path.into()]), Progress::new(drop).start(""));
         opened
             .load(&paths, &Patterns::default(), "", false, &vertex)
@@ -102,7 +102,7 @@ impl Story {
 
     /// Returns the files that a build fetches, and checks that it sees the client's current contents.
     async fn fetched(&self, path: &str) -> String {
-        self.client.asked.lock().unwrap().clear();
+        self.client.requested.lock().unwrap().clear();
         let context = self.load(path).await.unwrap();
         let files = self
             .client
@@ -116,72 +116,72 @@ impl Story {
                 "{name}"
             );
         }
-        self.client.asked.lock().unwrap().join(" ")
+        self.client.requested.lock().unwrap().join(" ")
     }
 }
 
 #[tokio::test]
 async fn only_changed_files_are_fetched_regardless_of_builds_in_between() {
-    let mut story = Story::new("starling:a");
-    story.save("a", "one", 1);
-    story.save("b", &"large".repeat(60_000), 1);
-    assert_eq!(story.fetched("a").await, "a");
-    assert_eq!(story.fetched(".").await, "b");
-    assert_eq!(story.fetched("a").await, "");
-    let running = story.load(".").await.unwrap();
-    story.save("a", "two", 2);
-    assert_eq!(story.fetched(".").await, "a");
-    story.client.files.remove("a");
-    assert_eq!(story.fetched(".").await, "");
+    let mut fixture = Fixture::new("starling:a");
+    fixture.save("a", "one", 1);
+    fixture.save("b", &"large".repeat(60_000), 1);
+    assert_eq!(fixture.fetched("a").await, "a");
+    assert_eq!(fixture.fetched(".").await, "b");
+    assert_eq!(fixture.fetched("a").await, "");
+    let running = fixture.load(".").await.unwrap();
+    fixture.save("a", "two", 2);
+    assert_eq!(fixture.fetched(".").await, "a");
+    fixture.client.files.remove("a");
+    assert_eq!(fixture.fetched(".").await, "");
     assert_eq!(running.text("a").unwrap().unwrap(), b"one");
 }
 
 #[tokio::test]
 async fn unreliable_size_and_mtime_are_not_trusted() {
     for (key, time) in [("starling:a", 0), ("app", 1), ("", 1)] {
-        let mut story = Story::new(key);
+        let mut fixture = Fixture::new(key);
         for text in ["one", "two"] {
-            story.save("version", text, time);
-            assert_eq!(story.fetched(".").await, "version");
+            fixture.save("version", text, time);
+            assert_eq!(fixture.fetched(".").await, "version");
         }
     }
 }
 
 #[tokio::test]
 async fn a_failed_transfer_corrupts_nothing() {
-    let mut story = Story::new("starling:a");
-    story.save("a", "one", 1);
-    story.fetched(".").await;
-    story.save("b", "two", 1);
-    story.client.breaks = true;
-    assert!(story.load(".").await.is_err());
-    story.client.breaks = false;
-    assert_eq!(story.fetched(".").await, "b");
+    let mut fixture = Fixture::new("starling:a");
+    fixture.save("a", "one", 1);
+    fixture.fetched(".").await;
+    fixture.save("b", "two", 1);
+    fixture.client.disconnects = true;
+    assert!(fixture.load(".").await.is_err());
+    fixture.client.disconnects = false;
+    assert_eq!(fixture.fetched(".").await, "b");
 }
 
 #[tokio::test]
 async fn outdated_data_is_removed_and_prune_spares_what_is_in_use() {
-    let mut story = Story::new("starling:a");
-    story.save("a", "one", 1);
-    story.save("b", &"x".repeat(1000), 1);
-    story.fetched(".").await;
-    assert_eq!(story.contexts.records()[0].size, 1003);
-    story.save("b", "xx", 2);
-    let running = story.load(".").await.unwrap();
-    let record = story.contexts.records().remove(0);
+    let mut fixture = Fixture::new("starling:a");
+    fixture.save("a", "one", 1);
+    fixture.save("b", &"x".repeat(1000), 1);
+    fixture.fetched(".").await;
+    assert_eq!(fixture.contexts.records()[0].size, 1003);
+    fixture.save("b", "xx", 2);
+    let running = fixture.load(".").await.unwrap();
+    let record = fixture.contexts.records().remove(0);
     assert_eq!((record.size, record.in_use, record.uses), (5, true, 2));
-    assert!(!story.contexts.remove(&record.id).unwrap());
+    assert!(!fixture.contexts.remove(&record.id).unwrap());
     drop(running);
-    assert!(story.contexts.remove(&record.id).unwrap());
-    assert_eq!(story.fetched(".").await, "a b");
+    assert!(fixture.contexts.remove(&record.id).unwrap());
+    assert_eq!(fixture.fetched(".").await, "a b");
 }
 
 #[tokio::test]
 async fn names_at_invalid_locations_are_refused() {
     for name in ["..", "../a", "/a", "a/b", ""] {
-        let mut story = Story::new("");
-        story.save(name, "one", 1);
-        let error = story.load(".").await.err().unwrap();
+        let mut fixture = Fixture::new("");
+        fixture.save(name, "one", 1);
+        let error = fixture.load(".").await.err().unwrap();
         assert!(
             error.message.ends_with("at an invalid location"),
             "{name}: {error}"
@@ -190,10 +190,10 @@ async fn names_at_invalid_locations_are_refused() {
 }
 
 #[test]
-fn a_text_is_a_dockerfile_and_a_zip_is_named() {
-    let story = Story::new("");
+fn a_text_stream_is_a_dockerfile_and_a_zip_is_refused() {
+    let fixture = Fixture::new("");
     let read =
-        |bytes: &[u8]| Context::of_stream(bytes, &story.contexts.scratch, &Cancel::default());
+        |bytes: &[u8]| Context::of_stream(bytes, &fixture.contexts.scratch, &Cancel::default());
     for text in [
         &b"FROM a\r\n# \xe4\n"[..],
         b"\xff\xfeF\0R\0",

@@ -64,7 +64,7 @@ impl Exporter<'_> {
     async fn all_steps(&self, vertex: &Vertex) -> Vec<Arc<Cached>> {
         let (mut steps, mut states) = (Vec::new(), BTreeMap::from([("", Default::default())]));
         for done in &self.outcome.steps {
-            let Some(offer) = &done.elsewhere else {
+            let Some(offer) = &done.unfetched else {
                 states.insert(done.state.as_str(), done.snapshot.clone());
                 steps.extend(done.cached.clone());
                 continue;

@@ -8,9 +8,9 @@ use dockerfile::{CopyFiles, Patterns};
 use images::tarball::EntryKind;
 
 use super::archive::{Unpack, is_archive};
-use super::hash::{Hashed, Hashing};
+use super::hash::{FileHasher, Hashed};
 use super::layer::Layer;
-use super::select::{Chooser, Chosen};
+use super::select::{Selector, SourceMatch};
 use super::spool::{Scratch, serial};
 use super::tree::{Listed, Node, Owner, Tree, split};
 use crate::cancel::Cancel;
@@ -33,25 +33,25 @@ pub(super) enum Part {
 }
 
 /// A COPY or an ADD with all its remote content.
-pub(super) struct Copying {
+pub(super) struct CopyJob {
     pub(super) step: CopyFiles,
     pub(super) parts: Vec<Part>,
     pub(super) exclude: Patterns,
     pub(super) scratch: Scratch,
 }
 
-impl Copying {
+impl CopyJob {
     pub(super) fn hash(&self, tree: &dyn Listed, cancel: &Cancel) -> Result<Hashed> {
-        let chooser = Chooser {
+        let selector = Selector {
             tree,
             exclude: &self.exclude,
             cancel,
         };
-        let mut hashing = Hashing::default();
+        let mut hashing = FileHasher::default();
         for part in &self.parts {
             match part {
                 Part::Path { path, .. } => {
-                    hashing.add(&chooser.choose(path, self.step.parents)?, cancel)?
+                    hashing.add(&selector.choose(path, self.step.parents)?, cancel)?
                 }
                 Part::File { node, .. } => hashing.node(node.path(), node, cancel)?,
                 Part::Git(checkout) => hashing.bytes(checkout.commit.as_bytes()),
@@ -72,7 +72,7 @@ impl Copying {
         for part in &self.parts {
             let (all, unpack) = match part {
                 Part::Path { path, unpack } => (
-                    Chooser {
+                    Selector {
                         tree,
                         exclude,
                         cancel,
@@ -81,7 +81,7 @@ impl Copying {
                     *unpack,
                 ),
                 Part::File { node, unpack } => (
-                    vec![Chosen {
+                    vec![SourceMatch {
                         name: node.name().to_vec(),
                         top: node.clone(),
                         below: Vec::new(),
@@ -92,7 +92,7 @@ impl Copying {
                     let context = Context::of_tar(checkout.tar.open()?, &self.scratch, cancel)?;
                     (
                         vec![
-                            Chooser {
+                            Selector {
                                 tree: &*context.0,
                                 exclude,
                                 cancel,
@@ -127,7 +127,12 @@ impl Copying {
         Ok(())
     }
 
-    fn file(&self, chosen: &Chosen, layer: &mut Layer<'_>, owner: Option<Owner>) -> io::Result<()> {
+    fn file(
+        &self,
+        chosen: &SourceMatch,
+        layer: &mut Layer<'_>,
+        owner: Option<Owner>,
+    ) -> io::Result<()> {
         let mut path = layer.resolve(self.step.dest.as_bytes())?;
         if self.step.dest.ends_with('/') || layer.leads_to_directory(&path)? {
             path = rooted::join(&path, &chosen.name);
@@ -144,7 +149,7 @@ impl Copying {
 
     fn directory(
         &self,
-        chosen: &Chosen,
+        chosen: &SourceMatch,
         layer: &mut Layer<'_>,
         owner: Option<Owner>,
         cancel: &Cancel,

@@ -7,8 +7,8 @@ use images::tarball::EntryKind;
 use registry::digest::Hasher;
 
 use super::archive::attributes;
-use super::select::Chosen;
-use super::spool::{Summing, pass};
+use super::select::SourceMatch;
+use super::spool::{SumWriter, pass};
 use super::tree::Node;
 use crate::cancel::Cancel;
 
@@ -24,7 +24,7 @@ pub(super) struct Hashed {
 
 /// Hashes files one after the other.
 #[derive(Default)]
-pub(super) struct Hashing {
+pub(super) struct FileHasher {
     hasher: Hasher,
     /// The sequence number of each inode's first name.
     inodes: HashMap<(u64, u64), u64>,
@@ -32,9 +32,9 @@ pub(super) struct Hashing {
     scripts: Vec<String>,
 }
 
-impl Hashing {
+impl FileHasher {
     /// Adds the files that one source selects.
-    pub(super) fn add(&mut self, all: &[Chosen], cancel: &Cancel) -> io::Result<()> {
+    pub(super) fn add(&mut self, all: &[SourceMatch], cancel: &Cancel) -> io::Result<()> {
         self.number(all.len() as u64);
         for chosen in all {
             // Only the contents of a directory are copied.
@@ -87,7 +87,7 @@ impl Hashing {
         let sum = match node.stored() {
             Some(stored) => stored.sum,
             None => {
-                let mut summing = Summing::default();
+                let mut summing = SumWriter::default();
                 pass(node.open()?, node.entry.size, cancel, |bytes| {
                     summing.update(bytes);
                     Ok(())

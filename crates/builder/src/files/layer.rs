@@ -72,15 +72,15 @@ impl<'a> Layer<'a> {
     /// Puts `node` at `path`, replacing any existing entry. If `node` is a directory, a symlink to a directory (like
     /// `/bin -> usr/bin`) is kept, and the contents go to its target.
     pub(crate) fn replace(&mut self, path: &[u8], node: Node) -> io::Result<()> {
-        self.place(path, node, true)
+        self.insert_node(path, node, true)
     }
 
     /// Like [`Layer::replace`], but directories and files do not replace each other.
     pub(crate) fn put(&mut self, path: &[u8], node: Node) -> io::Result<()> {
-        self.place(path, node, false)
+        self.insert_node(path, node, false)
     }
 
-    fn place(&mut self, path: &[u8], mut node: Node, forced: bool) -> io::Result<()> {
+    fn insert_node(&mut self, path: &[u8], mut node: Node, forced: bool) -> io::Result<()> {
         let (directory, name) = split(path);
         if matches!(name, b"" | b"." | b"..") {
             return Err(io::Error::other(format!(

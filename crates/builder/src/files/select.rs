@@ -10,7 +10,7 @@ use crate::cancel::Cancel;
 use crate::error::{Error, Result};
 
 /// One match of a source.
-pub(super) struct Chosen {
+pub(super) struct SourceMatch {
     /// Its name in a destination directory. If it was reached through a symlink, the symlink's name.
     pub(super) name: Vec<u8>,
     pub(super) top: Arc<Node>,
@@ -28,15 +28,15 @@ pub(super) struct Member {
 }
 
 /// Selects files from one tree.
-pub(super) struct Chooser<'a> {
+pub(super) struct Selector<'a> {
     pub(super) tree: &'a dyn Listed,
     pub(super) exclude: &'a Patterns,
     pub(super) cancel: &'a Cancel,
 }
 
-impl Chooser<'_> {
+impl Selector<'_> {
     /// Returns the matches of `source`. A wildcard may match nothing; a plain path must exist.
-    pub(super) fn choose(&self, source: &str, parents: bool) -> Result<Vec<Chosen>> {
+    pub(super) fn choose(&self, source: &str, parents: bool) -> Result<Vec<SourceMatch>> {
         let (base, kept) = match parents {
             true => source.split_once("/./").unwrap_or(("", source)),
             false => (source, ""),
@@ -69,7 +69,7 @@ impl Chooser<'_> {
     }
 
     /// Selects the target of `path`, without interpreting wildcards.
-    pub(super) fn exactly(&self, path: &[u8]) -> Result<Chosen> {
+    pub(super) fn exactly(&self, path: &[u8]) -> Result<SourceMatch> {
         let top = self.tree.follow(path)?.ok_or_else(|| not_found(path))?;
         Ok(self.take(split(path).1, top, None)?)
     }
@@ -111,7 +111,7 @@ impl Chooser<'_> {
     }
 
     /// Selects the plain path `kept` below `top`, with its parent directories. A final symlink is not followed.
-    fn with_parents(&self, top: Arc<Node>, kept: &str) -> Result<Chosen> {
+    fn with_parents(&self, top: Arc<Node>, kept: &str) -> Result<SourceMatch> {
         let whole = rooted::join(top.path(), kept.as_bytes());
         let node = self.unfollowed(&whole)?.ok_or_else(|| not_found(&whole))?;
         let mut members = Members::new(self.exclude, None);
@@ -128,19 +128,24 @@ impl Chooser<'_> {
         if members.offer(kept.into(), &node) {
             self.gather(&node, kept.as_bytes(), &mut members)?;
         }
-        Ok(Chosen {
+        Ok(SourceMatch {
             name: Vec::new(),
             top,
             below: members.taken,
         })
     }
 
-    fn take(&self, name: &[u8], top: Arc<Node>, only: Option<&Wildcard>) -> io::Result<Chosen> {
+    fn take(
+        &self,
+        name: &[u8],
+        top: Arc<Node>,
+        only: Option<&Wildcard>,
+    ) -> io::Result<SourceMatch> {
         let mut members = Members::new(self.exclude, only);
         if top.is_directory() {
             self.gather(&top, b"", &mut members)?;
         }
-        Ok(Chosen {
+        Ok(SourceMatch {
             name: name.to_vec(),
             top,
             below: members.taken,

@@ -97,12 +97,12 @@ pub(crate) struct Sum {
 
 /// Computes a [`Sum`] of the bytes written to it.
 #[derive(Default)]
-pub(crate) struct Summing {
+pub(crate) struct SumWriter {
     hasher: Sha256,
     head: Vec<u8>,
 }
 
-impl Summing {
+impl SumWriter {
     pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.hasher.update(bytes);
         self.head
@@ -158,7 +158,7 @@ impl Stored {
 /// A file that is being received.
 pub(crate) struct Incoming {
     scratch: Scratch,
-    summing: Summing,
+    summing: SumWriter,
     size: u64,
     buffer: Vec<u8>,
     own: Option<(TempPath, File)>,
@@ -168,7 +168,7 @@ impl Incoming {
     pub(crate) fn new(scratch: &Scratch) -> Self {
         Self {
             scratch: scratch.clone(),
-            summing: Summing::default(),
+            summing: SumWriter::default(),
             size: 0,
             buffer: Vec::new(),
             own: None,

@@ -13,7 +13,7 @@ const CONTEXT: &str = "a.txt=a b.txt=b .hidden=h src/:700 src/m.rs=m:755 src/in/
 const IMAGE: &str =
     "usr/bin/ bin>usr/bin tmp/:1777 home/:700:5 team/:2770 file=f away>../../new/place";
 
-fn usual_mode(kind: EntryKind) -> u32 {
+fn default_mode(kind: EntryKind) -> u32 {
     match kind {
         EntryKind::Directory => 0o755,
         EntryKind::Symlink => 0o777,
@@ -75,7 +75,7 @@ fn text_of(tree: &dyn Listed) -> String {
         tar.read_to_string(&mut word).unwrap();
         if entry.uid != 0 {
             word += &format!(":{:o}:{}", entry.mode, entry.uid);
-        } else if entry.mode != usual_mode(entry.kind) {
+        } else if entry.mode != default_mode(entry.kind) {
             word += &format!(":{:o}", entry.mode);
         }
         words.push(word);
@@ -83,7 +83,7 @@ fn text_of(tree: &dyn Listed) -> String {
     words.join(" ")
 }
 
-fn with_step<T>(line: &str, work: impl FnOnce(&Copying) -> T) -> T {
+fn with_step<T>(line: &str, work: impl FnOnce(&CopyJob) -> T) -> T {
     let (words, dest) = line.rsplit_once(' ').unwrap();
     let (mut step, mut parts) = (
         CopyFiles {
@@ -105,7 +105,7 @@ fn with_step<T>(line: &str, work: impl FnOnce(&Copying) -> T) -> T {
         }
     }
     let directory = tempfile::tempdir().unwrap();
-    work(&Copying {
+    work(&CopyJob {
         exclude: Patterns::new(&step.exclude).unwrap(),
         step,
         parts,
@@ -217,11 +217,11 @@ fn archives_are_unpacked_inside_the_image() {
 }
 
 #[test]
-fn a_directory_on_disk_keeps_hard_links_and_no_link_leads_out() {
-    let place = tempfile::tempdir().unwrap();
-    let root = place.path().join("root");
+fn a_copy_from_disk_keeps_hard_links_and_symlinks_cannot_escape() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().join("root");
     std::fs::create_dir_all(root.join("d")).unwrap();
-    std::fs::write(place.path().join("outside"), "o").unwrap();
+    std::fs::write(temp.path().join("outside"), "o").unwrap();
     std::fs::write(root.join("d/a"), "a").unwrap();
     std::fs::hard_link(root.join("d/a"), root.join("d/b")).unwrap();
     std::os::unix::fs::symlink("../outside", root.join("out")).unwrap();
@@ -232,13 +232,13 @@ fn a_directory_on_disk_keeps_hard_links_and_no_link_leads_out() {
 }
 
 #[test]
-fn long_names_and_untidy_targets_stay_as_they_are() {
+fn long_names_and_unnormalized_link_targets_are_preserved() {
     let text = format!("{0}/ {0}/l>./{0}//x/", "n".repeat(200));
     assert_eq!(text_of(&tree(&text)), text);
 }
 
 #[test]
-fn scripts_with_windows_line_ends_are_named() {
+fn scripts_with_crlf_cause_a_warning() {
     let context = tree("bad=#!/bin/sh\r\nx good=#!/bin/sh\nx\r\n text=a\r\n lib.rs=#![no_std]\r\n");
     let warning = hashed(&context, ". /").warning.unwrap();
     assert!(

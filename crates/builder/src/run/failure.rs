@@ -43,7 +43,7 @@ pub(super) async fn explain(
         let files = Files::of(&images, &seen)?;
         let shell = SHELLS
             .into_iter()
-            .find(|shell| files.beginning(Path::new(shell)).is_some());
+            .find(|shell| files.first_bytes(Path::new(shell)).is_some());
         Ok((files.hint(), shell))
     });
     // Report the failure even if the diagnosis fails.
@@ -131,14 +131,14 @@ impl<'a> Files<'a> {
                     .into_iter()
                     .flat_map(|all| all.split(':'));
                 let mut directories = [config.working_dir.as_str()].into_iter().chain(search);
-                let beginning = directories
-                    .find_map(|directory| self.beginning(&Path::new(directory).join(word)))?;
-                Some(format!("hint: {word} {}", flaw(word, &beginning)?))
+                let first_bytes = directories
+                    .find_map(|directory| self.first_bytes(&Path::new(directory).join(word)))?;
+                Some(format!("hint: {word} {}", diagnose(word, &first_bytes)?))
             })
     }
 
     /// Reads the first bytes of a regular file.
-    fn beginning(&self, path: &Path) -> Option<Vec<u8>> {
+    fn first_bytes(&self, path: &Path) -> Option<Vec<u8>> {
         let mounted = self
             .step
             .trees
@@ -167,14 +167,14 @@ impl<'a> Files<'a> {
 }
 
 /// Returns why a file with this name and these first bytes cannot run.
-fn flaw(name: &str, beginning: &[u8]) -> Option<&'static str> {
-    let is_script = name.ends_with(".sh") || beginning.starts_with(b"#!");
-    let first_line = beginning.split(|byte| *byte == b'\n').next()?;
-    Some(match beginning {
+fn diagnose(name: &str, first_bytes: &[u8]) -> Option<&'static str> {
+    let is_script = name.ends_with(".sh") || first_bytes.starts_with(b"#!");
+    let first_line = first_bytes.split(|byte| *byte == b'\n').next()?;
+    Some(match first_bytes {
         [0x7f, b'E', b'L', b'F', ..]
             if !OWN_MACHINES
                 .iter()
-                .any(|own| beginning.get(18..20) == Some(&own[..])) =>
+                .any(|own| first_bytes.get(18..20) == Some(&own[..])) =>
         {
             "is a binary for a different architecture than this host's: use a binary for this host, or install an emulator (binfmt_misc)"
         }
@@ -194,9 +194,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_cannot_run_gets_a_hint() {
+    fn only_unrunnable_files_get_a_hint() {
         let program = |machine: [u8; 2]| [&b"\x7fELF"[..], &[0; 14], &machine].concat();
-        for (name, beginning, word) in [
+        for (name, first_bytes, word) in [
             ("a", &b"#!/bin/sh\r\n"[..], "CRLF"),
             ("a.sh", b"set -e\r\n", "CRLF"),
             ("a", b"\xef\xbb\xbf#!/bin/sh\n", "byte-order"),
@@ -204,12 +204,12 @@ mod tests {
             ("a", &program([243, 0]), "architecture"),
         ] {
             assert!(
-                flaw(name, beginning).is_some_and(|hint| hint.contains(word)),
+                diagnose(name, first_bytes).is_some_and(|hint| hint.contains(word)),
                 "{word}"
             );
         }
-        assert_eq!(flaw("a", &program(OWN_MACHINES[0])), None);
-        assert_eq!(flaw("a.sh", b"#!/bin/sh\n"), None);
-        assert_eq!(flaw("requirements.txt", b"flask\r\n"), None);
+        assert_eq!(diagnose("a", &program(OWN_MACHINES[0])), None);
+        assert_eq!(diagnose("a.sh", b"#!/bin/sh\n"), None);
+        assert_eq!(diagnose("requirements.txt", b"flask\r\n"), None);
     }
 }

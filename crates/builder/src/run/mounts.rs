@@ -5,7 +5,7 @@ use engine::step::{HostMount, Step, Tree};
 use engine::{InjectedFile, InjectedVariable, MountConfig, MountKind};
 
 use super::caches::{CacheRequest, Lease};
-use super::ssh::Agent;
+use super::ssh::AgentSocket;
 use super::{Job, Runner};
 use crate::error::{Error, Result};
 
@@ -19,14 +19,14 @@ const SCRIPT: Access = Access {
 };
 
 /// Resources that must stay alive while a step runs.
-pub(super) struct Held {
-    _agents: Vec<Agent>,
+pub(super) struct MountGuards {
+    _agents: Vec<AgentSocket>,
     _caches: Vec<Lease>,
 }
 
 impl Runner {
     /// Adds the job's mounts to the step. Waits for locked caches.
-    pub(super) async fn mount(&self, job: &Job<'_>, step: &mut Step) -> Result<Held> {
+    pub(super) async fn mount(&self, job: &Job<'_>, step: &mut Step) -> Result<MountGuards> {
         let (mut agents, mut requests, mut cache_targets) = (Vec::new(), Vec::new(), Vec::new());
         for (number, mount) in job.op.mounts.iter().enumerate() {
             let from = job
@@ -96,7 +96,8 @@ impl Runner {
                     access,
                 } => {
                     if let Some(agent) =
-                        Agent::offer(&self.sockets, job.session, id, required, access).await?
+                        AgentSocket::listen(&self.sockets, job.session, id, required, access)
+                            .await?
                     {
                         step.lent.push(HostMount {
                             source: agent.path.clone(),
@@ -116,7 +117,7 @@ impl Runner {
                 read_only,
             });
         }
-        Ok(Held {
+        Ok(MountGuards {
             _agents: agents,
             _caches: caches,
         })

@@ -15,15 +15,15 @@ use crate::session::Session;
 /// The maximum concurrent connections per step. Further ones wait, so a step cannot exhaust the daemon's descriptors.
 const MAX_CONNECTIONS: usize = 64;
 
-/// The socket. Dropping this removes it and closes its connections.
-pub(crate) struct Agent {
+/// A socket that forwards to the client's SSH agent. Dropping this removes the socket and closes its connections.
+pub(crate) struct AgentSocket {
     pub(crate) path: PathBuf,
     server: JoinHandle<()>,
 }
 
-impl Agent {
+impl AgentSocket {
     /// Returns `None` if the client has no agent `id` and the agent is not required.
-    pub(crate) async fn offer(
+    pub(crate) async fn listen(
         directory: &Path,
         session: &Arc<dyn Session>,
         id: String,
@@ -43,7 +43,7 @@ impl Agent {
             false => return Ok(None),
         }
         let name = NEXT.fetch_add(1, Ordering::Relaxed).to_string();
-        // The full path may be too long for a socket address.
+        // Bind through /proc/self/fd, because the full path may be too long for `sun_path`.
         let listener = File::open(directory)
             .and_then(|open| UnixListener::bind(rooted::proc_path(&open, name.as_bytes())));
         let agent = Self {
@@ -59,10 +59,10 @@ impl Agent {
     }
 }
 
-impl Drop for Agent {
+impl Drop for AgentSocket {
     fn drop(&mut self) {
         self.server.abort();
-        // If this fails, the next daemon removes the socket.
+        // If this fails, the daemon removes the socket at its next start.
         let _ = fs::remove_file(&self.path);
     }
 }

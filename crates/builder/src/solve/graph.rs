@@ -8,10 +8,10 @@ use dockerfile::{BuildPlan, Input};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{TryFutureExt, TryStreamExt};
 
-use super::keys::Reading;
-use super::outlook::{self, Node, Outlook, step_of};
+use super::keys::StepInputs;
+use super::outlook::{self, Node, Prediction, step_of};
 use super::read::{Bases, File};
-use super::{Build, Done};
+use super::{Build, StepResult};
 use crate::cache::{Cached, Made, Offer};
 use crate::context::Context;
 use crate::progress::Vertex;
@@ -49,10 +49,10 @@ pub(super) struct Graph<'a> {
     pub(super) nodes: Vec<Node>,
     pub(super) vertexes: Vec<Vertex>,
     /// The inputs read for the recipe, for steps that read nothing else.
-    pub(super) readings: Vec<Mutex<Option<Result<Reading>>>>,
-    pub(super) outlooks: Vec<Outlook<Hit>>,
+    pub(super) readings: Vec<Mutex<Option<Result<StepInputs>>>>,
+    pub(super) predictions: Vec<Prediction<Hit>>,
     pub(super) needed: Vec<bool>,
-    done: Vec<OnceLock<Done>>,
+    done: Vec<OnceLock<StepResult>>,
     succeeded: bool,
 }
 
@@ -79,7 +79,7 @@ impl<'a> Graph<'a> {
                 .map(|step| build.progress.expect(&step.name))
                 .collect(),
             readings: Vec::new(),
-            outlooks: Vec::new(),
+            predictions: Vec::new(),
             needed: Vec::new(),
             done: Vec::new(),
             succeeded: false,
@@ -109,20 +109,21 @@ impl<'a> Graph<'a> {
                 hits
             })
         };
-        let missing = |outlooks: &[Outlook<Hit>]| {
-            let all = outlooks.iter().zip(&self.nodes);
+        let missing = |predictions: &[Prediction<Hit>]| {
+            let all = predictions.iter().zip(&self.nodes);
             all.filter(|(outlook, node)| outlook.state().is_none() && !node.forced)
                 .count()
         };
-        let mut outlooks = with(false);
+        let mut predictions = with(false);
         if !offers.is_empty() {
             // Preferring a local first step would invalidate all steps that another host built on its own first step.
-            outlooks = std::cmp::min_by_key(outlooks, with(true), |outlooks| missing(outlooks));
+            predictions =
+                std::cmp::min_by_key(predictions, with(true), |predictions| missing(predictions));
         }
-        let complete = missing(&outlooks) == 0;
-        self.needed = outlook::needed(&self.nodes, &outlooks, step_of(&self.plan.target.root));
+        let complete = missing(&predictions) == 0;
+        self.needed = outlook::needed(&self.nodes, &predictions, step_of(&self.plan.target.root));
         self.done = self.nodes.iter().map(|_| OnceLock::new()).collect();
-        (self.outlooks, self.offers) = (outlooks, offers);
+        (self.predictions, self.offers) = (predictions, offers);
         complete
     }
 
@@ -138,7 +139,7 @@ impl<'a> Graph<'a> {
     }
 
     /// The result of a finished step, or `scratch` for `None`.
-    pub(super) fn result(&self, index: Option<usize>) -> Done {
+    pub(super) fn result(&self, index: Option<usize>) -> StepResult {
         index
             .and_then(|index| self.done.get(index)?.get().cloned())
             .unwrap_or_default()
@@ -204,7 +205,7 @@ impl<'a> Graph<'a> {
         Ok(())
     }
 
-    pub(super) fn finish(mut self, succeeded: bool) -> Vec<Done> {
+    pub(super) fn finish(mut self, succeeded: bool) -> Vec<StepResult> {
         self.succeeded = succeeded;
         (0..self.nodes.len())
             .map(|index| self.result(Some(index)))

@@ -16,7 +16,7 @@ const CONCURRENT_READS: usize = 6;
 
 /// What a step reads.
 #[derive(Default)]
-pub(super) struct Reading {
+pub(super) struct StepInputs {
     pub(super) hashes: Vec<String>,
     /// Set for a copy step.
     pub(super) prepared: Option<Prepared>,
@@ -43,8 +43,8 @@ impl Graph<'_> {
     }
 
     /// Without `stages`, reads only the inputs that exist before anything is built.
-    pub(super) async fn read(&self, index: usize, stages: bool) -> Result<Reading> {
-        let (files, mut reading) = (&self.build.shared.files, Reading::default());
+    pub(super) async fn read(&self, index: usize, stages: bool) -> Result<StepInputs> {
+        let (files, mut reading) = (&self.build.shared.files, StepInputs::default());
         let is_there = |input: &Input| stages || step_of(input).is_none();
         match &self.plan.steps[index].op {
             Op::Copy(copy) if is_there(&copy.from) => {

@@ -38,7 +38,7 @@ impl Node {
 }
 
 /// The prediction for a step.
-pub(super) enum Outlook<T> {
+pub(super) enum Prediction<T> {
     /// The step's state and its cache hit; no hit for an image.
     Known(String, Option<T>),
     /// No cache has the step. Results that were derived from it earlier are still valid.
@@ -47,7 +47,7 @@ pub(super) enum Outlook<T> {
     Renewed,
 }
 
-impl<T> Outlook<T> {
+impl<T> Prediction<T> {
     pub(super) fn state(&self) -> Option<&str> {
         match self {
             Self::Known(state, _) => Some(state),
@@ -60,14 +60,14 @@ impl<T> Outlook<T> {
 pub(super) fn predict<T: AsRef<Made>>(
     nodes: &[Node],
     candidates: impl Fn(&str) -> Vec<T>,
-) -> Vec<Outlook<T>> {
-    let mut all: Vec<Outlook<T>> = Vec::with_capacity(nodes.len());
+) -> Vec<Prediction<T>> {
+    let mut all: Vec<Prediction<T>> = Vec::with_capacity(nodes.len());
     for node in nodes {
         let mut inputs = node.parent.iter().chain(&node.sources);
         let outlook = if node.is_image {
-            Outlook::Known(node.recipe.clone(), None)
-        } else if node.forced || inputs.any(|input| matches!(all[*input], Outlook::Renewed)) {
-            Outlook::Renewed
+            Prediction::Known(node.recipe.clone(), None)
+        } else if node.forced || inputs.any(|input| matches!(all[*input], Prediction::Renewed)) {
+            Prediction::Renewed
         } else if let Some(parent) = node.parent.map_or(Some(""), |parent| all[parent].state()) {
             let fits = |made: &Made| {
                 let mut sources = node.sources.iter().zip(&made.sources);
@@ -77,18 +77,18 @@ pub(super) fn predict<T: AsRef<Made>>(
             };
             let candidates = candidates(&node.recipe);
             let otherwise = if candidates.is_empty() {
-                Outlook::Absent
+                Prediction::Absent
             } else {
-                Outlook::Renewed
+                Prediction::Renewed
             };
             let found = candidates
                 .into_iter()
                 .find(|candidate| fits(candidate.as_ref()));
             found.map_or(otherwise, |found| {
-                Outlook::Known(found.as_ref().state(), Some(found))
+                Prediction::Known(found.as_ref().state(), Some(found))
             })
         } else {
-            Outlook::Absent
+            Prediction::Absent
         };
         all.push(outlook);
     }
@@ -98,7 +98,7 @@ pub(super) fn predict<T: AsRef<Made>>(
 /// Returns for each step whether its files are needed to produce `target`.
 pub(super) fn needed<T>(
     nodes: &[Node],
-    outlooks: &[Outlook<T>],
+    predictions: &[Prediction<T>],
     target: Option<usize>,
 ) -> Vec<bool> {
     let mut needed: Vec<bool> = (0..nodes.len())
@@ -106,7 +106,7 @@ pub(super) fn needed<T>(
         .collect();
     for (index, node) in nodes.iter().enumerate().rev() {
         if needed[index] {
-            let sources = if outlooks[index].state().is_some() {
+            let sources = if predictions[index].state().is_some() {
                 &[][..]
             } else {
                 &node.sources
@@ -154,16 +154,16 @@ mod tests {
                 ..node("copy")
             },
         ];
-        let outlooks = predict(&nodes, |recipe| {
+        let predictions = predict(&nodes, |recipe| {
             cache
                 .iter()
                 .filter(|made| made.recipe == recipe)
                 .map(|made| Box::new((*made).clone()))
                 .collect()
         });
-        let needed = needed(&nodes, &outlooks, Some(2));
+        let needed = needed(&nodes, &predictions, Some(2));
         (0..3)
-            .filter(|at| needed[*at] && outlooks[*at].state().is_none())
+            .filter(|at| needed[*at] && predictions[*at].state().is_none())
             .map(|at| nodes[at].recipe.clone())
             .collect()
     }

@@ -14,7 +14,7 @@ use super::bases::{Base, host_platform};
 use super::{Build, Origin};
 use crate::cache::hash;
 use crate::cancel::blocking;
-use crate::context::{Context, IgnoreFile, Opened};
+use crate::context::{Context, IgnoreFile, OpenContext};
 use crate::progress::Vertex;
 use crate::{ContextSource, Error, Location, NamedContext, NoCache, Result, Source, Warning};
 
@@ -26,7 +26,7 @@ pub(super) struct File {
     text: Vec<u8>,
     pub(super) origin: Origin,
     options: Options,
-    context: Opened,
+    context: OpenContext,
     vertex: Vertex,
 }
 
@@ -80,7 +80,7 @@ fn patterns(file: IgnoreFile, vertex: &Vertex) -> Result<Patterns> {
 }
 
 impl Build<'_> {
-    async fn open(&self, source: &ContextSource, vertex: &Vertex) -> Result<Opened> {
+    async fn open(&self, source: &ContextSource, vertex: &Vertex) -> Result<OpenContext> {
         let keep_git_dir = self.switch("BUILDKIT_CONTEXT_KEEP_GIT_DIR");
         self.shared
             .contexts

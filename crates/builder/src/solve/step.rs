@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 
 use dockerfile::{ImageRef, Op, Run};
 
-use super::Done;
+use super::StepResult;
 use super::bases::Base;
 use super::graph::{Graph, Hit};
-use super::keys::{Reading, mounted};
-use super::outlook::Outlook;
+use super::keys::{StepInputs, mounted};
+use super::outlook::Prediction;
 use crate::cache::{Made, Offer, lock, now};
 use crate::cancel::blocking;
 use crate::run::Job;
@@ -23,44 +23,44 @@ impl Graph<'_> {
     }
 
     /// Resolves a step whose inputs have finished. Also returns whether it was cached.
-    pub(super) async fn step(&self, index: usize) -> Result<(Done, bool)> {
+    pub(super) async fn step(&self, index: usize) -> Result<(StepResult, bool)> {
         if let Op::Image(image) = &self.plan.steps[index].op {
             let (state, snapshot) = (
                 self.nodes[index].recipe.clone(),
                 self.base(image)?.snapshot.clone(),
             );
             return Ok((
-                Done {
+                StepResult {
                     state,
                     snapshot,
-                    ..Done::default()
+                    ..StepResult::default()
                 },
                 false,
             ));
         }
-        let done = match (&self.outlooks[index], self.needed[index]) {
-            (Outlook::Known(_, Some(Hit::Local(cached))), _) => {
+        let done = match (&self.predictions[index], self.needed[index]) {
+            (Prediction::Known(_, Some(Hit::Local(cached))), _) => {
                 self.note(index, cached.made.clone(), cached.snapshot.clone())
             }
-            (Outlook::Known(_, Some(Hit::Offered(offer))), true) => {
+            (Prediction::Known(_, Some(Hit::Offered(offer))), true) => {
                 let Some(snapshot) = Box::pin(self.fetch(index, offer)).await else {
                     self.offer_failed.store(true, Ordering::Relaxed);
                     return Err(Error::failed("restarting the build without --cache-from"));
                 };
                 self.note(index, offer.made.clone(), snapshot)
             }
-            (Outlook::Known(state, Some(Hit::Offered(offer))), false) => Done {
+            (Prediction::Known(state, Some(Hit::Offered(offer))), false) => StepResult {
                 state: state.clone(),
-                elsewhere: Some((**offer).clone()),
-                ..Done::default()
+                unfetched: Some((**offer).clone()),
+                ..StepResult::default()
             },
-            (_, false) => Done::default(),
+            (_, false) => StepResult::default(),
             (_, true) => return Box::pin(self.by_content(index)).await,
         };
         Ok((done, true))
     }
 
-    fn note(&self, index: usize, made: Made, snapshot: Snapshot) -> Done {
+    fn note(&self, index: usize, made: Made, snapshot: Snapshot) -> StepResult {
         self.build
             .shared
             .cache
@@ -81,7 +81,7 @@ impl Graph<'_> {
     }
 
     /// Resolves a step with no predicted cache hit. A changed stage may still give it the same files.
-    async fn by_content(&self, index: usize) -> Result<(Done, bool)> {
+    async fn by_content(&self, index: usize) -> Result<(StepResult, bool)> {
         let (step, node) = (&self.plan.steps[index], &self.nodes[index]);
         let early = lock(&self.readings[index]).take();
         let reading = match early {
@@ -121,7 +121,7 @@ impl Graph<'_> {
         &self,
         index: usize,
         key: &str,
-        parent: &Done,
+        parent: &StepResult,
     ) -> Result<Option<(Snapshot, i64)>> {
         let counts = |made: &Made| {
             !self.nodes[index].forced || (self.build.began..=now()).contains(&made.created)
@@ -153,7 +153,7 @@ impl Graph<'_> {
         blocking(move |_| images.restack(&top, &onto).map_err(Error::failed)).await
     }
 
-    async fn make(&self, index: usize, reading: Reading, parent: &Snapshot) -> Result<Snapshot> {
+    async fn make(&self, index: usize, reading: StepInputs, parent: &Snapshot) -> Result<Snapshot> {
         let files = &self.build.shared.files;
         match (&self.plan.steps[index].op, reading.prepared) {
             (Op::Run(run), _) => Box::pin(self.command(index, run, parent)).await,

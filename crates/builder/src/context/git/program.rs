@@ -20,7 +20,7 @@ use crate::context::Contexts;
 use crate::context::download::{READ_TIMEOUT, unescape};
 use crate::error::{Error, Result};
 use crate::files::spool::TempPath;
-use crate::run::ssh::Agent;
+use crate::run::ssh::AgentSocket;
 use crate::session::Session;
 
 /// The variables that git inherits from the daemon's environment, in upper or lower case.
@@ -55,7 +55,7 @@ const AGENT: &str = "default";
 pub(super) struct Git {
     environment: Vec<(OsString, OsString)>,
     /// Relays to the client's SSH agent until it is dropped.
-    agent: Option<(Agent, OwnedFd)>,
+    agent: Option<(AgentSocket, OwnedFd)>,
     home: TempPath,
 }
 
@@ -112,7 +112,7 @@ impl Git {
             mode: 0o600,
         };
         if let Some(agent) =
-            Agent::offer(&git.home.0, session, AGENT.to_owned(), false, access).await?
+            AgentSocket::listen(&git.home.0, session, AGENT.to_owned(), false, access).await?
         {
             // Go through a file descriptor, because a socket's path must be short.
             let socket =
