@@ -5,7 +5,7 @@ use dockerfile::{Dockerfile, Input, Op, Options, Patterns};
 
 use crate::transcript::{read, solve};
 
-/// The number of cases per target in the gate. They take a few seconds.
+/// The number of cases per target in a regular test run. They take a few seconds.
 const CASES: u64 = 3000;
 pub(crate) const PIECES: &[&str] = &[
     " ",
@@ -56,9 +56,9 @@ pub(crate) const PIECES: &[&str] = &[
     "\n# check=skip=all\n",
 ];
 
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     /// Uses SplitMix64.
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -82,12 +82,12 @@ impl Dice {
     }
 }
 
-fn fuzz(case: impl Fn(&mut Dice) -> bool) {
-    test_support::fuzz(CASES, |seed| case(&mut Dice(seed)));
+fn fuzz(case: impl Fn(&mut Rng) -> bool) {
+    test_support::fuzz(CASES, |seed| case(&mut Rng(seed)));
 }
 
 /// Checks the invariants that hold for any file, and returns whether it has a plan.
-pub(crate) fn examine(bytes: &[u8], options: &Options) -> bool {
+pub(crate) fn check_invariants(bytes: &[u8], options: &Options) -> bool {
     let Ok(file) = Dockerfile::parse(bytes) else {
         return false;
     };
@@ -133,7 +133,7 @@ pub(crate) fn examine(bytes: &[u8], options: &Options) -> bool {
     true
 }
 
-pub(crate) fn examine_walk(patterns: &Patterns, above: &str, below: &str) {
+pub(crate) fn check_walk(patterns: &Patterns, above: &str, below: &str) {
     if patterns.matches(&format!("{above}/{below}")) {
         assert!(patterns.may_match_below(above));
     } else {
@@ -145,23 +145,23 @@ pub(crate) fn examine_walk(patterns: &Patterns, above: &str, below: &str) {
 fn dockerfiles() {
     let mut good = crate::scenarios::all();
     good.retain(|scenario| !scenario.expected.starts_with("error"));
-    fuzz(|dice| {
-        let (options, _, file) = read(&good[dice.below(good.len())].given);
-        examine(&dice.damage(file), &options)
+    fuzz(|rng| {
+        let (options, _, file) = read(&good[rng.below(good.len())].given);
+        check_invariants(&rng.damage(file), &options)
     });
 }
 
 #[test]
 fn ignore_files() {
-    fuzz(|dice| {
+    fuzz(|rng| {
         let Ok(patterns) = Patterns::parse_ignore_file(
-            &dice.damage("# why\n**/*.o\n/a/\n!a/[b-d]?\nb/**\n!b/\\*\n"),
+            &rng.damage("# why\n**/*.o\n/a/\n!a/[b-d]?\nb/**\n!b/\\*\n"),
         ) else {
             return false;
         };
         for above in ["a", "b", "a/bc", "é.o"] {
             for below in ["a", "bc", "*", "a/x.o"] {
-                examine_walk(&patterns, above, below);
+                check_walk(&patterns, above, below);
             }
         }
         true

@@ -92,7 +92,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn each_change_reaches_exactly_the_steps_that_see_it(mut picks in any::<[bool; CHOICES.len()]>()) {
+    fn a_change_alters_only_the_keys_of_affected_steps(mut picks in any::<[bool; CHOICES.len()]>()) {
         for (index, (name, _, want)) in CHOICES.into_iter().enumerate() {
             let before = keys(&picks);
             picks[index] ^= true;
@@ -104,7 +104,7 @@ proptest! {
 }
 
 #[test]
-fn a_declared_proxy_counts_and_the_origin_of_a_source_does_not() {
+fn the_key_includes_a_declared_proxy_but_not_a_sources_origin() {
     let key = |text: &str| planned(text).unwrap().steps.pop().unwrap().key("", &[]);
     let proxy = |value| {
         key(&format!(

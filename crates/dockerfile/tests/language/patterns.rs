@@ -26,10 +26,10 @@ a;! /a/b           | a a/c            | a/b a/b/c
 *;!src;**/*.o      | x src/a.o        | src src/a.c";
 
 #[test]
-fn files_leave_out_what_docker_does_however_they_are_saved() {
+fn ignore_files_match_as_in_docker_in_any_encoding() {
     for case in CASES.lines().skip(1) {
         let cells: Vec<_> = case.split('|').collect();
-        for bytes in crate::reading::as_saved(&(cells[0].replace(';', "\n") + "\n")) {
+        for bytes in crate::reading::encodings(&(cells[0].replace(';', "\n") + "\n")) {
             let patterns = Patterns::parse_ignore_file(&bytes).unwrap();
             for (paths, out) in [(cells[1], true), (cells[2], false)] {
                 paths
@@ -88,19 +88,23 @@ fn many_stars_are_matched() {
 }
 
 /// A naive reference implementation of the rules.
-fn slowly(pattern: &str, path: &str) -> bool {
+fn naive_match(pattern: &str, path: &str) -> bool {
     if let Some(rest) = pattern.strip_prefix("**/") {
-        return slowly(rest, path)
+        return naive_match(rest, path)
             || path
                 .split_once('/')
-                .is_some_and(|(_, below)| slowly(pattern, below));
+                .is_some_and(|(_, below)| naive_match(pattern, below));
     }
     let letter = path.starts_with(|c| c != '/');
     match pattern.split_at_checked(1) {
         None => path.is_empty(),
-        Some(("*", rest)) => slowly(rest, path) || (letter && slowly(pattern, &path[1..])),
-        Some(("?", rest)) => letter && slowly(rest, &path[1..]),
-        Some((c, rest)) => path.strip_prefix(c).is_some_and(|path| slowly(rest, path)),
+        Some(("*", rest)) => {
+            naive_match(rest, path) || (letter && naive_match(pattern, &path[1..]))
+        }
+        Some(("?", rest)) => letter && naive_match(rest, &path[1..]),
+        Some((c, rest)) => path
+            .strip_prefix(c)
+            .is_some_and(|path| naive_match(rest, path)),
     }
 }
 
@@ -110,12 +114,12 @@ const PATH: &str = "([ab]{1,2}/){0,2}[ab]{1,2}";
 proptest! {
     #[test]
     fn matching_follows_the_rules(pattern in PATTERN, path in PATH) {
-        prop_assert_eq!(Wildcard::new(&pattern).unwrap().matches(&path), slowly(&pattern, &path));
+        prop_assert_eq!(Wildcard::new(&pattern).unwrap().matches(&path), naive_match(&pattern, &path));
     }
 
     #[test]
-    fn no_walk_skips_what_it_wants(lines in prop::collection::vec(("!?", PATTERN), 1..5), above in PATH, below in PATH) {
+    fn a_walk_never_skips_a_directory_that_it_needs(lines in prop::collection::vec(("!?", PATTERN), 1..5), above in PATH, below in PATH) {
         let patterns = Patterns::new(lines.into_iter().map(|(mark, pattern)| mark + &pattern)).unwrap();
-        crate::fuzz::examine_walk(&patterns, &above, &below);
+        crate::fuzz::check_walk(&patterns, &above, &below);
     }
 }

@@ -3,11 +3,11 @@
 use dockerfile::{Chmod, Dockerfile};
 use proptest::prelude::*;
 
-use crate::fuzz::{PIECES, examine};
+use crate::fuzz::{PIECES, check_invariants};
 use crate::scenarios;
 use crate::transcript::{planned, read, transcript};
 
-pub(crate) fn as_saved(text: &str) -> Vec<Vec<u8>> {
+pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     vec![
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -21,11 +21,11 @@ pub(crate) fn as_saved(text: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn every_scenario_reads_alike_however_it_is_saved_and_prints_as_it_reads() {
+fn scenarios_parse_the_same_in_any_encoding_and_round_trip() {
     for scenario in scenarios::all() {
         let (options, show, file) = read(&scenario.given);
         let clean = transcript(file.as_bytes(), &options, show);
-        for bytes in as_saved(file) {
+        for bytes in encodings(file) {
             assert_eq!(
                 transcript(&bytes, &options, show),
                 clean,
@@ -33,12 +33,12 @@ fn every_scenario_reads_alike_however_it_is_saved_and_prints_as_it_reads() {
                 scenario.name
             );
         }
-        examine(file.as_bytes(), &options);
+        check_invariants(file.as_bytes(), &options);
     }
 }
 
 #[test]
-fn spaces_pasted_from_a_web_page_are_spaces() {
+fn non_breaking_spaces_count_as_spaces() {
     let file = "FROM a\nENV A=1 \\\n__B=2\nWORKDIR _/app_\nCMD [\"sh\"]_\n";
     let with = |space| {
         Dockerfile::parse(file.replace('_', space).as_bytes())
@@ -150,7 +150,7 @@ fn modes_change_as_by_chmod() {
 #[test]
 fn an_instruction_that_ends_in_the_escape_is_printed_apart_from_the_next() {
     for text in ["FROM a\nRUN a \\\u{a0}\nRUN b", "FROM a\nRUN a \\ \\"] {
-        assert!(examine(text.as_bytes(), &read("").0), "{text:?}");
+        assert!(check_invariants(text.as_bytes(), &read("").0), "{text:?}");
     }
 }
 
@@ -158,10 +158,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn any_instruction_is_refused_or_prints_as_it_reads(
+    fn any_instruction_is_refused_or_round_trips(
         (name, _) in prop::sample::select(&dockerfile::INSTRUCTIONS[..]),
         pieces in prop::collection::vec(prop::sample::select(PIECES), 0..10),
     ) {
-        examine(format!("FROM a\n{name} {}", pieces.concat()).as_bytes(), &read("").0);
+        check_invariants(format!("FROM a\n{name} {}", pieces.concat()).as_bytes(), &read("").0);
     }
 }

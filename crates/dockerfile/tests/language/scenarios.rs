@@ -33,7 +33,7 @@ pub(crate) fn all() -> Vec<Scenario> {
 }
 
 #[test]
-fn each_file_gives_its_transcript() {
+fn each_scenario_matches_its_transcript() {
     let rewrite = std::env::var_os("STARLING_REWRITE").is_some();
     for scenarios in all().chunk_by(|a, b| a.file == b.file) {
         let mut texts = Vec::new();

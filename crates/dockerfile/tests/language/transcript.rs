@@ -74,7 +74,7 @@ pub(crate) fn solve(file: &[u8], options: &Options) -> Result<(BuildPlan, Vec<Ve
                         bases
                             .insert(need.image.clone(), base(&need.image))
                             .is_none(),
-                        "asked twice"
+                        "an image was requested twice"
                     );
                 }
                 rounds.push(needs);
