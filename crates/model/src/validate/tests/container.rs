@@ -11,7 +11,7 @@ use crate::{Labels, SecretOrConfigId};
 use std::time::Duration;
 
 #[test]
-fn texts_of_a_container() {
+fn container_strings_are_validated() {
     check_container("image reference must be provided", |c| c.image.clear());
     for bad in ["", "=a", "a\0=b"] {
         check_container("invalid environment variable", |c| c.env = words(&[bad]));
@@ -67,7 +67,7 @@ fn texts_of_a_container() {
 }
 
 #[test]
-fn names_of_the_kernel() {
+fn capabilities_ulimits_and_sysctls_are_validated() {
     check_container("", |c| {
         c.cap_add = words(&["CAP_NET_ADMIN", "net_raw", "ALL"])
     });
@@ -318,7 +318,7 @@ fn mounts_of_a_container() {
 }
 
 #[test]
-fn templates_are_those_that_nodes_know() {
+fn only_supported_templates_are_accepted() {
     for good in [
         "plain{x}",
         "{{.Service.Name}}-{{ .Task.Slot }}",

@@ -20,12 +20,12 @@ fn the_mtu_must_be_valid_for_ip() {
     };
     assert_eq!(check("1400", true), "fine");
     assert_eq!(check("68", false), "fine");
-    for (mtu, ipv6, told) in [
+    for (mtu, ipv6, expected) in [
         ("67", false, "68 to 65535 bytes"),
         ("1279", true, "1280 to 65535 bytes"),
         ("70000", false, "\"70000\""),
         ("big", false, "\"big\""),
     ] {
-        assert!(check(mtu, ipv6).contains(told), "{mtu}");
+        assert!(check(mtu, ipv6).contains(expected), "{mtu}");
     }
 }
