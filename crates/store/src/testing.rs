@@ -117,11 +117,11 @@ impl Fixture {
             store: Store::new(),
             last: Applied::default(),
         };
-        fixture.must([Change::CreateService {
+        fixture.must_apply([Change::CreateService {
             id: "s".into(),
             spec,
         }]);
-        fixture.must([
+        fixture.must_apply([
             Change::CreateNode(Box::new(node("n1"))),
             Change::CreateNode(Box::new(node("n2"))),
         ]);
@@ -149,13 +149,13 @@ impl Fixture {
     }
 
     #[track_caller]
-    pub(crate) fn must(&mut self, changes: impl Into<Vec<Change>>) {
+    pub(crate) fn must_apply(&mut self, changes: impl Into<Vec<Change>>) {
         assert_eq!(self.apply(changes), Ok(()));
     }
 
     /// Checks that the changes are refused with a message that contains `text`, and have no effect.
     #[track_caller]
-    pub(crate) fn refused(&mut self, changes: impl Into<Vec<Change>>, text: &str) {
+    pub(crate) fn assert_refused(&mut self, changes: impl Into<Vec<Change>>, text: &str) {
         let before = self.store.clone();
         let refusal = self.apply(changes).expect_err(text).to_string();
         assert!(refusal.contains(text), "{refusal:?} instead of {text:?}");
@@ -166,7 +166,7 @@ impl Fixture {
     }
 
     pub(crate) fn task(&self, id: &str) -> &Arc<Task> {
-        self.store.task(&id.into()).expect("the task is there")
+        self.store.task(&id.into()).expect("the task exists")
     }
 
     /// A task in slot 1 of `s` that waits for a node.
@@ -177,7 +177,7 @@ impl Fixture {
             .service(&"s".into())
             .expect("service")
             .spec_version;
-        self.must([
+        self.must_apply([
             Change::CreateTask(new_task(id, "s", version)),
             set_state(id, TaskState::Pending),
         ]);
@@ -187,14 +187,14 @@ impl Fixture {
     #[track_caller]
     pub(crate) fn running(&mut self, id: &str, node: &str) {
         self.pending(id);
-        self.must([assign(id, node)]);
-        self.must([set_state(id, TaskState::Running)]);
+        self.must_apply([assign(id, node)]);
+        self.must_apply([set_state(id, TaskState::Running)]);
     }
 
     #[track_caller]
     pub(crate) fn change_node(&mut self, id: &str, availability: Availability, state: NodeState) {
         let node = self.store.node(&id.into()).expect("node").clone();
-        self.must([
+        self.must_apply([
             Change::UpdateNodeSpec {
                 id: id.into(),
                 if_version: node.meta.version,

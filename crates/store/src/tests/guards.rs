@@ -30,12 +30,12 @@ fn a_cluster_is_created_once_and_updated_from_its_version() {
         worker_token: Some(JoinSecret("new".into())),
         manager_token: None,
     };
-    fixture.refused([update(1)], "cluster default not found");
-    fixture.must([cluster()]);
-    fixture.refused([cluster()], "cluster c already exists");
+    fixture.assert_refused([update(1)], "cluster default not found");
+    fixture.must_apply([cluster()]);
+    fixture.assert_refused([cluster()], "cluster c already exists");
     let version = fixture.store.cluster().unwrap().meta.version;
-    fixture.refused([update(version - 1)], "update out of sequence");
-    fixture.must([update(version)]);
+    fixture.assert_refused([update(version - 1)], "update out of sequence");
+    fixture.must_apply([update(version)]);
     let cluster = fixture.store.cluster().unwrap();
     assert_eq!(cluster.worker_token.0, "new");
     assert_eq!(cluster.manager_token.0, "m");
@@ -49,14 +49,14 @@ fn service_names_are_unique_without_case() {
         id: id.into(),
         spec: spec(name),
     };
-    fixture.refused(
+    fixture.assert_refused(
         [create("s2", "WEB")],
         "name conflicts with an existing object: service WEB already exists",
     );
-    fixture.refused([create("s", "other")], "service s already exists");
-    fixture.refused([create("a", "same"), create("b", "Same")], "already exists");
-    fixture.must([Change::RemoveService { id: "s".into() }]);
-    fixture.must([create("s2", "WEB")]);
+    fixture.assert_refused([create("s", "other")], "service s already exists");
+    fixture.assert_refused([create("a", "same"), create("b", "Same")], "already exists");
+    fixture.must_apply([Change::RemoveService { id: "s".into() }]);
+    fixture.must_apply([create("s2", "WEB")]);
     assert_eq!(
         fixture.store.service_by_name("web").unwrap().id.as_str(),
         "s2"
@@ -66,14 +66,14 @@ fn service_names_are_unique_without_case() {
 #[test]
 fn a_service_is_updated_from_its_version_only() {
     let mut fixture = Fixture::new();
-    fixture.refused([update(0, "web")], "update out of sequence");
-    fixture.refused([update(1, "WEB")], "renaming services is not supported");
-    fixture.must([update(1, "web")]);
+    fixture.assert_refused([update(0, "web")], "update out of sequence");
+    fixture.assert_refused([update(1, "WEB")], "renaming services is not supported");
+    fixture.must_apply([update(1, "web")]);
     let service = fixture.store.service(&"s".into()).unwrap().clone();
     assert_eq!(service.meta.version, fixture.store.index());
     assert_eq!(service.spec_version, fixture.store.index());
     assert!(service.previous_spec.is_some());
-    fixture.refused([update(1, "web")], "update out of sequence");
+    fixture.assert_refused([update(1, "web")], "update out of sequence");
 }
 
 #[test]
@@ -93,86 +93,86 @@ fn progress_of_a_superseded_update_is_refused() {
             progressed_at: None,
         }),
     };
-    fixture.must([progress(1)]);
+    fixture.must_apply([progress(1)]);
     let service = fixture.store.service(&"s".into()).unwrap().clone();
     assert_eq!(
         service.meta.version, 1,
         "a status does not touch the version"
     );
-    fixture.must([update(1, "web")]);
+    fixture.must_apply([update(1, "web")]);
     let service = fixture.store.service(&"s".into()).unwrap().clone();
     assert_eq!(service.update_status, None, "an update resets the progress");
-    fixture.refused([progress(1)], "has been superseded");
+    fixture.assert_refused([progress(1)], "has been superseded");
 }
 
 #[test]
 fn tasks_are_created_for_the_present_spec_only() {
     let mut fixture = Fixture::new();
-    fixture.must([update(1, "web")]);
+    fixture.must_apply([update(1, "web")]);
     let new = |change: &dyn Fn(&mut NewTask)| {
         let mut task = new_task("t", "s", 3);
         change(&mut task);
         [Change::CreateTask(task)]
     };
-    fixture.refused(new(&|t| t.spec_version = 1), "no longer has");
-    fixture.refused(new(&|t| t.service = "x".into()), "service x not found");
-    fixture.refused(new(&|t| t.slot = 0), "counted from 1");
-    fixture.refused(
+    fixture.assert_refused(new(&|t| t.spec_version = 1), "no longer has");
+    fixture.assert_refused(new(&|t| t.service = "x".into()), "service x not found");
+    fixture.assert_refused(new(&|t| t.slot = 0), "counted from 1");
+    fixture.assert_refused(
         new(&|t| t.desired = DesiredState::Shutdown),
         "desired state shutdown or remove",
     );
-    fixture.must(new(&|_| {}));
-    fixture.refused(new(&|_| {}), "task t already exists");
+    fixture.must_apply(new(&|_| {}));
+    fixture.assert_refused(new(&|_| {}), "task t already exists");
 }
 
 #[test]
 fn a_slot_has_one_task_and_its_replacement_at_most() {
     let mut fixture = Fixture::new();
     let create = |id: &str| Change::CreateTask(new_task(id, "s", 1));
-    fixture.must([create("a"), create("b")]);
-    fixture.refused([create("c")], "more than one task and its replacement");
-    fixture.must([create("c"), set_desired("a", DesiredState::Shutdown)]);
+    fixture.must_apply([create("a"), create("b")]);
+    fixture.assert_refused([create("c")], "more than one task and its replacement");
+    fixture.must_apply([create("c"), set_desired("a", DesiredState::Shutdown)]);
 }
 
 #[test]
 fn observed_and_desired_states_only_advance() {
     let mut fixture = Fixture::new();
     fixture.running("t", "n1");
-    fixture.refused([set_state("t", TaskState::Starting)], "never goes back");
-    fixture.must([set_state("t", TaskState::Failed)]);
-    fixture.refused([set_state("t", TaskState::Complete)], "never goes back");
-    fixture.must([set_desired("t", DesiredState::Shutdown)]);
-    fixture.refused([set_desired("t", DesiredState::Running)], "never goes back");
-    fixture.refused([set_state("x", TaskState::Failed)], "task x not found");
-    fixture.refused([set_desired("x", DesiredState::Remove)], "task x not found");
+    fixture.assert_refused([set_state("t", TaskState::Starting)], "never goes back");
+    fixture.must_apply([set_state("t", TaskState::Failed)]);
+    fixture.assert_refused([set_state("t", TaskState::Complete)], "never goes back");
+    fixture.must_apply([set_desired("t", DesiredState::Shutdown)]);
+    fixture.assert_refused([set_desired("t", DesiredState::Running)], "never goes back");
+    fixture.assert_refused([set_state("x", TaskState::Failed)], "task x not found");
+    fixture.assert_refused([set_desired("x", DesiredState::Remove)], "task x not found");
 }
 
 #[test]
 fn a_task_without_a_node_does_not_run() {
     let mut fixture = Fixture::new();
     fixture.pending("t");
-    fixture.refused([set_state("t", TaskState::Running)], "without a node");
-    fixture.refused([set_state("t", TaskState::Assigned)], "without a node");
-    fixture.must([set_state("t", TaskState::Shutdown)]);
+    fixture.assert_refused([set_state("t", TaskState::Running)], "without a node");
+    fixture.assert_refused([set_state("t", TaskState::Assigned)], "without a node");
+    fixture.must_apply([set_state("t", TaskState::Shutdown)]);
 }
 
 #[test]
 fn only_pending_wanted_tasks_are_assigned() {
     let mut fixture = Fixture::new();
-    fixture.must([Change::CreateTask(new_task("t", "s", 1))]);
-    fixture.refused([assign("t", "n1")], "only a pending task");
-    fixture.must([set_state("t", TaskState::Pending)]);
-    fixture.refused([assign("t", "x")], "node x not found");
+    fixture.must_apply([Change::CreateTask(new_task("t", "s", 1))]);
+    fixture.assert_refused([assign("t", "n1")], "only a pending task");
+    fixture.must_apply([set_state("t", TaskState::Pending)]);
+    fixture.assert_refused([assign("t", "x")], "node x not found");
     let mut wrong = assign("t", "n1");
     if let Change::AssignTask { status, .. } = &mut wrong {
         status.state = TaskState::Running;
     }
-    fixture.refused([wrong], "must have the state assigned");
-    fixture.must([assign("t", "n1")]);
-    fixture.refused([assign("t", "n2")], "only a pending task");
+    fixture.assert_refused([wrong], "must have the state assigned");
+    fixture.must_apply([assign("t", "n1")]);
+    fixture.assert_refused([assign("t", "n2")], "only a pending task");
     fixture.pending("u");
-    fixture.must([set_desired("u", DesiredState::Shutdown)]);
-    fixture.refused([assign("u", "n1")], "not wanted any more");
+    fixture.must_apply([set_desired("u", DesiredState::Shutdown)]);
+    fixture.assert_refused([assign("u", "n1")], "not wanted any more");
 }
 
 #[test]
@@ -181,14 +181,14 @@ fn a_node_that_is_not_ready_or_not_active_gets_no_task() {
     fixture.pending("t");
     for state in [NodeState::Down, NodeState::Unknown, NodeState::Disconnected] {
         fixture.change_node("n1", Availability::Active, state);
-        fixture.refused([assign("t", "n1")], "is not ready");
+        fixture.assert_refused([assign("t", "n1")], "is not ready");
     }
     for availability in [Availability::Drain, Availability::Pause] {
         fixture.change_node("n1", availability, NodeState::Ready);
-        fixture.refused([assign("t", "n1")], "accepts no new tasks");
+        fixture.assert_refused([assign("t", "n1")], "accepts no new tasks");
     }
     fixture.change_node("n1", Availability::Active, NodeState::Ready);
-    fixture.must([assign("t", "n1")]);
+    fixture.must_apply([assign("t", "n1")]);
 }
 
 #[test]
@@ -196,9 +196,9 @@ fn a_node_is_never_above_its_reservations() {
     let mut fixture = Fixture::with(heavy("web", 600));
     fixture.running("a", "n1");
     fixture.pending("b");
-    fixture.refused([assign("b", "n1")], "not have enough resources");
-    fixture.must([set_state("a", TaskState::Failed)]);
-    fixture.must([assign("b", "n1")]);
+    fixture.assert_refused([assign("b", "n1")], "not have enough resources");
+    fixture.must_apply([set_state("a", TaskState::Failed)]);
+    fixture.must_apply([assign("b", "n1")]);
     assert_eq!(
         fixture.store.node_usage(&"n1".into()).reserved.memory_bytes,
         600
@@ -210,23 +210,23 @@ fn a_task_that_may_run_is_not_removed() {
     let mut fixture = Fixture::new();
     let remove = |id: &str| [Change::RemoveTask { id: id.into() }];
     fixture.running("t", "n1");
-    fixture.refused(remove("t"), "may still run on its node");
-    fixture.must([set_state("t", TaskState::Shutdown)]);
-    fixture.must(remove("t"));
-    fixture.refused(remove("t"), "task t not found");
+    fixture.assert_refused(remove("t"), "may still run on its node");
+    fixture.must_apply([set_state("t", TaskState::Shutdown)]);
+    fixture.must_apply(remove("t"));
+    fixture.assert_refused(remove("t"), "task t not found");
     fixture.pending("u");
-    fixture.must(remove("u"));
+    fixture.must_apply(remove("u"));
     fixture.running("v", "n1");
     fixture.change_node("n1", Availability::Active, NodeState::Disconnected);
-    fixture.refused(remove("v"), "may still run on its node");
+    fixture.assert_refused(remove("v"), "may still run on its node");
     fixture.change_node("n1", Availability::Active, NodeState::Down);
-    fixture.must(remove("v"));
+    fixture.must_apply(remove("v"));
 }
 
 #[test]
 fn nodes_are_created_once_and_updated_from_their_version() {
     let mut fixture = Fixture::new();
-    fixture.refused(
+    fixture.assert_refused(
         [Change::CreateNode(Box::new(node("n1")))],
         "node n1 already exists",
     );
@@ -235,11 +235,11 @@ fn nodes_are_created_once_and_updated_from_their_version() {
         if_version: version,
         spec: NodeSpec::default(),
     };
-    fixture.refused([update(1)], "update out of sequence");
+    fixture.assert_refused([update(1)], "update out of sequence");
     fixture.change_node("n1", Availability::Drain, NodeState::Ready);
     let version = fixture.store.node(&"n1".into()).unwrap().meta.version;
     assert_eq!(version, fixture.store.index());
-    fixture.must([update(version)]);
+    fixture.must_apply([update(version)]);
 }
 
 #[test]
@@ -247,19 +247,19 @@ fn a_node_is_removed_only_without_live_tasks_and_membership() {
     let mut fixture = Fixture::new();
     let remove = Change::RemoveNode { id: "n1".into() };
     fixture.running("t", "n1");
-    fixture.refused([remove.clone()], "tasks that have not ended");
+    fixture.assert_refused([remove.clone()], "tasks that have not ended");
     let member = |manager| Change::SetNodeManager {
         id: "n1".into(),
         manager,
     };
-    fixture.must([member(Some(ManagerStatus::default()))]);
+    fixture.must_apply([member(Some(ManagerStatus::default()))]);
     let orphaned = set_state("t", TaskState::Orphaned);
-    fixture.refused([orphaned.clone(), remove.clone()], "Raft group");
-    fixture.must([member(None)]);
-    fixture.must([orphaned, remove]);
+    fixture.assert_refused([orphaned.clone(), remove.clone()], "Raft group");
+    fixture.must_apply([member(None)]);
+    fixture.must_apply([orphaned, remove]);
     assert!(fixture.store.node(&"n1".into()).is_none());
     assert_eq!(fixture.store.tasks_on_node(&"n1".into()).count(), 1);
-    fixture.must([Change::RemoveTask { id: "t".into() }]);
+    fixture.must_apply([Change::RemoveTask { id: "t".into() }]);
     assert_eq!(fixture.store.tasks_on_node(&"n1".into()).count(), 0);
 }
 
@@ -286,7 +286,7 @@ fn a_repeated_request_is_applied_once_and_known() {
     assert_eq!(
         fixture.propose(Some(8), create("c", "y")),
         Ok(()),
-        "a refused one may be tried again"
+        "a refused request may be retried"
     );
 }
 

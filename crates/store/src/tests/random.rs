@@ -76,7 +76,7 @@ fn text(prefix: &'static str, below: u8) -> impl Strategy<Value = String> {
     (0..below).prop_map(move |n| format!("{prefix}{n}"))
 }
 
-fn of_task() -> impl Strategy<Value = Change> {
+fn task_change() -> impl Strategy<Value = Change> {
     let task = || text("t", 8);
     let state = (0..TaskState::ALL.len()).prop_map(|n| TaskState::ALL[n]);
     let create = (
@@ -120,7 +120,7 @@ fn of_task() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn of_service() -> impl Strategy<Value = Change> {
+fn service_change() -> impl Strategy<Value = Change> {
     let service = || text("s", 4);
     prop_oneof![
         service().prop_map(|id| Change::CreateService {
@@ -142,7 +142,7 @@ fn of_service() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn of_node() -> impl Strategy<Value = Change> {
+fn node_change() -> impl Strategy<Value = Change> {
     let node = || text("n", 3);
     let availability = prop_oneof![
         4 => Just(Availability::Active),
@@ -174,7 +174,7 @@ fn of_node() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn of_secret_or_config() -> impl Strategy<Value = Change> {
+fn secret_or_config_change() -> impl Strategy<Value = Change> {
     let secret_or_config = || text("p", 3);
     prop_oneof![
         (secret_or_config(), text("key", 2), any::<bool>()).prop_map(|(id, name, secret)| {
@@ -205,10 +205,10 @@ fn of_secret_or_config() -> impl Strategy<Value = Change> {
 
 fn change() -> impl Strategy<Value = Change> {
     prop_oneof![
-        24 => of_task(),
-        4 => of_service(),
-        4 => of_node(),
-        3 => of_secret_or_config(),
+        24 => task_change(),
+        4 => service_change(),
+        4 => node_change(),
+        3 => secret_or_config_change(),
     ]
 }
 
@@ -228,7 +228,7 @@ fn check(store: &Store) {
                     let GenericValue::Named(name) = &given.value else {
                         panic!("{given:?}")
                     };
-                    assert!(names.insert(name), "{name} is given twice");
+                    assert!(names.insert(name), "{name} is assigned twice");
                 }
             }
         }
@@ -272,7 +272,7 @@ fn check_slots_and_users(store: &Store) {
 }
 
 /// The initial store, with services, nodes and a secret.
-fn beginning() -> Store {
+fn initial_store() -> Store {
     let mut store = Store::new();
     let secret = SecretOrConfig {
         id: "p0".into(),
@@ -302,10 +302,10 @@ fn beginning() -> Store {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
-    fn indexes_follow_from_the_objects(
+    fn indexes_match_the_objects(
         entries in prop::collection::vec(prop::collection::vec(prop::collection::vec(change(), 1..4), 1..4), 1..40)
     ) {
-        let mut store = beginning();
+        let mut store = initial_store();
         for (entry, index) in entries.into_iter().zip(2..) {
             let proposals: Vec<_> = entry.into_iter().map(|changes| Proposal {
                 request: None,
@@ -315,7 +315,7 @@ proptest! {
             let before = store.tables.clone();
             let applied = store.apply(index, &proposals);
             if applied.outcomes.iter().all(Result::is_err) {
-                prop_assert_eq!(&store.tables, &before, "what is refused leaves no trace");
+                prop_assert_eq!(&store.tables, &before, "refused proposals change nothing");
                 prop_assert!(applied.events.is_empty());
             }
         }

@@ -16,7 +16,7 @@ fn the_leaders_clock_is_written_with_the_state() {
     assert_eq!(fixture.task("t").status.applied_at, started);
     let mut again = status(TaskState::Running);
     again.message = "still".into();
-    fixture.must([Change::SetTaskStatus {
+    fixture.must_apply([Change::SetTaskStatus {
         id: "t".into(),
         status: again,
     }]);
@@ -24,9 +24,9 @@ fn the_leaders_clock_is_written_with_the_state() {
     assert_eq!(
         fixture.task("t").status.applied_at,
         started,
-        "it belongs to the state"
+        "the time changes only with the state"
     );
-    fixture.must([set_state("t", TaskState::Complete)]);
+    fixture.must_apply([set_state("t", TaskState::Complete)]);
     assert_eq!(fixture.task("t").running_at, Some(started));
     assert!(fixture.task("t").status.applied_at > started);
 }
@@ -36,7 +36,7 @@ fn a_change_without_effect_emits_no_event() {
     let mut fixture = Fixture::new();
     fixture.running("t", "n1");
     let same = fixture.task("t").status.clone();
-    fixture.must([
+    fixture.must_apply([
         set_desired("t", DesiredState::Running),
         Change::SetTaskStatus {
             id: "t".into(),
@@ -55,7 +55,7 @@ fn tasks_of_one_spec_version_share_name_labels_and_spec() {
             ..new_task(id, "s", 1)
         })
     };
-    fixture.must([create("a", 1), create("b", 2)]);
+    fixture.must_apply([create("a", 1), create("b", 2)]);
     let (a, b) = (fixture.task("a"), fixture.task("b"));
     assert!(Arc::ptr_eq(&a.spec, &b.spec));
     assert!(Arc::ptr_eq(&a.service_labels, &b.service_labels));
@@ -72,9 +72,9 @@ fn slots_hold_their_tasks_oldest_first() {
             ..new_task(id, "s", 1)
         })
     };
-    fixture.must([create("z", 1)]);
-    fixture.must([create("y", 2)]);
-    fixture.must([create("a", 1)]);
+    fixture.must_apply([create("z", 1)]);
+    fixture.must_apply([create("y", 2)]);
+    fixture.must_apply([create("a", 1)]);
     let ids = |tasks: &[Arc<model::Task>]| -> Vec<String> {
         tasks.iter().map(|t| t.id.to_string()).collect()
     };
@@ -97,14 +97,14 @@ fn slots_hold_their_tasks_oldest_first() {
         ["z", "a"]
     );
     assert_eq!(fixture.store.tasks_of_service(&"s".into()).count(), 3);
-    fixture.must([Change::RemoveService { id: "s".into() }]);
+    fixture.must_apply([Change::RemoveService { id: "s".into() }]);
     assert_eq!(fixture.store.services_with_tasks().count(), 1);
-    fixture.must(["a", "y", "z"].map(|id| Change::RemoveTask { id: id.into() }));
+    fixture.must_apply(["a", "y", "z"].map(|id| Change::RemoveTask { id: id.into() }));
     assert_eq!(fixture.store.services_with_tasks().count(), 0);
 }
 
 #[test]
-fn a_task_leaves_the_queue_that_it_is_done_with() {
+fn queues_follow_the_task_state() {
     let mut fixture = Fixture::new();
     let queues = |fixture: &Fixture| {
         (
@@ -112,19 +112,19 @@ fn a_task_leaves_the_queue_that_it_is_done_with() {
             fixture.store.pending_tasks().count(),
         )
     };
-    fixture.must([Change::CreateTask(new_task("t", "s", 1))]);
+    fixture.must_apply([Change::CreateTask(new_task("t", "s", 1))]);
     assert_eq!(queues(&fixture), (1, 0));
-    fixture.must([set_state("t", TaskState::Pending)]);
+    fixture.must_apply([set_state("t", TaskState::Pending)]);
     assert_eq!(queues(&fixture), (0, 1));
-    fixture.must([assign("t", "n1")]);
+    fixture.must_apply([assign("t", "n1")]);
     assert_eq!(queues(&fixture), (0, 0));
     fixture.pending("u");
-    fixture.must([set_desired("u", DesiredState::Remove)]);
+    fixture.must_apply([set_desired("u", DesiredState::Remove)]);
     assert_eq!(queues(&fixture), (0, 0));
 }
 
 #[test]
-fn a_node_counts_what_is_placed_there() {
+fn node_usage_counts_assigned_tasks() {
     let mut fixture = Fixture::with(heavy("web", 100));
     fixture.running("t", "n1");
     let counts = |fixture: &Fixture| {
@@ -133,13 +133,13 @@ fn a_node_counts_what_is_placed_there() {
         (usage.reserved.memory_bytes, usage.active, of_service)
     };
     assert_eq!(counts(&fixture), (100, 1, 1));
-    fixture.must([set_desired("t", DesiredState::Shutdown)]);
+    fixture.must_apply([set_desired("t", DesiredState::Shutdown)]);
     assert_eq!(
         counts(&fixture),
         (100, 0, 0),
-        "it holds its memory until it is over"
+        "the task holds its memory until it has stopped"
     );
-    fixture.must([set_state("t", TaskState::Shutdown)]);
+    fixture.must_apply([set_state("t", TaskState::Shutdown)]);
     assert_eq!(counts(&fixture), (0, 0, 0));
 }
 
@@ -155,11 +155,11 @@ fn failures_are_remembered_per_node_and_spec_version() {
     for round in 0..MAX_FAILURES_PER_NODE + 2 {
         let id = format!("t{round}");
         fixture.running(&id, "n1");
-        fixture.must([
+        fixture.must_apply([
             set_state(&id, TaskState::Failed),
             set_desired(&id, DesiredState::Shutdown),
         ]);
-        fixture.must([Change::RemoveTask {
+        fixture.must_apply([Change::RemoveTask {
             id: id.as_str().into(),
         }]);
     }
@@ -172,7 +172,7 @@ fn failures_are_remembered_per_node_and_spec_version() {
         .copied();
     assert_eq!(last, Some(seconds(fixture.store.index() - 1)));
     fixture.running("ok", "n2");
-    fixture.must([set_state("ok", TaskState::Complete)]);
+    fixture.must_apply([set_state("ok", TaskState::Complete)]);
     assert_eq!(on(&fixture, 1, "n2"), 0, "exit code 0 is not a failure");
     let restored = Store::restore(fixture.store.snapshot());
     assert_eq!(
@@ -180,7 +180,7 @@ fn failures_are_remembered_per_node_and_spec_version() {
         MAX_FAILURES_PER_NODE
     );
 
-    fixture.must([Change::UpdateService {
+    fixture.must_apply([Change::UpdateService {
         id: "s".into(),
         if_version: 1,
         spec: spec("web"),
@@ -188,11 +188,11 @@ fn failures_are_remembered_per_node_and_spec_version() {
         status: None,
     }]);
     let version = fixture.store.index();
-    fixture.must([set_desired("ok", DesiredState::Shutdown)]);
+    fixture.must_apply([set_desired("ok", DesiredState::Shutdown)]);
     fixture.running("new", "n2");
-    fixture.must([set_state("new", TaskState::Rejected)]);
+    fixture.must_apply([set_state("new", TaskState::Rejected)]);
     assert_eq!((on(&fixture, 1, "n1"), on(&fixture, version, "n2")), (0, 1));
-    fixture.must([Change::RemoveService { id: "s".into() }]);
+    fixture.must_apply([Change::RemoveService { id: "s".into() }]);
     assert_eq!(on(&fixture, version, "n2"), 0);
 }
 
@@ -200,8 +200,8 @@ fn failures_are_remembered_per_node_and_spec_version() {
 fn the_snapshot_has_all_recorded_failures() {
     let mut fixture = Fixture::new();
     fixture.running("old", "n1");
-    fixture.must([set_desired("old", DesiredState::Shutdown)]);
-    fixture.must([Change::UpdateService {
+    fixture.must_apply([set_desired("old", DesiredState::Shutdown)]);
+    fixture.must_apply([Change::UpdateService {
         id: "s".into(),
         if_version: 1,
         spec: spec("web"),
@@ -209,20 +209,20 @@ fn the_snapshot_has_all_recorded_failures() {
         status: None,
     }]);
     fixture.running("new", "n2");
-    fixture.must([set_state("new", TaskState::Failed)]);
-    fixture.must([Change::RemoveNode { id: "n2".into() }]);
+    fixture.must_apply([set_state("new", TaskState::Failed)]);
+    fixture.must_apply([Change::RemoveNode { id: "n2".into() }]);
     let mut restored = Fixture {
         store: Store::restore(fixture.store.snapshot()),
         last: fixture.last.clone(),
     };
     for fixture in [&mut fixture, &mut restored] {
-        fixture.must([set_state("old", TaskState::Failed)]);
+        fixture.must_apply([set_state("old", TaskState::Failed)]);
     }
     assert_eq!(fixture.store.snapshot(), restored.store.snapshot());
 }
 
 #[test]
-fn nodes_are_touched_by_what_placement_depends_on() {
+fn changes_that_affect_placement_mark_nodes_as_touched() {
     let mut fixture = Fixture::new();
     let begin = fixture.store.index();
     let touched = |fixture: &Fixture, index| -> Option<Vec<String>> {
@@ -235,13 +235,13 @@ fn nodes_are_touched_by_what_placement_depends_on() {
     };
     fixture.pending("t");
     assert_eq!(touched(&fixture, begin), Some(vec![]));
-    fixture.must([assign("t", "n1")]);
+    fixture.must_apply([assign("t", "n1")]);
     let assigned = fixture.store.index();
-    fixture.must([set_state("t", TaskState::Running)]);
+    fixture.must_apply([set_state("t", TaskState::Running)]);
     assert_eq!(touched(&fixture, begin), Some(vec!["n1 false".into()]));
     assert_eq!(touched(&fixture, assigned), Some(vec![]));
-    fixture.must([set_desired("t", DesiredState::Shutdown)]);
-    fixture.must([set_state("t", TaskState::Shutdown)]);
+    fixture.must_apply([set_desired("t", DesiredState::Shutdown)]);
+    fixture.must_apply([set_state("t", TaskState::Shutdown)]);
     fixture.change_node("n2", Availability::Drain, NodeState::Ready);
     let all = ["n1 false", "n1 false", "n2 true"];
     let all = Some(all.map(String::from).into());
@@ -280,7 +280,7 @@ fn check_find(fixture: &Fixture, reference: &str, expected: Result<&str, &str>) 
 fn references_are_ids_then_names_then_prefixes() {
     let mut fixture = Fixture::new();
     for (id, name) in [("abc1", "one"), ("abc2", "abc1x"), ("abd", "abc")] {
-        fixture.must([Change::CreateService {
+        fixture.must_apply([Change::CreateService {
             id: id.into(),
             spec: spec(name),
         }]);
@@ -352,14 +352,14 @@ fn events_show_before_and_after_and_mark_what_is_dirty() {
     assert_eq!(dirty.tasks.len(), 1);
     assert_eq!(dirty.nodes.len(), 0);
     assert!(!dirty.room);
-    fixture.must([set_desired("t", DesiredState::Shutdown)]);
+    fixture.must_apply([set_desired("t", DesiredState::Shutdown)]);
     assert!(noted(&fixture).room);
-    fixture.must([set_state("t", TaskState::Shutdown)]);
+    fixture.must_apply([set_state("t", TaskState::Shutdown)]);
     assert!(noted(&fixture).room);
     fixture.change_node("n1", Availability::Drain, NodeState::Ready);
     assert_eq!(noted(&fixture).nodes.len(), 1);
     assert_eq!(fixture.last.events[0].kind(), Kind::Updated { spec: true });
-    fixture.must([Change::RemoveService { id: "s".into() }]);
+    fixture.must_apply([Change::RemoveService { id: "s".into() }]);
     assert_eq!(fixture.last.events[0].kind(), Kind::Removed);
     let mut all = noted(&fixture);
     all.merge(Dirty::everything());

@@ -11,7 +11,7 @@ fn remove(id: &str) -> Change {
 /// A fixture whose nodes are down, so that they may be removed.
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new();
-    fixture.must([cluster()]);
+    fixture.must_apply([cluster()]);
     for id in ["n1", "n2"] {
         fixture.change_node(id, model::Availability::Active, model::NodeState::Down);
     }
@@ -22,7 +22,7 @@ fn fixture() -> Fixture {
 fn a_removed_node_is_known_after_a_restart_from_a_snapshot() {
     let mut fixture = fixture();
     assert!(!fixture.store.was_removed(&"n1".into()));
-    fixture.must([remove("n1")]);
+    fixture.must_apply([remove("n1")]);
     let again = Store::restore(fixture.store.snapshot());
     for store in [&fixture.store, &again] {
         assert!(store.was_removed(&"n1".into()));
@@ -35,7 +35,7 @@ fn a_removed_node_is_known_after_a_restart_from_a_snapshot() {
 #[test]
 fn a_removed_node_is_forgotten_once_its_certificates_have_expired() {
     let mut fixture = fixture();
-    fixture.must([remove("n1")]);
+    fixture.must_apply([remove("n1")]);
     let removed = fixture.store.time();
     let valid = ClusterSpec::default().node_cert_expiry;
     for (after, known) in [(valid, true), (valid + REMEMBERED_BEYOND, false)] {
@@ -72,10 +72,10 @@ fn a_removed_node_is_forgotten_once_its_certificates_have_expired() {
 }
 
 #[test]
-fn a_node_that_joins_again_is_let_in() {
+fn a_node_that_rejoins_no_longer_counts_as_removed() {
     let mut fixture = fixture();
-    fixture.must([remove("n1")]);
-    fixture.must([Change::CreateNode(Box::new(node("n1")))]);
+    fixture.must_apply([remove("n1")]);
+    fixture.must_apply([Change::CreateNode(Box::new(node("n1")))]);
     assert!(!fixture.store.was_removed(&"n1".into()));
 }
 
@@ -95,7 +95,7 @@ fn a_snapshot_without_a_time_is_as_new_as_its_objects() {
 fn the_format_never_goes_down() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.store.format(), 0);
-    fixture.must([Change::RaiseFormat { format: 3 }]);
-    fixture.must([Change::RaiseFormat { format: 2 }]);
+    fixture.must_apply([Change::RaiseFormat { format: 3 }]);
+    fixture.must_apply([Change::RaiseFormat { format: 2 }]);
     assert_eq!(Store::restore(fixture.store.snapshot()).format(), 3);
 }

@@ -77,13 +77,13 @@ fn users(fixture: &Fixture, id: &str) -> Vec<String> {
 #[test]
 fn names_are_unique_among_a_kind_without_case() {
     let mut fixture = Fixture::new();
-    fixture.must([create("a", SecretOrConfigKind::Secret, "Key")]);
-    fixture.must([create("b", SecretOrConfigKind::Config, "key")]);
-    fixture.refused(
+    fixture.must_apply([create("a", SecretOrConfigKind::Secret, "Key")]);
+    fixture.must_apply([create("b", SecretOrConfigKind::Config, "key")]);
+    fixture.assert_refused(
         [create("c", SecretOrConfigKind::Secret, "KEY")],
         "secret KEY already exists",
     );
-    fixture.refused(
+    fixture.assert_refused(
         [create("a", SecretOrConfigKind::Config, "x")],
         "secret a exists",
     );
@@ -100,15 +100,15 @@ fn names_are_unique_among_a_kind_without_case() {
             .count(),
         1
     );
-    fixture.must([remove("a")]);
-    fixture.must([create("c", SecretOrConfigKind::Secret, "KEY")]);
-    fixture.refused([remove("a")], "secret or config a not found");
+    fixture.must_apply([remove("a")]);
+    fixture.must_apply([create("c", SecretOrConfigKind::Secret, "KEY")]);
+    fixture.assert_refused([remove("a")], "secret or config a not found");
 }
 
 #[test]
-fn only_labels_change_and_from_their_version() {
+fn an_update_changes_only_labels_and_checks_the_version() {
     let mut fixture = Fixture::new();
-    fixture.must([create("a", SecretOrConfigKind::Secret, "key")]);
+    fixture.must_apply([create("a", SecretOrConfigKind::Secret, "key")]);
     let version = fixture.store.index();
     let labels = Labels::from([("x".into(), "y".into())]);
     let update = |if_version| Change::UpdateSecretOrConfig {
@@ -116,8 +116,8 @@ fn only_labels_change_and_from_their_version() {
         if_version,
         labels: labels.clone(),
     };
-    fixture.refused([update(version - 1)], "update out of sequence");
-    fixture.must([update(version)]);
+    fixture.assert_refused([update(version - 1)], "update out of sequence");
+    fixture.must_apply([update(version)]);
     let Event::SecretOrConfig(Changed { kind, old, new, .. }) = &fixture.last.events[0] else {
         panic!("{:?}", fixture.last.events)
     };
@@ -136,28 +136,28 @@ fn secrets_in_use_must_exist_and_cannot_be_removed() {
         id: "u".into(),
         spec: user("user", "a"),
     };
-    fixture.refused([create_user()], "secret or config a not found");
-    fixture.must([
+    fixture.assert_refused([create_user()], "secret or config a not found");
+    fixture.must_apply([
         create("a", SecretOrConfigKind::Secret, "key"),
         create_user(),
     ]);
-    fixture.must([create("b", SecretOrConfigKind::Secret, "newer")]);
+    fixture.must_apply([create("b", SecretOrConfigKind::Secret, "newer")]);
     assert_eq!(
         (users(&fixture, "a"), users(&fixture, "b")),
         (vec!["user".into()], vec![])
     );
-    fixture.refused([remove("a")], "a service uses cannot be removed");
-    fixture.refused(
+    fixture.assert_refused([remove("a")], "a service uses cannot be removed");
+    fixture.assert_refused(
         [update(&fixture, user("user", "x"), RevisionCause::Update)],
         "secret or config x not found",
     );
-    fixture.must([update(&fixture, user("user", "b"), RevisionCause::Update)]);
+    fixture.must_apply([update(&fixture, user("user", "b"), RevisionCause::Update)]);
     assert_eq!(
         (users(&fixture, "a"), users(&fixture, "b")),
         (vec![], vec!["user".into()])
     );
-    fixture.must([remove("a")]);
-    fixture.refused(
+    fixture.must_apply([remove("a")]);
+    fixture.assert_refused(
         [update(
             &fixture,
             user("user", "a"),
@@ -165,23 +165,23 @@ fn secrets_in_use_must_exist_and_cannot_be_removed() {
         )],
         "secret or config a not found",
     );
-    fixture.must([update(
+    fixture.must_apply([update(
         &fixture,
         user("user", "a"),
         RevisionCause::FailedUpdate,
     )]);
-    fixture.must([Change::RemoveService { id: "u".into() }]);
+    fixture.must_apply([Change::RemoveService { id: "u".into() }]);
     assert_eq!(
         (users(&fixture, "a"), users(&fixture, "b")),
         (vec![], vec![])
     );
-    fixture.must([remove("b")]);
+    fixture.must_apply([remove("b")]);
 }
 
 #[test]
 fn references_name_one_kind_only() {
     let mut fixture = Fixture::new();
-    fixture.must([
+    fixture.must_apply([
         create("abc", SecretOrConfigKind::Secret, "one"),
         create("abd", SecretOrConfigKind::Config, "one"),
         create("abe", SecretOrConfigKind::Config, "two"),
@@ -204,7 +204,7 @@ fn references_name_one_kind_only() {
 }
 
 #[test]
-fn a_repeated_request_finds_the_secret_or_config_that_it_made() {
+fn a_repeated_request_returns_the_created_secret_or_config() {
     let mut fixture = Fixture::new();
     let made = fixture.propose(Some(5), [create("a", SecretOrConfigKind::Secret, "key")]);
     assert_eq!(made, Ok(()));

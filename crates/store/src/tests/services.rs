@@ -43,7 +43,7 @@ fn forced(fixture: &Fixture, force_update: u64) -> ServiceSpec {
 }
 
 #[test]
-fn revisions_begin_with_what_tasks_depend_on() {
+fn only_changes_that_affect_tasks_start_a_revision() {
     let mut fixture = Fixture::new();
     let numbers = |fixture: &Fixture| -> Vec<(u64, RevisionCause)> {
         let history = service(fixture).history.iter();
@@ -54,7 +54,7 @@ fn revisions_begin_with_what_tasks_depend_on() {
         mode: Mode::Replicated { replicas: Some(9) },
         ..ServiceSpec::clone(&service(&fixture).spec)
     };
-    fixture.must([update(&fixture, scaled, RevisionCause::Update)]);
+    fixture.must_apply([update(&fixture, scaled, RevisionCause::Update)]);
     assert_eq!(numbers(&fixture), [(1, RevisionCause::Create)]);
     assert!(Arc::ptr_eq(
         &service(&fixture).history[0].spec,
@@ -64,7 +64,7 @@ fn revisions_begin_with_what_tasks_depend_on() {
 
     let before = service(&fixture).spec.clone();
     let next = forced(&fixture, 1);
-    fixture.must([update(&fixture, next, RevisionCause::FailedUpdate)]);
+    fixture.must_apply([update(&fixture, next, RevisionCause::FailedUpdate)]);
     assert_eq!(numbers(&fixture)[1..], [(2, RevisionCause::FailedUpdate)]);
     assert_eq!(service(&fixture).previous_spec, Some(before));
     assert_eq!(
@@ -73,7 +73,7 @@ fn revisions_begin_with_what_tasks_depend_on() {
     );
     for n in 2..15 {
         let next = forced(&fixture, n);
-        fixture.must([update(&fixture, next, RevisionCause::Update)]);
+        fixture.must_apply([update(&fixture, next, RevisionCause::Update)]);
     }
     assert_eq!(numbers(&fixture).len(), MAX_REVISIONS);
     assert_eq!(numbers(&fixture)[0].0, 6);
@@ -93,7 +93,7 @@ fn an_update_comes_with_its_status_and_keeps_the_modes_kind() {
         replaced_at: None,
         progressed_at: None,
     };
-    fixture.must([Change::UpdateService {
+    fixture.must_apply([Change::UpdateService {
         id: "s".into(),
         if_version: 1,
         spec: spec("web"),
@@ -102,7 +102,7 @@ fn an_update_comes_with_its_status_and_keeps_the_modes_kind() {
     }]);
     assert_eq!(service(&fixture).update_status, Some(status));
     let global = ServiceSpec::clone(&with_mode(Mode::Global));
-    fixture.refused(
+    fixture.assert_refused(
         [update(&fixture, global, RevisionCause::Update)],
         "service mode change is not allowed",
     );
@@ -127,18 +127,18 @@ fn each_update_of_a_job_is_another_run() {
             ..new_task(id, "s", version)
         })
     };
-    fixture.must([create("a", 1)]);
+    fixture.must_apply([create("a", 1)]);
     assert_eq!(fixture.task("a").job_iteration, Some(1));
     assert!(fixture.task("a").is_wanted());
     let next = forced(&fixture, 1);
-    fixture.must([update(&fixture, next, RevisionCause::Update)]);
+    fixture.must_apply([update(&fixture, next, RevisionCause::Update)]);
     let version = fixture.store.index();
     assert_eq!(service(&fixture).job, run(version));
-    fixture.must([create("b", version)]);
+    fixture.must_apply([create("b", version)]);
     assert_eq!(fixture.task("b").job_iteration, Some(version));
     let mut plain = Fixture::new();
     assert_eq!(service(&plain).job, None);
-    plain.refused([create("a", 1)], "only a task of a job");
+    plain.assert_refused([create("a", 1)], "only a task of a job");
 }
 
 fn on_node(id: &str, node: &str) -> NewTask {
@@ -150,18 +150,18 @@ fn on_node(id: &str, node: &str) -> NewTask {
 }
 
 #[test]
-fn tasks_of_a_global_service_have_nodes_for_slots() {
+fn global_tasks_use_their_node_as_the_slot() {
     let mut fixture = Fixture::with(with_mode(Mode::Global));
     let create = |task| [Change::CreateTask(task)];
-    fixture.refused(create(new_task("a", "s", 1)), "cannot have a slot number");
+    fixture.assert_refused(create(new_task("a", "s", 1)), "cannot have a slot number");
     let nowhere = NewTask {
         node: None,
         ..on_node("a", "n1")
     };
-    fixture.refused(create(nowhere), "needs a node");
-    fixture.refused(create(on_node("a", "n9")), "node n9 not found");
-    fixture.must([on_node("a", "n1"), on_node("b", "n2")].map(Change::CreateTask));
-    fixture.must([
+    fixture.assert_refused(create(nowhere), "needs a node");
+    fixture.assert_refused(create(on_node("a", "n9")), "node n9 not found");
+    fixture.must_apply([on_node("a", "n1"), on_node("b", "n2")].map(Change::CreateTask));
+    fixture.must_apply([
         set_state("a", TaskState::Pending),
         set_state("b", TaskState::Pending),
     ]);
@@ -188,16 +188,16 @@ fn tasks_of_a_global_service_have_nodes_for_slots() {
     assert_eq!(
         fixture.store.node_usage(&"n1".into()).active,
         0,
-        "it is not there yet"
+        "the task is not assigned yet"
     );
 
-    fixture.refused([assign("a", "n2")], "cannot be assigned to another");
-    fixture.refused([set_state("a", TaskState::Running)], "without a node");
-    fixture.must([assign("a", "n1")]);
+    fixture.assert_refused([assign("a", "n2")], "cannot be assigned to another");
+    fixture.assert_refused([set_state("a", TaskState::Running)], "without a node");
+    fixture.must_apply([assign("a", "n1")]);
     assert_eq!(fixture.store.active_on(&"s".into(), &"n1".into()), 1);
-    fixture.must([Change::RemoveTask { id: "b".into() }]);
+    fixture.must_apply([Change::RemoveTask { id: "b".into() }]);
     assert_eq!(fixture.store.tasks_on_node(&"n2".into()).count(), 0);
-    fixture.must([
+    fixture.must_apply([
         set_state("a", TaskState::Failed),
         set_desired("a", DesiredState::Shutdown),
     ]);
@@ -207,15 +207,15 @@ fn tasks_of_a_global_service_have_nodes_for_slots() {
             .failures_on(&"s".into(), 1, &"n1".into())
             .is_empty()
     );
-    fixture.must(create(on_node("c", "n1")));
-    fixture.must(create(on_node("d", "n1")));
-    fixture.refused(create(on_node("e", "n1")), "one task and its replacement");
+    fixture.must_apply(create(on_node("c", "n1")));
+    fixture.must_apply(create(on_node("d", "n1")));
+    fixture.assert_refused(create(on_node("e", "n1")), "one task and its replacement");
     let mut plain = Fixture::new();
     let elsewhere = NewTask {
         slot: 1,
         ..on_node("a", "n1")
     };
-    plain.refused(create(elsewhere), "only a task of a global service");
+    plain.assert_refused(create(elsewhere), "only a task of a global service");
 }
 
 fn named(name: &str) -> GenericResource {
@@ -250,7 +250,7 @@ fn generic_fixture(asked: Vec<GenericResource>) -> Fixture {
         .expect("node")
         .description
         .clone();
-    fixture.must([Change::SetNodeDescription {
+    fixture.must_apply([Change::SetNodeDescription {
         id: "n1".into(),
         description: Box::new(NodeDescription {
             generic: vec![named("g1"), named("g2"), number("disk", 3)],
@@ -265,7 +265,7 @@ fn assign_with(id: &str, node: &str, given: Vec<GenericResource>) -> [Change; 1]
         id, node, status, ..
     } = assign(id, node)
     else {
-        unreachable!("assign makes an assignment")
+        unreachable!("assign returns an assignment")
     };
     [Change::AssignTask {
         id,
@@ -276,50 +276,50 @@ fn assign_with(id: &str, node: &str, given: Vec<GenericResource>) -> [Change; 1]
 }
 
 #[test]
-fn a_generic_resource_is_given_once() {
+fn a_generic_resource_is_assigned_once() {
     let mut fixture = generic_fixture(vec![number("gpu", 1), number("disk", 2)]);
     fixture.pending("a");
-    fixture.refused(
+    fixture.assert_refused(
         assign_with("a", "n1", vec![]),
         "do not match the task's request",
     );
-    fixture.refused(
+    fixture.assert_refused(
         assign_with("a", "n1", vec![named("g1"), named("g2"), number("disk", 2)]),
         "do not match the task's request",
     );
     let one = vec![named("g1"), number("disk", 2)];
-    fixture.refused(assign_with("a", "n2", one.clone()), "do not exist");
-    fixture.refused(
+    fixture.assert_refused(assign_with("a", "n2", one.clone()), "do not exist");
+    fixture.assert_refused(
         assign_with("a", "n1", vec![named("g3"), number("disk", 2)]),
         "do not exist",
     );
-    fixture.refused(
+    fixture.assert_refused(
         assign_with("a", "n1", vec![number("gpu", 1), number("disk", 2)]),
         "do not exist",
     );
-    fixture.must(assign_with("a", "n1", one.clone()));
+    fixture.must_apply(assign_with("a", "n1", one.clone()));
     assert_eq!(fixture.task("a").generic, one);
-    fixture.must([set_desired("a", DesiredState::Shutdown)]);
+    fixture.must_apply([set_desired("a", DesiredState::Shutdown)]);
     fixture.pending("b");
-    fixture.refused(
+    fixture.assert_refused(
         assign_with("b", "n1", one.clone()),
         "in use by another task",
     );
-    fixture.refused(
+    fixture.assert_refused(
         assign_with("b", "n1", vec![named("g2"), number("disk", 2)]),
         "in use by another task",
     );
     assert!(fixture.store.generic_use(&"n1".into()).is_some());
-    fixture.must([set_state("a", TaskState::Shutdown)]);
+    fixture.must_apply([set_state("a", TaskState::Shutdown)]);
     assert!(fixture.store.generic_use(&"n1".into()).is_none());
-    fixture.must(assign_with("b", "n1", one));
+    fixture.must_apply(assign_with("b", "n1", one));
 }
 
 #[test]
 fn a_claim_takes_the_first_free_names_or_a_number() {
     let mut fixture = generic_fixture(vec![number("gpu", 1)]);
     fixture.pending("a");
-    fixture.must(assign_with("a", "n1", vec![named("g1")]));
+    fixture.must_apply(assign_with("a", "n1", vec![named("g1")]));
     let node = fixture.store.node(&"n1".into()).expect("node");
     let used = fixture.store.generic_use(&"n1".into()).expect("use");
     let claim = |asked: &[GenericResource]| used.claim(node, asked);
@@ -342,27 +342,27 @@ fn only_wanted_tasks_can_be_marked_for_replacement() {
             reason,
         }]
     };
-    fixture.must(mark(Some(ReplaceReason::Restart)));
+    fixture.must_apply(mark(Some(ReplaceReason::Restart)));
     assert_eq!(fixture.task("t").replace, Some(ReplaceReason::Restart));
-    fixture.must(mark(Some(ReplaceReason::Restart)));
+    fixture.must_apply(mark(Some(ReplaceReason::Restart)));
     assert_eq!(fixture.last.events, []);
-    fixture.must(mark(None));
+    fixture.must_apply(mark(None));
     assert_eq!(fixture.task("t").replace, None);
-    fixture.must([set_desired("t", DesiredState::Shutdown)]);
-    fixture.refused(mark(Some(ReplaceReason::Rebalance)), "not wanted any more");
+    fixture.must_apply([set_desired("t", DesiredState::Shutdown)]);
+    fixture.assert_refused(mark(Some(ReplaceReason::Rebalance)), "not wanted any more");
 }
 
 #[test]
-fn a_nodes_role_is_written_by_itself() {
+fn setting_a_nodes_role_leaves_its_spec_unchanged() {
     let mut fixture = Fixture::new();
     let role = [Change::SetNodeRole {
         id: "n1".into(),
         role: Role::Manager,
     }];
-    fixture.must(role.clone());
+    fixture.must_apply(role.clone());
     let node = fixture.store.node(&"n1".into()).expect("node");
     assert_eq!((node.role, node.spec.role), (Role::Manager, Role::Worker));
-    fixture.must(role);
+    fixture.must_apply(role);
     assert_eq!(fixture.last.events, []);
 }
 
@@ -376,14 +376,14 @@ fn labelled_tokens_have_unique_names() {
         secret: JoinSecret("x".into()),
     };
     let set = |if_version, tokens| [Change::SetTokens { if_version, tokens }];
-    fixture.refused(set(1, vec![]), "cluster default not found");
-    fixture.must([cluster()]);
+    fixture.assert_refused(set(1, vec![]), "cluster default not found");
+    fixture.must_apply([cluster()]);
     let version = fixture.store.index();
-    fixture.refused(set(version - 1, vec![]), "update out of sequence");
-    fixture.refused(set(version, vec![token("a"), token("a")]), "the same name");
+    fixture.assert_refused(set(version - 1, vec![]), "update out of sequence");
+    fixture.assert_refused(set(version, vec![token("a"), token("a")]), "the same name");
     let many = (0..=MAX_LABELLED_TOKENS).map(|n| token(&n.to_string()));
-    fixture.refused(set(version, many.collect()), "too many join tokens");
-    fixture.must(set(version, vec![token("a"), token("b")]));
+    fixture.assert_refused(set(version, many.collect()), "too many join tokens");
+    fixture.must_apply(set(version, vec![token("a"), token("b")]));
     let cluster = fixture.store.cluster().expect("cluster");
     assert_eq!(cluster.tokens.len(), 2);
     assert!(cluster.meta.version > version);

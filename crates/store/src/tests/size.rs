@@ -32,7 +32,7 @@ fn replicas(name: &str, replicas: u64) -> Arc<ServiceSpec> {
 
 /// Checks that the running sum equals a fresh measurement.
 #[track_caller]
-fn is_exact(store: &Store) {
+fn assert_size_is_exact(store: &Store) {
     assert_eq!(store.size(), Store::restore(store.snapshot()).size());
 }
 
@@ -40,33 +40,33 @@ fn is_exact(store: &Store) {
 fn the_size_follows_each_change_and_ignores_refused_ones() {
     let mut fixture = Fixture::new();
     let empty = fixture.store.size();
-    is_exact(&fixture.store);
-    fixture.must([config("c", 1 << 20)]);
+    assert_size_is_exact(&fixture.store);
+    fixture.must_apply([config("c", 1 << 20)]);
     assert!(fixture.store.size() > empty + (1 << 20));
-    is_exact(&fixture.store);
+    assert_size_is_exact(&fixture.store);
     let before = fixture.store.size();
-    fixture.refused([config("d", 1 << 20), config("c", 1)], "already exists");
+    fixture.assert_refused([config("d", 1 << 20), config("c", 1)], "already exists");
     assert_eq!(fixture.store.size(), before);
 
     fixture.running("t", "n1");
-    is_exact(&fixture.store);
-    fixture.must([crate::testing::set_state("t", TaskState::Complete)]);
+    assert_size_is_exact(&fixture.store);
+    fixture.must_apply([crate::testing::set_state("t", TaskState::Complete)]);
     let version = fixture.store.service(&"s".into()).unwrap().meta.version;
-    fixture.must([Change::UpdateService {
+    fixture.must_apply([Change::UpdateService {
         id: "s".into(),
         if_version: version,
         spec: replicas("web", 9),
         cause: model::service::RevisionCause::Update,
         status: None,
     }]);
-    is_exact(&fixture.store);
-    fixture.must([Change::RemoveSecretOrConfig { id: "c".into() }]);
-    is_exact(&fixture.store);
+    assert_size_is_exact(&fixture.store);
+    fixture.must_apply([Change::RemoveSecretOrConfig { id: "c".into() }]);
+    assert_size_is_exact(&fixture.store);
     assert!(fixture.store.size() < 1 << 20);
 }
 
 #[test]
-fn growth_counts_the_tasks_to_come_and_nothing_for_fewer() {
+fn growth_counts_future_tasks_and_is_zero_for_scaling_down() {
     let fixture = Fixture::new();
     let create = |count| {
         let spec = replicas("many", count);
