@@ -20,7 +20,7 @@ impl Moves {
     fn under_way(&mut self, view: &Store, node: &NodeId) -> &mut u64 {
         self.0
             .entry(node.clone())
-            .or_insert_with(|| on_the_move(view, node))
+            .or_insert_with(|| count_moving(view, node))
     }
 }
 
@@ -70,10 +70,12 @@ pub(crate) fn order_of(plan: &ServicePlan<'_>, members: &[Member]) -> Option<Upd
 }
 
 /// Counts the tasks that are moving off `node`. Global tasks and tasks with a claim do not move.
-fn on_the_move(view: &Store, node: &NodeId) -> u64 {
+fn count_moving(view: &Store, node: &NodeId) -> u64 {
     let slots: BTreeSet<(_, SlotKey)> = view
         .tasks_on_node(node)
-        .filter(|task| left_it(task) && task.slot > 0 && view.claims_held_by(task).is_empty())
+        .filter(|task| {
+            is_leaving_or_stopped(task) && task.slot > 0 && view.claims_held_by(task).is_empty()
+        })
         .map(|task| (&task.service, task.slot_key()))
         .collect();
     let moving = slots
@@ -84,7 +86,7 @@ fn on_the_move(view: &Store, node: &NodeId) -> u64 {
 
 /// Whether the task still runs on its node or was stopped there. A task that exited by itself did not make room for a
 /// replacement, and a task that is being removed has none.
-fn left_it(task: &Task) -> bool {
+fn is_leaving_or_stopped(task: &Task) -> bool {
     let stopped = !task.status.state.is_terminal() || task.status.state == TaskState::Shutdown;
     stopped && task.desired != DesiredState::Remove
 }
@@ -92,7 +94,7 @@ fn left_it(task: &Task) -> bool {
 /// Whether the last task on `node` has successors, of which one is wanted and none has run. A job's next run replaces
 /// nothing: it starts from scratch, wherever the last run was.
 fn is_moving(tasks: &[Arc<Task>], node: &NodeId) -> bool {
-    let there = |task: &Arc<Task>| task.node.as_ref() == Some(node) && left_it(task);
+    let there = |task: &Arc<Task>| task.node.as_ref() == Some(node) && is_leaving_or_stopped(task);
     let Some(last) = tasks.iter().rposition(there) else {
         return false;
     };

@@ -1,6 +1,6 @@
 //! Evicts tasks whose node has changed and no longer suits them: swarmkit's constraint enforcer.
 
-use crate::suits::Needs;
+use crate::suits::NodeRequirements;
 use model::task::{GenericResource, GenericValue, Resources};
 use model::{
     Availability, Change, ClaimState, Node, NodeId, NodeState, Service, Task, TaskId, TaskStatus,
@@ -19,7 +19,7 @@ pub(crate) fn is_unfit(
     view: &Store,
     capacity: &mut CapacityCache,
     service: &Service,
-    needs: &Needs<'_>,
+    needs: &NodeRequirements<'_>,
     task: &Task,
 ) -> bool {
     if task.status.state.is_terminal() || !task.is_wanted() {
@@ -55,10 +55,16 @@ fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
 ///
 /// A node's spec, such as its labels, is versioned. Its description is not, so the time of a change to it is unknown;
 /// if it changed after a task was kept, the updater moves that task.
-fn breaks_constraints(service: &Service, needs: &Needs<'_>, task: &Task, node: &Node) -> bool {
+fn breaks_constraints(
+    service: &Service,
+    needs: &NodeRequirements<'_>,
+    task: &Task,
+    node: &Node,
+) -> bool {
     let placed_by_them = task.spec_version == service.spec_version;
     let changed_since = node.meta.version > service.spec_version;
-    needs.forbid(node) && (placed_by_them || changed_since || Needs::of(&task.spec).forbid(node))
+    needs.forbid(node)
+        && (placed_by_them || changed_since || NodeRequirements::of(&task.spec).forbid(node))
 }
 
 /// Records why a task is evicted. Its agent does not know the reason, and its later reports do not overwrite it.

@@ -8,7 +8,7 @@ use model::{Availability, DesiredState, Node, NodeState, SlotKey};
 
 /// Whether a node should run a task of a global service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum NodeEligibility {
     /// It should have a task.
     Takes,
     /// It keeps its current task unchanged: it is paused, or it is down and the service waits for it.
@@ -20,51 +20,51 @@ pub(crate) enum Standing {
 }
 
 /// A disconnected or unknown node keeps its task. Only DOWN is a reason to give the task up.
-fn standing(plan: &ServicePlan<'_>, node: &Node) -> Standing {
+fn eligibility(plan: &ServicePlan<'_>, node: &Node) -> NodeEligibility {
     let is_down = node.status.state == NodeState::Down;
     if is_down && silence::wait(plan.service, node, plan.now).is_some() {
-        return Standing::Keeps;
+        return NodeEligibility::Keeps;
     }
     let out = is_down || node.status.away == Away::Host || !plan.needs.suit(node);
     match node.spec.availability {
-        _ if out => Standing::Leaves,
-        Availability::Active => Standing::Takes,
-        Availability::Pause => Standing::Keeps,
-        Availability::Drain => Standing::Leaves,
+        _ if out => NodeEligibility::Leaves,
+        Availability::Active => NodeEligibility::Takes,
+        Availability::Pause => NodeEligibility::Keeps,
+        Availability::Drain => NodeEligibility::Leaves,
     }
 }
 
-/// The standing of a slot's node.
-pub(crate) fn standing_of(plan: &ServicePlan<'_>, slot: &SlotKey) -> Standing {
+/// The eligibility of a slot's node.
+pub(crate) fn eligibility_of(plan: &ServicePlan<'_>, slot: &SlotKey) -> NodeEligibility {
     let SlotKey::Node(id) = slot else {
-        return Standing::Gone;
+        return NodeEligibility::Gone;
     };
     match plan.view.node(id) {
-        Some(node) => standing(plan, node),
-        None => Standing::Gone,
+        Some(node) => eligibility(plan, node),
+        None => NodeEligibility::Gone,
     }
 }
 
 /// The slots of the nodes that should have a task.
 pub(crate) fn wanted_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
-    let takes = |node: &&std::sync::Arc<Node>| standing(plan, node) == Standing::Takes;
+    let takes = |node: &&std::sync::Arc<Node>| eligibility(plan, node) == NodeEligibility::Takes;
     let nodes = plan.view.nodes().filter(takes);
     nodes.map(|node| SlotKey::Node(node.id.clone())).collect()
 }
 
 /// Reconciles a global service's tasks with its spec, in the same steps as for a replicated service.
 pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
-    if updater::watch(ctx, plan) == updater::Watch::RollsBack {
+    if updater::watch(ctx, plan) == updater::MonitorOutcome::RollsBack {
         return;
     }
     let stopped = plan.service.spec.stopped.is_some();
     for key in plan.keys() {
-        match standing_of(plan, &key) {
+        match eligibility_of(plan, &key) {
             _ if stopped => plan.remove_all(&key),
-            Standing::Gone => plan.remove_all(&key),
-            Standing::Leaves => leave(plan, &key),
-            Standing::Keeps => slot::renew(ctx, plan, &key, Refill::No),
-            Standing::Takes => slot::renew(ctx, plan, &key, Refill::Yes),
+            NodeEligibility::Gone => plan.remove_all(&key),
+            NodeEligibility::Leaves => leave(plan, &key),
+            NodeEligibility::Keeps => slot::renew(ctx, plan, &key, Refill::No),
+            NodeEligibility::Takes => slot::renew(ctx, plan, &key, Refill::Yes),
         }
     }
     if !stopped {

@@ -6,7 +6,7 @@
 //! have no rolling updates, so an update in progress is marked as completed.
 
 use crate::Context;
-use crate::global::{self, Standing};
+use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::slot::{self, Refill};
 use model::service::UpdateState;
@@ -18,21 +18,21 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     retire_older_runs(plan);
     let stopped = plan.service.spec.stopped.is_some();
     for key in plan.keys() {
-        let standing = match key {
-            SlotKey::Replica(_) => Standing::Takes,
-            SlotKey::Node(_) => global::standing_of(plan, &key),
+        let eligibility = match key {
+            SlotKey::Replica(_) => NodeEligibility::Takes,
+            SlotKey::Node(_) => global::eligibility_of(plan, &key),
         };
         if let Some(done) = completed(plan, &key) {
             // A task that was given up with its node may still have succeeded. Its successor is then not needed.
             plan.dismiss(&key, DesiredState::Shutdown, Some(done));
             continue;
         }
-        match standing {
+        match eligibility {
             _ if stopped => plan.remove_all(&key),
-            Standing::Gone => plan.remove_all(&key),
-            Standing::Leaves => global::leave(plan, &key),
-            Standing::Keeps => slot::renew(ctx, plan, &key, Refill::No),
-            Standing::Takes => {
+            NodeEligibility::Gone => plan.remove_all(&key),
+            NodeEligibility::Leaves => global::leave(plan, &key),
+            NodeEligibility::Keeps => slot::renew(ctx, plan, &key, Refill::No),
+            NodeEligibility::Takes => {
                 slot::renew(ctx, plan, &key, Refill::Yes);
                 replace_marked(ctx, plan, &key);
             }

@@ -3,8 +3,8 @@
 use crate::dirty::{Difference, difference};
 use crate::drain::Moves;
 use crate::enforcer::{self, CapacityCache};
-use crate::silence::{self, Until};
-use crate::suits::Needs;
+use crate::silence::{self, WaitEnd};
+use crate::suits::NodeRequirements;
 use crate::{Context, Decision};
 use model::node::Away;
 use model::service::{EndpointSpec, UpdateStatus};
@@ -121,7 +121,7 @@ pub(crate) struct ServicePlan<'a> {
     pub(crate) view: &'a Store,
     pub(crate) service: &'a Service,
     /// What its template requires of a node.
-    pub(crate) needs: Needs<'a>,
+    pub(crate) needs: NodeRequirements<'a>,
     /// The members of each slot, oldest first. The store orders them by log index, because leaders' clocks differ.
     pub(crate) slots: BTreeMap<SlotKey, Vec<Member>>,
     pub(crate) decision: &'a mut Decision,
@@ -138,7 +138,7 @@ impl<'a> ServicePlan<'a> {
         moves: &'a mut Moves,
         capacity: &mut CapacityCache,
     ) -> ServicePlan<'a> {
-        let needs = Needs::of(&service.spec.task);
+        let needs = NodeRequirements::of(&service.spec.task);
         let mut differences: BTreeMap<u64, Difference> = BTreeMap::new();
         let mut slots: BTreeMap<SlotKey, Vec<Member>> = BTreeMap::new();
         for (key, tasks) in view.slots_of_service(&service.id) {
@@ -148,7 +148,8 @@ impl<'a> ServicePlan<'a> {
                     .or_insert_with(|| difference(service, task));
                 let node = task.placed_on().and_then(|id| view.node(id));
                 let down = node.filter(|n| n.status.state == NodeState::Down && task.may_run());
-                if let Some(Until::Time(end)) = down.and_then(|n| silence::wait(service, n, now)) {
+                if let Some(WaitEnd::Time(end)) = down.and_then(|n| silence::wait(service, n, now))
+                {
                     decision.wake_at(&service.id, end);
                 }
                 Member {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Reconciles a replicated service's tasks with its spec. Each step sees the changes of the steps before it.
 pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
-    if updater::watch(ctx, plan) == updater::Watch::RollsBack {
+    if updater::watch(ctx, plan) == updater::MonitorOutcome::RollsBack {
         return;
     }
     let replicas = match plan.service.spec.stopped {

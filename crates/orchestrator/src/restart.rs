@@ -25,7 +25,7 @@ const REMEMBERED_RESTARTS: usize = 16;
 const MAX_REMEMBERED_RESTARTS: usize = 1_000;
 
 /// What to do about a task that ended.
-pub(crate) enum Verdict {
+pub(crate) enum RestartDecision {
     /// Do not restart it; the slot stays empty.
     Leave,
     /// A replacement may be tried.
@@ -41,7 +41,7 @@ pub(crate) struct Retry {
 }
 
 /// Decides whether to restart the terminal task `task`.
-pub(crate) fn judge(task: &Task) -> Verdict {
+pub(crate) fn decide_restart(task: &Task) -> RestartDecision {
     let policy = task.spec.restart_policy();
     let completed = task.status.state == TaskState::Complete;
     let wanted = match policy.condition {
@@ -51,9 +51,9 @@ pub(crate) fn judge(task: &Task) -> Verdict {
         RestartCondition::Any => !completed || task.job_iteration.is_none(),
     };
     if !wanted || attempts_used_up(&policy, task) {
-        return Verdict::Leave;
+        return RestartDecision::Leave;
     }
-    Verdict::Replace(retry(task))
+    RestartDecision::Replace(retry(task))
 }
 
 /// Whether the task ended without being stopped, and its policy does not restart it.
@@ -62,7 +62,7 @@ pub(crate) fn is_final(task: &Task) -> bool {
         task.status.state,
         TaskState::Complete | TaskState::Failed | TaskState::Rejected
     );
-    by_itself && matches!(judge(task), Verdict::Leave)
+    by_itself && matches!(decide_restart(task), RestartDecision::Leave)
 }
 
 /// The next attempt after `task` ended, assuming that there is one.

@@ -6,18 +6,18 @@ use model::{Node, NodeState, Service, Task, Timestamp};
 use store::Store;
 
 /// Until when the service's tasks wait for a down node; `None` if they do not wait, or the wait is over.
-pub(crate) fn wait(service: &Service, node: &Node, now: Timestamp) -> Option<Until> {
+pub(crate) fn wait(service: &Service, node: &Node, now: Timestamp) -> Option<WaitEnd> {
     match service.spec.host_wait? {
-        HostWait::Forever => Some(Until::Forever),
+        HostWait::Forever => Some(WaitEnd::Forever),
         HostWait::For(limit) => {
             let end = node.status.since + limit;
-            (end > now).then_some(Until::Time(end))
+            (end > now).then_some(WaitEnd::Time(end))
         }
     }
 }
 
 /// The end of a wait.
-pub(crate) enum Until {
+pub(crate) enum WaitEnd {
     Time(Timestamp),
     Forever,
 }
@@ -36,10 +36,10 @@ pub fn silence_reason(view: &Store, task: &Task, now: Timestamp) -> Option<Strin
         ));
     }
     Some(match wait(view.service(&task.service)?, node, now)? {
-        Until::Forever => {
+        WaitEnd::Forever => {
             format!("waits for host {host}, which is down, until it is back or removed")
         }
-        Until::Time(end) => {
+        WaitEnd::Time(end) => {
             let left = words::duration(end.since(now));
             format!("waits for host {host}, which is down, for another {left}")
         }

@@ -1,7 +1,7 @@
 //! The rules for the tasks of one slot, shared by all service modes.
 
 use crate::plan::{Member, PlacementState, ServicePlan, Start, closing_status};
-use crate::restart::{self, Retry, Verdict};
+use crate::restart::{self, RestartDecision, Retry};
 use crate::{Context, claims, drain, enforcer, reaper, updater};
 use model::{DesiredState, NodeState, SlotKey, TaskState};
 
@@ -96,11 +96,11 @@ pub(crate) fn renew(
             continue;
         }
         let start = match task.as_deref() {
-            Some(task) if over => match restart::judge(task) {
-                Verdict::Leave => continue,
+            Some(task) if over => match restart::decide_restart(task) {
+                RestartDecision::Leave => continue,
                 // A failure of the old template predicts nothing about the new one.
-                Verdict::Replace(_) if dirty => Start::default(),
-                Verdict::Replace(retry) => retry.into(),
+                RestartDecision::Replace(_) if dirty => Start::default(),
+                RestartDecision::Replace(retry) => retry.into(),
             },
             Some(task) => Start {
                 restarts: restart::carried(task, ctx.now),

@@ -5,16 +5,16 @@ use model::task::Platform;
 use model::{Node, TaskSpec};
 
 /// Constraints and platforms of a template.
-pub(crate) struct Needs<'a> {
+pub(crate) struct NodeRequirements<'a> {
     /// Absent if they cannot be parsed; then no node satisfies them.
     constraints: Option<Vec<Constraint>>,
     platforms: &'a [Platform],
 }
 
-impl<'a> Needs<'a> {
-    pub(crate) fn of(spec: &'a TaskSpec) -> Needs<'a> {
+impl<'a> NodeRequirements<'a> {
+    pub(crate) fn of(spec: &'a TaskSpec) -> NodeRequirements<'a> {
         let placement = spec.placement.as_ref();
-        Needs {
+        NodeRequirements {
             constraints: constraint::parse_all(placement.map_or(&[], |p| &p.constraints)).ok(),
             platforms: placement.map_or(&[], |p| &p.platforms),
         }

@@ -9,10 +9,10 @@ mod slots;
 mod watch;
 
 pub(crate) use slots::{replace_slot, settle};
-pub(crate) use watch::{Watch, watch};
+pub(crate) use watch::{MonitorOutcome, watch};
 
 use crate::Context;
-use crate::global::{self, Standing};
+use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{restart, slot};
 use model::service::{FailureAction, UpdateConfig, UpdateState, UpdateStatus};
@@ -112,7 +112,8 @@ fn marked_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
 
 /// A paused node keeps its global task unchanged, because it would not accept a new one.
 fn is_frozen(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
-    plan.service.spec.mode.is_global() && global::standing_of(plan, slot) != Standing::Takes
+    plan.service.spec.mode.is_global()
+        && global::eligibility_of(plan, slot) != NodeEligibility::Takes
 }
 
 /// Under start-first: whether the new task ended with no attempts left, while the old one still runs.

@@ -63,7 +63,7 @@ fn the_first_start_waits_for_health() {
         assert_status(&world, UpdateState::Updating, "waits for db to be healthy");
         world.update_as("db", |s| image(s, "good"));
         world.check("");
-        world.pass(5 * SECOND);
+        world.advance(5 * SECOND);
         world.check("1:running 2:running");
         assert_eq!(world.update_state(), None);
     }
@@ -90,21 +90,21 @@ fn a_task_lost_before_the_migration_returns_with_the_old_spec() {
     world.end(2, TaskState::Failed);
     world.update(|s| s.mode = Mode::Replicated { replicas: Some(3) });
     world.change_leader();
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(images(&world), ["good"; 3]);
 
     world.update_as("migrate", |s| image(s, "short"));
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     assert_eq!(images(&world), ["v3"; 3]);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
 
 #[test]
-fn a_rollback_ends_the_wait_but_lets_nothing_through() {
+fn a_rollback_ends_the_wait_without_deploying_a_held_spec() {
     let mut world = after_a_failed_migration();
     let before = world.ids();
     world.roll_back();
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
     world.update(|s| image(s, "v2"));
     world.update(|s| image(s, "v3"));
@@ -156,7 +156,7 @@ fn a_cycle_is_reported_and_the_status_settles() {
 }
 
 #[test]
-fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
+fn each_job_run_waits_for_dependencies_and_blocks_its_dependents() {
     let mut world = World::new();
     world.create_as("db", Mode::default(), |_| {});
     world.create_as("migrate", JOB, |s| {
@@ -169,7 +169,7 @@ fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
     assert_eq!(world.show_as("migrate"), "1:complete(shutdown)");
     world.check("");
     world.update_as("db", |s| image(s, "good"));
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     world.check("1:running");
 
     let mut db = ServiceSpec::clone(&world.service_as("db").spec);
@@ -180,7 +180,7 @@ fn each_run_of_a_job_waits_and_so_does_what_follows_it() {
 }
 
 #[test]
-fn a_migration_holds_up_those_behind_a_service_that_does_not_change() {
+fn a_migration_blocks_indirect_dependents_through_an_unchanged_service() {
     let mut world = World::new();
     world.create_as("migrate", JOB, |s| {
         image(s, "short");
@@ -190,7 +190,7 @@ fn a_migration_holds_up_those_behind_a_service_that_does_not_change() {
         after(s, "migrate", Condition::Completed)
     });
     world.create(1, |s| after(s, "api", Condition::Healthy));
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     world.update_as("migrate", |s| image(s, "bad"));
     world.update(|s| image(s, "v2"));
     assert_status(
@@ -200,6 +200,6 @@ fn a_migration_holds_up_those_behind_a_service_that_does_not_change() {
     );
     assert_eq!(images(&world), ["good"]);
     world.update_as("migrate", |s| image(s, "short"));
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     assert_eq!(images(&world), ["v2"]);
 }

@@ -55,7 +55,7 @@ fn a_plain_drain_moves_all_tasks_together() {
 }
 
 #[test]
-fn a_replacement_that_does_not_run_keeps_the_others_where_they_are() {
+fn a_stuck_replacement_blocks_further_moves() {
     let mut world = World::with_nodes(&["n1", "n2"]);
     two_services(&mut world);
     assert_eq!(world.on("n2"), 6);
@@ -75,7 +75,7 @@ fn a_replacement_that_does_not_run_keeps_the_others_where_they_are() {
 }
 
 #[test]
-fn a_turn_is_not_forgotten_with_the_history() {
+fn a_low_history_limit_does_not_break_drain_parallelism() {
     let mut world = World::with_nodes(&["n1", "n2"]);
     let cluster = world.store.cluster().expect("cluster").clone();
     world.commit(vec![model::Change::UpdateCluster {
@@ -102,7 +102,11 @@ fn a_turn_is_not_forgotten_with_the_history() {
     world.silent.clear();
     world.settle();
     assert_eq!((world.on("n2"), world.running()), (0, 12));
-    assert_eq!(world.store.tasks().count(), 12, "then it is");
+    assert_eq!(
+        world.store.tasks().count(),
+        12,
+        "the history is trimmed after the drain"
+    );
 }
 
 #[test]
@@ -138,10 +142,10 @@ fn a_node_that_dies_while_it_is_drained_is_lost() {
 }
 
 #[test]
-fn a_replacement_that_fails_waits_for_its_delay_and_the_turn_stays() {
+fn a_failed_replacement_waits_for_its_delay_and_blocks_further_moves() {
     let mut world = World::with_nodes(&["n1"]);
     world.create(2, |s| super::world::image(s, "frail"));
-    world.pass(700 * SECOND);
+    world.advance(700 * SECOND);
     world.join("n2");
     world.behaviours.insert("frail", super::Behaviour::Fails);
     world.drain("n1", 1, UpdateOrder::StartFirst);
@@ -154,10 +158,10 @@ fn a_replacement_that_fails_waits_for_its_delay_and_the_turn_stays() {
             .count()
     };
     assert_eq!(tried(&world), 1, "{}", world.show());
-    world.pass(12 * SECOND);
+    world.advance(12 * SECOND);
     assert_eq!((tried(&world), world.running()), (3, 2), "{}", world.show());
     world.behaviours.remove("frail");
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!((world.on("n1"), world.running()), (0, 2));
 }
 
@@ -170,7 +174,7 @@ fn moved_tasks_get_the_new_spec() {
     world.update(force);
     world.silent.clear();
     world.settle();
-    world.pass(120 * SECOND);
+    world.advance(120 * SECOND);
     assert_eq!((world.on("n2"), world.running()), (0, 4));
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
     let wanted = world.store.tasks().filter(|t| t.is_wanted());
@@ -178,7 +182,7 @@ fn moved_tasks_get_the_new_spec() {
 }
 
 #[test]
-fn a_global_service_leaves_at_once_and_comes_back() {
+fn a_global_task_stops_on_drain_and_returns_on_activation() {
     let mut world = World::new();
     world.create_as("s", Mode::Global, |_| {});
     world.create_as("a", Mode::Replicated { replicas: Some(6) }, |_| {});
@@ -221,7 +225,7 @@ fn of_two_old_tasks_the_one_on_the_active_node_stays() {
     };
     world.silent = vec![NodeId::from(other)];
     world.update(force);
-    world.pass(10 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
     world.silent.clear();
     world.settle();
@@ -237,7 +241,7 @@ fn of_two_old_tasks_the_one_on_the_active_node_stays() {
     });
     let service = world.service().clone();
     let previous = service.previous_spec.clone().expect("a previous spec");
-    world.go_back(&service, previous);
+    world.write_rollback(&service, previous);
     world.settle();
     assert_eq!((world.on(old), world.running()), (0, 1));
     assert_eq!(world.fewest_running, Some(1));

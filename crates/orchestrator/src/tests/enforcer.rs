@@ -49,12 +49,12 @@ fn only_active_nodes_are_checked() {
 }
 
 #[test]
-fn a_role_is_what_its_certificate_says() {
+fn role_constraints_use_the_actual_role_not_the_desired_one() {
     let mut world = World::new();
     world.create(3, |s| constraints(s, &["node.role==worker"]));
     assert_eq!(world.on("n3"), 1);
     world.node_spec("n3", |spec| spec.role = Role::Manager);
-    assert_eq!(world.on("n3"), 1, "it is not one yet");
+    assert_eq!(world.on("n3"), 1, "the node is not a manager yet");
     world.commit(vec![Change::SetNodeRole {
         id: NodeId::from("n3"),
         role: Role::Manager,
@@ -91,7 +91,7 @@ fn kept_by_a_constraint(world: &mut World, replicas: u64) {
     world.create(replicas, |_| {});
     let before = world.ids();
     world.update(|s| constraints(s, &["node.labels.disk!=hdd"]));
-    assert_eq!(world.ids(), before, "a constraint that all satisfy");
+    assert_eq!(world.ids(), before, "all nodes satisfy the constraint");
     assert_eq!(world.update_state(), None);
 }
 
@@ -104,7 +104,7 @@ fn tasks_that_were_kept_by_new_constraints_leave_together() {
     world.label("n1", "disk=hdd");
     let leaving = world.store.tasks_on_node(&NodeId::from("n1"));
     let wanted = leaving.filter(|t| t.is_wanted()).count();
-    assert_eq!(wanted, 0, "all at once: {}", world.show());
+    assert_eq!(wanted, 0, "all are evicted together: {}", world.show());
     world.silent.clear();
     world.settle();
     assert_eq!((world.on("n1"), world.running()), (0, 9));

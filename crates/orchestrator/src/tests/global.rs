@@ -18,7 +18,7 @@ fn at(node: &str) -> SlotKey {
 }
 
 #[test]
-fn each_node_has_a_task_also_one_that_joins_later() {
+fn each_node_gets_a_task_including_nodes_that_join_later() {
     let mut world = world();
     world.check("n1:running n2:running n3:running");
     assert!(world.store.tasks().all(|t| t.slot == 0));
@@ -39,12 +39,12 @@ fn a_drained_node_has_no_task_and_a_paused_one_keeps_its_own() {
     world.node("n2", NodeState::Ready, Availability::Pause);
     world.check("n1:shutdown,running n2:running n3:running");
     world.end_at(&at("n2"), TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("n1:shutdown,running n2:failed(shutdown) n3:running");
     world.node("n2", NodeState::Ready, Availability::Active);
     world.check("n1:shutdown,running n2:failed(shutdown),running n3:running");
     world.update(force);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
 
@@ -66,7 +66,7 @@ fn a_node_that_is_down_loses_its_task_and_gets_another_when_it_returns() {
 }
 
 #[test]
-fn labels_decide() {
+fn label_constraints_select_the_nodes() {
     let mut world = World::with_nodes(&["n1 disk=ssd", "n2", "n3 disk=ssd"]);
     world.create_as("s", Mode::Global, |s| {
         constraints(s, &["node.labels.disk==ssd"])
@@ -76,12 +76,12 @@ fn labels_decide() {
     world.label("n1", "disk=");
     world.check("n1:shutdown n2:running n3:running");
     world.update(|s| constraints(s, &["node.labels.disk!=ssd"]));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("n1:shutdown,running n2:shutdown n3:shutdown");
 }
 
 #[test]
-fn platforms_decide() {
+fn platforms_select_the_nodes() {
     let mut world = World::new();
     world.create_as("s", Mode::Global, |s| {
         Arc::make_mut(&mut s.task).placement = Some(Placement {
@@ -132,9 +132,9 @@ fn updates_roll_over_the_nodes() {
         let left = |world: &World| world.ids().iter().filter(|id| before.contains(id)).count();
         assert_eq!(left(&world), 2);
         world.change_leader();
-        world.pass(10 * SECOND);
+        world.advance(10 * SECOND);
         assert_eq!(left(&world), 1);
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         assert_eq!((left(&world), world.fewest_running), (0, Some(fewest)));
         assert_eq!(world.update_state(), Some(UpdateState::Completed));
     }
@@ -147,7 +147,7 @@ fn a_bad_update_rolls_back() {
         s.update = config(|c| c.failure_action = FailureAction::Rollback);
     });
     world.update(|s| image(s, "bad"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
     assert_eq!(world.running(), 3);
 }
@@ -158,11 +158,11 @@ fn a_paused_node_does_not_hold_up_an_update_and_is_not_updated() {
     world.node("n2", NodeState::Ready, Availability::Pause);
     let kept = world.live_at(&at("n2")).id.clone();
     world.update(force);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
     assert!(world.ids().contains(&kept), "{}", world.show());
     world.node("n2", NodeState::Ready, Availability::Active);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert!(!world.ids().contains(&kept), "{}", world.show());
     assert_eq!(world.running(), 3);
 }
@@ -175,13 +175,13 @@ fn restarts_stay_on_the_node_and_follow_the_policy() {
         let task = world.live_at(&at("n2"));
         let until = task.start_after.expect("a delay");
         assert_eq!(until.since(world.now), wait * SECOND);
-        world.pass(wait * SECOND);
+        world.advance(wait * SECOND);
         assert_eq!(world.running(), 3);
     }
     let mut world = World::new();
     world.create_as("s", Mode::Global, |s| restart(s, RestartCondition::None, 0));
     world.end_at(&at("n1"), TaskState::Complete);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("n1:complete(shutdown) n2:running n3:running");
     // It was drained while running, which does not count as an exit of its own.
     world.node("n2", NodeState::Ready, Availability::Drain);
@@ -211,25 +211,25 @@ fn a_task_that_waits_for_its_node_gets_the_new_constraints() {
     world.update(|s| constraints(s, &["node.labels.zone!=c"]));
     world.label("n1", "zone=b");
     world.describe("n1", "mem:10");
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.running(), 1, "{}", world.show());
 }
 
 #[test]
-fn a_crash_loop_goes_on_after_a_pause_of_its_node() {
+fn backoff_continues_after_a_node_pause() {
     let mut world = world();
     for wait in [5, 5, 5, 10] {
         world.end_at(&at("n2"), TaskState::Failed);
-        world.pass(wait * SECOND);
+        world.advance(wait * SECOND);
     }
     world.node("n2", NodeState::Ready, Availability::Pause);
     world.end_at(&at("n2"), TaskState::Failed);
-    world.pass(SECOND);
+    world.advance(SECOND);
     world.node("n2", NodeState::Ready, Availability::Active);
     let task = world.live_at(&at("n2"));
     let wait = task.start_after.map(|until| until.since(world.now));
     assert_eq!((task.restarts.len(), wait), (5, Some(19 * SECOND)));
-    world.pass(19 * SECOND);
+    world.advance(19 * SECOND);
     assert_eq!(world.running(), 3);
 }
 
@@ -238,10 +238,10 @@ fn a_global_update_replaces_permanently_ended_tasks() {
     let mut world = World::new();
     world.create_as("s", Mode::Global, |s| restart(s, RestartCondition::None, 0));
     world.end_at(&at("n1"), TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.update(force);
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 3)
@@ -249,7 +249,7 @@ fn a_global_update_replaces_permanently_ended_tasks() {
 }
 
 #[test]
-fn a_bound_per_node_means_nothing_to_a_global_service() {
+fn a_global_service_ignores_max_replicas() {
     let mut world = World::new();
     world.create_as("s", Mode::Global, |s| {
         Arc::make_mut(&mut s.task).placement = Some(Placement {
@@ -259,7 +259,7 @@ fn a_bound_per_node_means_nothing_to_a_global_service() {
         s.update = config(|c| c.order = UpdateOrder::StartFirst);
     });
     world.update(force);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 3)

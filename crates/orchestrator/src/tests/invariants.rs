@@ -103,7 +103,7 @@ impl Invariants {
             if after.taken_out > 0 {
                 assert!(
                     after.out <= parallelism as usize,
-                    "{} are out of {}: {changes:#?}",
+                    "{} slots are out of service in {}: {changes:#?}",
                     after.out,
                     service.id
                 );
@@ -127,7 +127,7 @@ impl Invariants {
                 let live = live.count();
                 assert!(live <= most, "{live} wanted in {id}.{slot}: {tasks:#?}");
                 live_slots += u64::from(live > 0);
-                self.completions_stay(store, id, &slot, tasks);
+                self.check_completions(store, id, &slot, tasks);
             }
             if let Some((concurrent, total)) = service.spec.completions() {
                 assert!(live_slots <= concurrent, "{live_slots} at a time of {id}");
@@ -141,7 +141,7 @@ impl Invariants {
     }
 
     /// A slot that has completed stays so until the next run, and is not tried again.
-    fn completions_stay(
+    fn check_completions(
         &mut self,
         store: &Store,
         id: &ServiceId,
@@ -158,10 +158,16 @@ impl Invariants {
         match completed {
             Some(task) => {
                 let later = |t: &&Arc<Task>| t.meta.version > task.meta.changed;
-                assert!(!tasks.iter().any(|t| later(&t)), "again: {tasks:#?}");
+                assert!(
+                    !tasks.iter().any(|t| later(&t)),
+                    "a completed slot was retried: {tasks:#?}"
+                );
                 self.completed.insert(key);
             }
-            None => assert!(!self.completed.contains(&key), "lost: {tasks:#?}"),
+            None => assert!(
+                !self.completed.contains(&key),
+                "a completion was lost: {tasks:#?}"
+            ),
         }
     }
 }

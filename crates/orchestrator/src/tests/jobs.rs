@@ -28,13 +28,13 @@ fn a_job_respects_max_concurrent_and_total_completions() {
     world.end(3, TaskState::Complete);
     world.check("1:complete 2:complete 3:complete");
     world.change_leader();
-    world.pass(48 * 3600 * SECOND);
+    world.advance(48 * 3600 * SECOND);
     world.check("1:complete 2:complete 3:complete");
     assert_eq!(world.update_state(), None);
 }
 
 #[test]
-fn numbers_have_defaults() {
+fn total_completions_defaults_to_max_concurrent() {
     let mut world = World::new();
     let mode = Mode::ReplicatedJob {
         max_concurrent: Some(3),
@@ -51,10 +51,10 @@ fn failed_tasks_are_retried_and_completed_ones_are_not() {
         world.create_as("s", job(1, 2), |s| restart(s, condition, 0));
         world.end(1, TaskState::Failed);
         world.check("1:failed(shutdown),ready");
-        world.pass(4 * SECOND);
+        world.advance(4 * SECOND);
         world.change_leader();
         world.check("1:failed(shutdown),ready");
-        world.pass(SECOND);
+        world.advance(SECOND);
         world.check("1:failed(shutdown),running(complete)");
         world.end(1, TaskState::Complete);
         world.check("1:failed(shutdown),complete 2:running(complete)");
@@ -69,7 +69,7 @@ fn a_job_backs_off_too() {
         world.end(1, TaskState::Failed);
         let until = world.live(1).start_after.expect("a delay");
         assert_eq!(until.since(world.now), wait * SECOND);
-        world.pass(wait * SECOND);
+        world.advance(wait * SECOND);
     }
 }
 
@@ -78,13 +78,13 @@ fn an_exhausted_slot_stays_empty_and_the_others_continue() {
     let mut world = World::new();
     world.create_as("s", job(1, 2), |s| restart(s, RestartCondition::Any, 1));
     world.end(1, TaskState::Failed);
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     world.end(1, TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("1:failed(shutdown),failed(shutdown) 2:running(complete)");
     world.end(2, TaskState::Complete);
     world.change_leader();
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("1:failed(shutdown),failed(shutdown) 2:complete");
 }
 
@@ -115,7 +115,7 @@ fn every_update_reruns_the_job_and_keeps_its_history() {
 }
 
 #[test]
-fn a_failed_run_is_there_after_the_next_one() {
+fn a_failed_run_stays_in_the_history() {
     let mut world = World::new();
     world.create_as("s", job(1, 1), |s| {
         image(s, "bad");
@@ -165,7 +165,7 @@ fn tasks_of_an_older_run_count_as_running() {
 }
 
 #[test]
-fn a_node_that_comes_back_with_an_older_run_makes_no_room() {
+fn a_returning_node_with_an_older_run_does_not_raise_concurrency() {
     let mut world = World::new();
     world.create_as("s", job(1, 2), |_| {});
     world.end(1, TaskState::Complete);
@@ -199,7 +199,7 @@ fn a_task_of_a_lost_node_runs_elsewhere_and_its_late_completion_counts() {
     world.silent.clear();
     world.settle();
     world.check("1:complete(shutdown),shutdown");
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.running(), 0);
 }
 
@@ -212,13 +212,13 @@ fn completed_tasks_are_not_trimmed_and_failures_have_a_bound() {
     world.create_as("s", job(1, 1), |_| {});
     for _ in 0..105 {
         world.end(1, TaskState::Failed);
-        world.pass(300 * SECOND);
+        world.advance(300 * SECOND);
     }
     assert_eq!(world.store.tasks().count(), 101);
 }
 
 #[test]
-fn a_global_job_runs_once_on_each_node_also_on_a_late_one() {
+fn a_global_job_runs_once_on_each_node_including_new_ones() {
     let mut world = World::with_nodes(&["n1", "n2 disk=ssd"]);
     world.create_as("s", Mode::GlobalJob, |s| {
         image(s, "short");
@@ -255,7 +255,7 @@ fn a_global_job_leaves_and_returns_with_its_node() {
     world.check("n2:complete n3:running(complete)");
     world.node("n3", NodeState::Ready, Availability::Pause);
     world.end_at(&at("n3"), TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("n2:complete n3:failed(shutdown)");
 }
 
@@ -316,7 +316,7 @@ fn a_marked_task_of_a_job_leaves_a_drained_node_in_its_turn() {
             reason: Some(ReplaceReason::Restart),
         })
         .collect();
-    assert_eq!(marks.len(), 1, "one has left");
+    assert_eq!(marks.len(), 1, "one task has moved");
     world.commit(marks);
     world.settle();
     assert_eq!(world.on("n1"), 1, "it waits for its turn: {}", world.show());
@@ -326,7 +326,7 @@ fn a_marked_task_of_a_job_leaves_a_drained_node_in_its_turn() {
 }
 
 #[test]
-fn a_job_that_may_run_nothing_at_a_time_starts_nothing() {
+fn a_job_with_zero_concurrency_starts_nothing() {
     let mut world = World::new();
     // The API refuses it: as in Docker, no task would ever start.
     world.create_as("s", job(0, 2), |_| {});

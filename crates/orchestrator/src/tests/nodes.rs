@@ -4,7 +4,7 @@ use super::{SECOND, World};
 use model::{Availability, NodeId, NodeState, TaskState};
 
 #[test]
-fn tasks_of_a_lost_node_move_at_once_and_stop_when_it_returns() {
+fn tasks_of_a_lost_node_move_immediately_and_stop_when_it_returns() {
     let mut world = World::new();
     world.create(3, |_| {});
     let lost = world.live(1).node.clone().expect("placed");
@@ -54,14 +54,14 @@ fn tasks_of_a_node_that_stays_away_are_orphaned() {
     world.create(3, |_| {});
     world.silent = vec![NodeId::from("n1")];
     world.node("n1", NodeState::Down, Availability::Active);
-    world.pass(23 * 3600 * SECOND);
+    world.advance(23 * 3600 * SECOND);
     assert!(
         world
             .store
             .tasks()
             .all(|t| t.status.state != TaskState::Orphaned)
     );
-    world.pass(2 * 3600 * SECOND);
+    world.advance(2 * 3600 * SECOND);
     assert_eq!(
         world
             .store

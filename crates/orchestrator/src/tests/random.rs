@@ -21,7 +21,7 @@ const SEEDS: u64 = 150;
 const STEPS: usize = 150;
 /// After the faults, everything must converge within this time. The longest back-off and the longest update of a seed
 /// are well below it.
-const CALM: Duration = Duration::from_secs(3600);
+const CONVERGENCE_TIME: Duration = Duration::from_secs(3600);
 
 const IMAGES: [&str; 6] = ["good", "other", "bad", "hung", "unfit", "short"];
 
@@ -54,7 +54,7 @@ struct Run {
     world: World,
     rng: Rng,
     /// Whether every decision is made by a new leader.
-    always_new: bool,
+    always_new_leader: bool,
     names: u64,
 }
 
@@ -63,11 +63,11 @@ impl Run {
         let mut world = World::with_nodes(&["n1 zone=a", "n2 zone=b mem:20", "n3 zone=a", "n4"]);
         world.behaviours.insert("short", Behaviour::Completes);
         let mut rng = Rng(seed);
-        let always_new = rng.one_in(2);
+        let always_new_leader = rng.one_in(2);
         Run {
             world,
             rng,
-            always_new,
+            always_new_leader,
             names: 0,
         }
     }
@@ -75,20 +75,20 @@ impl Run {
     /// Runs a few rounds of the control loops, in which only some agents act.
     fn churn(&mut self) {
         for _ in 0..self.rng.below(6) {
-            if self.always_new || self.rng.one_in(10) {
+            if self.always_new_leader || self.rng.one_in(10) {
                 self.world.due.clear();
                 self.world.dirty = store::Dirty::everything();
             }
             let before = self.world.store.clone();
             self.world.decide();
-            self.none_came_early(&before);
+            self.check_no_task_of_held_spec(&before);
             let rng = &mut self.rng;
-            self.world.obey_for(|_| !rng.one_in(3));
+            self.world.run_agents_for(|_| !rng.one_in(3));
         }
     }
 
     /// Checks that no task was created from a spec that is still held.
-    fn none_came_early(&self, before: &store::Store) {
+    fn check_no_task_of_held_spec(&self, before: &store::Store) {
         let store = &self.world.store;
         for task in store.tasks().filter(|t| before.task(&t.id).is_none()) {
             let service = store.service(&task.service).expect("it has a new task");
@@ -232,7 +232,7 @@ impl Run {
             }
             1 => {
                 if let Some(previous) = &service.previous_spec {
-                    self.world.go_back(&service, previous.clone());
+                    self.world.write_rollback(&service, previous.clone());
                 }
             }
             2 => {
@@ -342,7 +342,7 @@ impl Run {
     }
 
     /// Stops the faults, so that everything that should run does.
-    fn calm(&mut self) {
+    fn stop_faults(&mut self) {
         self.world.silent.clear();
         self.world.behaviours.clear();
         let nodes: Vec<NodeId> = self.world.store.nodes().map(|n| n.id.clone()).collect();
@@ -358,14 +358,14 @@ impl Run {
         }
         self.world.finish_jobs = true;
         self.world.settle();
-        self.world.pass(CALM);
-        if self.always_new {
+        self.world.advance(CONVERGENCE_TIME);
+        if self.always_new_leader {
             self.world.change_leader();
         }
     }
 
     /// Removes dependencies that will never be met, as a user would. Checks that no service missed one that is met.
-    fn end_waits(&mut self) {
+    fn remove_unmet_dependencies(&mut self) {
         let held = |world: &World| -> Vec<_> {
             world
                 .store
@@ -383,7 +383,7 @@ impl Run {
             self.world.write(&service, spec);
         }
         self.world.settle();
-        self.world.pass(CALM);
+        self.world.advance(CONVERGENCE_TIME);
         assert_eq!(held(&self.world), []);
     }
 
@@ -437,8 +437,9 @@ impl Run {
         if service.spec.stopped.is_some() {
             return Vec::new();
         }
-        let suits =
-            |node: &model::Node| crate::suits::Needs::of(&service.serving_spec().task).suit(node);
+        let suits = |node: &model::Node| {
+            crate::suits::NodeRequirements::of(&service.serving_spec().task).suit(node)
+        };
         let nodes = self.world.store.nodes().filter(|node| suits(node));
         match service.spec.mode {
             Mode::Global | Mode::GlobalJob => {
@@ -489,9 +490,9 @@ fn is_bounded(task: &Task) -> bool {
 fn run(seed: u64) {
     let mut run = Run::new(seed);
     run.chaos();
-    run.calm();
+    run.stop_faults();
     run.check();
-    run.end_waits();
+    run.remove_unmet_dependencies();
     run.check();
 }
 

@@ -34,13 +34,13 @@ fn a_removed_service_leaves_nothing() {
     assert_eq!(
         world.store.tasks().count(),
         1,
-        "what may still run is not forgotten"
+        "a task that may still run is kept"
     );
     world.node("n1", NodeState::Down, Availability::Active);
     assert_eq!(
         world.store.tasks().count(),
         0,
-        "a node that is down learns of it when it returns"
+        "a task on a node that is down is deleted"
     );
 }
 
@@ -51,14 +51,14 @@ fn history_is_kept_to_the_limit() {
     let force_often = |world: &mut World| {
         for _ in 0..8 {
             world.update(force);
-            world.pass(10 * SECOND);
+            world.advance(10 * SECOND);
         }
         world.store.tasks().count()
     };
     assert_eq!(
         force_often(&mut world),
         5,
-        "the live one and four of history"
+        "the running task and four old ones"
     );
     for (number, left) in [(1, 1), (0, 1), (3, 3)] {
         limit(&mut world, number);
@@ -69,25 +69,25 @@ fn history_is_kept_to_the_limit() {
 }
 
 #[test]
-fn a_bound_on_attempts_keeps_all_of_them() {
+fn max_attempts_overrides_the_history_limit() {
     let mut world = World::new();
     limit(&mut world, 1);
     world.create(1, |s| restart(s, RestartCondition::Any, 3));
     for _ in 0..3 {
         world.end(1, TaskState::Failed);
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
     }
     world.check("1:failed(shutdown),failed(shutdown),failed(shutdown),running");
     world.end(1, TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.running(), 0);
     world.update(force);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.store.tasks().count(), 4, "{}", world.show());
 }
 
 #[test]
-fn history_is_bounded_though_attempts_are_many() {
+fn history_is_bounded_even_with_a_large_max_attempts() {
     for max_attempts in [5_000, u64::MAX] {
         let mut world = World::new();
         world.create(1, |s| {
@@ -97,7 +97,7 @@ fn history_is_bounded_though_attempts_are_many() {
         });
         for _ in 0..110 {
             world.end(1, TaskState::Complete);
-            world.pass(SECOND);
+            world.advance(SECOND);
         }
         assert_eq!(world.store.tasks().count(), 101);
         assert_eq!(world.live(1).restarts.len(), 110);

@@ -5,12 +5,12 @@ use model::Mode;
 use store::Dirty;
 
 #[test]
-fn creates_replicas_and_then_rests() {
+fn creating_replicas_is_idempotent() {
     let mut world = World::new();
     world.create(3, |_| {});
     world.check("1:running 2:running 3:running");
     world.dirty = Dirty::everything();
-    assert!(!world.decide(), "nothing is to be done twice");
+    assert!(!world.decide(), "a second pass changes nothing");
     assert_eq!(world.update_state(), None);
 }
 
@@ -54,7 +54,7 @@ fn a_stopped_service_has_no_tasks_and_a_started_one_has_its_replicas() {
 }
 
 #[test]
-fn a_stopped_service_stays_empty_whatever_its_replicas_say() {
+fn a_stopped_service_has_no_tasks_regardless_of_replicas() {
     let mut world = World::new();
     world.create(2, |_| {});
     world.update(|s| s.stopped = Some(2));

@@ -13,9 +13,9 @@ fn a_failed_task_is_replaced_after_the_delay() {
     world.create(1, |_| {});
     world.end(1, TaskState::Failed);
     world.check("1:failed(shutdown),ready");
-    world.pass(4 * SECOND);
+    world.advance(4 * SECOND);
     world.check("1:failed(shutdown),ready");
-    world.pass(SECOND);
+    world.advance(SECOND);
     world.check("1:failed(shutdown),running");
     assert_eq!(world.live(1).restarts.len(), 1);
 }
@@ -26,10 +26,10 @@ fn a_new_leader_keeps_the_restart_delay() {
     world.create(1, |_| {});
     world.end(1, TaskState::Failed);
     world.due.clear();
-    world.pass(2 * SECOND);
+    world.advance(2 * SECOND);
     world.change_leader();
     world.check("1:failed(shutdown),ready");
-    world.pass(3 * SECOND);
+    world.advance(3 * SECOND);
     world.check("1:failed(shutdown),running");
 }
 
@@ -45,7 +45,7 @@ fn conditions_and_attempts_of_the_restart_policy() {
         let mut world = World::new();
         world.create(1, |s| restart(s, condition, 0));
         world.end(1, end);
-        world.pass(6 * SECOND);
+        world.advance(6 * SECOND);
         assert_eq!(
             world.running() == 1,
             restarted,
@@ -57,18 +57,18 @@ fn conditions_and_attempts_of_the_restart_policy() {
     world.create(1, |s| restart(s, RestartCondition::Any, 2));
     for _ in 0..2 {
         world.end(1, TaskState::Failed);
-        world.pass(6 * SECOND);
+        world.advance(6 * SECOND);
         assert_eq!(world.running(), 1);
     }
     world.end(1, TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.running(), 0, "two restarts are used up");
     world.update(force);
     assert_eq!(world.running(), 1, "a new spec starts from scratch");
 }
 
 #[test]
-fn tasks_that_cannot_be_prepared_are_tried_once_a_delay() {
+fn rejected_tasks_are_retried_once_per_delay() {
     let mut world = World::new();
     world.create(1, |_| {});
     world.end(1, TaskState::Rejected);
@@ -76,9 +76,9 @@ fn tasks_that_cannot_be_prepared_are_tried_once_a_delay() {
         // The replacement is prepared while it waits, and is rejected immediately.
         world.end(1, TaskState::Rejected);
         let tasks = world.store.tasks().count();
-        world.pass(4 * SECOND);
+        world.advance(4 * SECOND);
         assert_eq!(world.store.tasks().count(), tasks, "{}", world.show());
-        world.pass(SECOND);
+        world.advance(SECOND);
         assert!(world.live(1).start_after.is_some(), "{}", world.show());
     }
     assert_eq!(world.store.tasks().count(), 5, "{}", world.show());
@@ -88,7 +88,7 @@ fn tasks_that_cannot_be_prepared_are_tried_once_a_delay() {
 fn waits(world: &mut World, restarts: usize, after: Duration) -> Vec<u64> {
     let mut waits = Vec::new();
     for _ in 0..restarts {
-        world.pass(after);
+        world.advance(after);
         world.end(1, TaskState::Failed);
         let task = world.live(1).clone();
         let wait = task
@@ -96,7 +96,7 @@ fn waits(world: &mut World, restarts: usize, after: Duration) -> Vec<u64> {
             .map_or(Duration::ZERO, |at| at.since(world.now));
         waits.push(wait.as_secs());
         world.change_leader();
-        world.pass(wait);
+        world.advance(wait);
         assert_eq!(world.running(), 1, "{}", world.show());
     }
     waits
@@ -139,13 +139,13 @@ fn a_stable_run_ends_the_backoff() {
 }
 
 #[test]
-fn attempts_are_counted_for_ever_though_backoff_is_not() {
+fn a_stable_run_resets_the_backoff_but_not_the_attempts() {
     let mut world = World::new();
     world.create(1, |s| restart(s, RestartCondition::Any, 7));
     assert_eq!(waits(&mut world, 5, SECOND), [5, 5, 5, 10, 20]);
     assert_eq!(waits(&mut world, 2, 3600 * SECOND), [5, 5]);
     world.end(1, TaskState::Failed);
-    world.pass(3600 * SECOND);
+    world.advance(3600 * SECOND);
     assert_eq!(world.running(), 0, "seven restarts are used up");
 }
 
@@ -163,9 +163,9 @@ fn attempts_within_a_window() {
         1,
         "never two within 100 s before the third"
     );
-    world.pass(SECOND);
+    world.advance(SECOND);
     world.end(1, TaskState::Failed);
-    world.pass(600 * SECOND);
+    world.advance(600 * SECOND);
     assert_eq!(world.running(), 0, "{}", world.show());
 }
 
@@ -187,7 +187,7 @@ fn failed_after(restarts: u64, max_attempts: u64, window: Duration) -> Task {
 }
 
 #[test]
-fn memory_is_bounded_whatever_number_of_attempts_is_asked_for() {
+fn restart_history_is_bounded_for_any_max_attempts() {
     for (restarts, max_attempts, window, remembered) in [
         (999, 1_000, 0, 1_000),
         (1_000, u64::MAX, 0, 1_000),
@@ -198,7 +198,7 @@ fn memory_is_bounded_whatever_number_of_attempts_is_asked_for() {
         (900, 0, 0, 16),
     ] {
         let task = failed_after(restarts, max_attempts, window * SECOND);
-        let rules::Verdict::Replace(retry) = rules::judge(&task) else {
+        let rules::RestartDecision::Replace(retry) = rules::decide_restart(&task) else {
             panic!("{restarts} of {max_attempts} are used up");
         };
         assert_eq!(
@@ -233,7 +233,7 @@ fn successful_exits_are_not_a_crash_loop() {
     for _ in 0..10 {
         world.end(1, TaskState::Complete);
         assert_eq!(world.running(), 0);
-        world.pass(5 * SECOND);
+        world.advance(5 * SECOND);
         assert_eq!(world.running(), 1);
     }
     assert_eq!(world.live(1).restarts.len(), 1);
@@ -247,7 +247,7 @@ fn a_waiting_task_reports_why() {
     world.end(1, TaskState::Failed);
     let reason = |world: &World| waiting_reason(world.live(1), world.now).unwrap_or_default();
     assert_eq!(reason(&world), "restart in 5s (restart 1 of this replica)");
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     assert_eq!(reason(&world), "");
     waits(&mut world, 4, SECOND);
     world.end(1, TaskState::Failed);
@@ -255,19 +255,19 @@ fn a_waiting_task_reports_why() {
         reason(&world),
         "restart in 40s (restart 6 of this replica, back-off after repeated failures)"
     );
-    world.pass(38 * SECOND);
+    world.advance(38 * SECOND);
     assert_eq!(
         reason(&world),
         "restart in 2s (restart 6 of this replica, back-off after repeated failures)"
     );
-    world.pass(2 * SECOND);
+    world.advance(2 * SECOND);
     waits(&mut world, 14, SECOND);
     world.end(1, TaskState::Failed);
     assert_eq!(
         reason(&world),
         "restart in 5m0s (restart 16+ of this replica, back-off after repeated failures)"
     );
-    world.pass(600 * SECOND);
+    world.advance(600 * SECOND);
     let node = world.live(1).node.clone().expect("placed");
     world.node(node.as_str(), NodeState::Ready, Availability::Pause);
     world.silent = vec![node];
@@ -290,8 +290,11 @@ fn a_task_ends_under_the_policy_that_it_was_created_with() {
     for slot in [old, 3 - old] {
         world.end(slot, TaskState::Failed);
     }
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.running(), 1, "{}", world.show());
     let running = world.live(old);
-    assert!(running.spec.restart.is_some(), "it is of the present spec");
+    assert!(
+        running.spec.restart.is_some(),
+        "the replacement has the current spec"
+    );
 }

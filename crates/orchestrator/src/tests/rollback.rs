@@ -24,7 +24,7 @@ fn a_failed_update_rolls_back_under_the_rollback_configuration() {
         }
     });
     world.update(|s| image(s, "other"));
-    world.pass(2 * SECOND);
+    world.advance(2 * SECOND);
     world.end(1, TaskState::Failed);
     let status = world.status().clone();
     assert_eq!(status.state, UpdateState::RollbackStarted);
@@ -36,7 +36,7 @@ fn a_failed_update_rolls_back_under_the_rollback_configuration() {
     let failed = service
         .previous_spec
         .as_ref()
-        .expect("the failed one is kept");
+        .expect("the failed spec is kept");
     assert_eq!(failed.task.container.image, "other");
     let causes: Vec<RevisionCause> = service.history.iter().map(|r| r.cause).collect();
     assert_eq!(
@@ -54,9 +54,9 @@ fn a_failed_update_rolls_back_under_the_rollback_configuration() {
     assert_eq!(back(&world), 1, "the delay of the rollback configuration");
     assert_eq!(world.running(), 3);
     world.change_leader();
-    world.pass(10 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(back(&world), 2);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     let status = world.status();
     assert_eq!(
         (status.state, status.message.as_str()),
@@ -70,11 +70,11 @@ fn a_rolled_back_update_can_be_tried_again() {
     let mut world = World::new();
     world.create(2, back(FailureAction::Rollback));
     world.update(|s| image(s, "bad"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
     world.behaviours.remove("bad");
     world.roll_back();
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.service().spec.task.container.image, "bad");
     let status = world.status();
     assert_eq!(status.state, UpdateState::RollbackCompleted);
@@ -91,9 +91,9 @@ fn a_rollback_that_fails_pauses() {
             s.rollback = config(|c| c.failure_action = action);
         });
         world.update(|s| image(s, "good"));
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         world.roll_back();
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         let status = world.status().clone();
         assert_eq!(status.state, UpdateState::RollbackPaused);
         let expected = "rollback paused due to failure or early termination of task ";
@@ -105,25 +105,25 @@ fn a_rollback_that_fails_pauses() {
             world.show()
         );
         world.change_leader();
-        world.pass(3600 * SECOND);
+        world.advance(3600 * SECOND);
         assert_eq!(world.update_state(), Some(UpdateState::RollbackPaused));
     }
 }
 
 #[test]
-fn a_rollback_may_go_on_though_it_fails() {
+fn a_failing_rollback_continues_if_configured() {
     let mut world = World::new();
     world.create(2, |s| {
         image(s, "bad");
         s.rollback = config(|c| c.failure_action = FailureAction::Continue);
     });
     world.update(|s| image(s, "good"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.roll_back();
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackStarted));
     world.behaviours.remove("bad");
-    world.pass(600 * SECOND);
+    world.advance(600 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::RollbackCompleted), 2)
@@ -141,7 +141,7 @@ fn scaling_during_an_update_does_not_hide_the_rollback_target() {
     world.update(|s| s.mode = Mode::Replicated { replicas: Some(4) });
     world.behaviours.insert("hung", Behaviour::Fails);
     world.settle();
-    world.pass(120 * SECOND);
+    world.advance(120 * SECOND);
     let service = world.service();
     assert_eq!(service.spec.task.container.image, "good");
     assert_eq!(service.spec.replicas(), 4, "the scale stays");
@@ -175,7 +175,7 @@ fn without_an_older_specification_a_failed_update_pauses() {
     });
     world.behaviours.insert("hung", Behaviour::Fails);
     world.settle();
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
     let expected = " (there is no older specification to go back to)";
     assert!(
@@ -183,7 +183,7 @@ fn without_an_older_specification_a_failed_update_pauses() {
         "{}",
         world.status().message
     );
-    assert_eq!(world.running(), 1, "the old one");
+    assert_eq!(world.running(), 1, "the old task still runs");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_failed_task_of_the_failed_spec_does_not_delay_the_rollback() {
     });
     world.update(|s| image(s, "bad"));
     assert_eq!(world.update_state(), Some(UpdateState::RollbackStarted));
-    assert_eq!(world.running(), 4, "what is out comes back at once");
+    assert_eq!(world.running(), 4, "failed slots are restored immediately");
 }
 
 #[test]
@@ -216,18 +216,18 @@ fn an_update_without_progress_fails_after_its_deadline() {
             s.progress_deadline = Some(120 * SECOND);
         });
         world.update(|s| image(s, "hung"));
-        world.pass(119 * SECOND);
+        world.advance(119 * SECOND);
         assert_eq!(world.update_state(), Some(UpdateState::Updating));
         let id = world.ids().into_iter().max().expect("a task");
         world.change_leader();
-        world.pass(SECOND);
+        world.advance(SECOND);
         assert_eq!(
             world.status().message,
             format!("no progress for 2m0s: task {id} is STARTING (unhealthy)")
         );
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         assert_eq!(world.update_state(), Some(state));
-        assert_eq!(world.running(), 3, "the old ones ran all the time");
+        assert_eq!(world.running(), 3, "the old tasks kept running");
     }
 }
 
@@ -242,11 +242,11 @@ fn a_rollback_has_the_deadline_of_the_update_that_failed() {
         s.progress_deadline = Some(60 * SECOND);
     });
     world.behaviours.insert("good", Behaviour::Hangs);
-    world.pass(61 * SECOND);
+    world.advance(61 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackStarted));
-    world.pass(55 * SECOND);
+    world.advance(55 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackStarted));
-    world.pass(10 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackPaused));
     let message = &world.status().message;
     assert!(message.starts_with("no progress for 1m0s"), "{message}");
@@ -259,7 +259,7 @@ fn without_a_deadline_an_update_waits_for_ever_as_in_docker() {
         s.update = config(|c| c.order = UpdateOrder::StartFirst)
     });
     world.update(|s| image(s, "hung"));
-    world.pass(Duration::from_secs(48 * 3600));
+    world.advance(Duration::from_secs(48 * 3600));
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
 }
 
@@ -271,7 +271,7 @@ fn the_deadline_counts_from_the_last_slot_and_allows_for_pauses() {
         s.progress_deadline = Some(30 * SECOND);
     });
     world.update(super::force);
-    world.pass(300 * SECOND);
+    world.advance(300 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
     let status = world.status().clone();
     let ran = world.store.tasks().filter_map(|t| t.running_at).max();
@@ -283,7 +283,7 @@ fn a_task_that_finds_no_node_is_named_with_its_reason() {
     let mut world = World::new();
     world.create(1, |s| s.progress_deadline = Some(60 * SECOND));
     world.update(|s| super::world::constraints(s, &["node.labels.gone==1"]));
-    world.pass(61 * SECOND);
+    world.advance(61 * SECOND);
     let message = &world.status().message;
     assert!(
         message.starts_with("no progress for 1m0s: task "),
@@ -297,25 +297,25 @@ fn a_task_that_finds_no_node_is_named_with_its_reason() {
 }
 
 #[test]
-fn a_rollback_by_hand_runs_under_its_own_configuration() {
+fn a_manual_rollback_uses_the_rollback_configuration() {
     let mut world = World::new();
     world.create(6, |s| {
         restart(s, RestartCondition::Any, 0);
         s.rollback = config(|c| c.parallelism = 3);
     });
     world.update(|s| image(s, "other"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.fewest_running = Some(usize::MAX);
     world.roll_back();
     assert_eq!(world.fewest_running, Some(3), "three at a time");
     assert_eq!(world.status().message, "manually requested rollback");
     assert_eq!(world.status().total_slots, 6);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
 }
 
 #[test]
-fn a_task_that_moves_while_the_update_is_monitored_has_its_own_time() {
+fn a_task_moved_during_monitoring_gets_a_fresh_deadline() {
     let mut world = World::new();
     world.create(3, |s| {
         s.update = config(|c| {
@@ -325,13 +325,13 @@ fn a_task_that_moves_while_the_update_is_monitored_has_its_own_time() {
         s.progress_deadline = Some(30 * SECOND);
     });
     world.update(super::force);
-    world.pass(300 * SECOND);
+    world.advance(300 * SECOND);
     let node = world.live(1).node.clone().expect("placed");
     world.behaviours.insert("good", Behaviour::Hangs);
     world.node_state(node.as_str(), model::NodeState::Down);
-    world.pass(29 * SECOND);
+    world.advance(29 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
-    world.pass(SECOND);
+    world.advance(SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
 }
 
@@ -347,13 +347,13 @@ fn the_deadline_message_names_the_health_check_and_the_state_once() {
         id: id.clone(),
         status: TaskStatus::new(TaskState::Starting, world.now, &format!("starting: {why}")),
     }]);
-    world.pass(61 * SECOND);
+    world.advance(61 * SECOND);
     let expected = format!("no progress for 1m0s: task {id} is STARTING ({why})");
     assert_eq!(world.status().message, expected);
 }
 
 #[test]
-fn a_rollback_is_monitored_as_its_own_configuration_says() {
+fn a_rollback_uses_its_own_monitor_period() {
     for (after, state) in [
         (39, UpdateState::RollbackPaused),
         (41, UpdateState::RollbackCompleted),
@@ -364,11 +364,11 @@ fn a_rollback_is_monitored_as_its_own_configuration_says() {
             s.rollback = config(|c| c.monitor = Some(40 * SECOND));
         });
         world.update(|s| image(s, "other"));
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         world.roll_back();
-        world.pass(after * SECOND);
+        world.advance(after * SECOND);
         world.end(1, TaskState::Failed);
-        world.pass(600 * SECOND);
+        world.advance(600 * SECOND);
         assert_eq!(world.update_state(), Some(state), "{after}");
     }
 }
@@ -379,14 +379,14 @@ fn a_rollback_in_the_middle_touches_only_what_was_updated() {
     world.create(4, |s| s.update = config(|c| c.delay = 60 * SECOND));
     let before = world.ids();
     world.update(|s| image(s, "other"));
-    world.pass(61 * SECOND);
+    world.advance(61 * SECOND);
     world.roll_back();
-    world.pass(600 * SECOND);
+    world.advance(600 * SECOND);
     let kept = before.iter().filter(|id| world.ids().contains(id)).count();
     assert_eq!(
         kept,
         2,
-        "two were replaced, there and back: {}",
+        "two were updated and rolled back: {}",
         world.show()
     );
     assert_eq!(world.status().total_slots, 2);
@@ -401,7 +401,7 @@ fn a_slot_that_ended_permanently_under_the_failed_spec_rolls_back_too() {
         s.update = config(|c| c.failure_action = FailureAction::Rollback);
     });
     world.update(|s| image(s, "bad"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::RollbackCompleted), 1),
@@ -419,10 +419,10 @@ fn a_failed_update_reports_the_error_of_its_task() {
         image(&mut spec, "bad");
         spec
     });
-    let mut said = String::new();
-    while !said.starts_with("update rolled back") {
-        assert!(world.decide() | world.obey(), "{}", world.show());
-        said = world.status().message.clone();
+    let mut status_message = String::new();
+    while !status_message.starts_with("update rolled back") {
+        assert!(world.decide() | world.run_agents(), "{}", world.show());
+        status_message = world.status().message.clone();
     }
-    assert!(said.ends_with(": exit 1"), "{said}");
+    assert!(status_message.ends_with(": exit 1"), "{status_message}");
 }

@@ -25,9 +25,9 @@ fn force_replaces_every_task_and_nothing_else_does() {
     assert_eq!(
         world.update_state(),
         Some(UpdateState::Updating),
-        "it is still being watched"
+        "the update is still monitored"
     );
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
 
@@ -60,7 +60,7 @@ fn stop_first_takes_parallelism_slots_out_and_start_first_none() {
             "{}",
             world.show()
         );
-        world.pass(6 * SECOND);
+        world.advance(6 * SECOND);
         assert_eq!(
             (world.update_state(), world.running()),
             (Some(UpdateState::Completed), 6)
@@ -76,20 +76,20 @@ fn the_delay_applies_between_slots_and_survives_a_leader_change() {
     let replaced = |world: &World| world.ids().iter().filter(|id| !before.contains(id)).count();
     world.update(force);
     assert_eq!(replaced(&world), 1);
-    world.pass(9 * SECOND);
+    world.advance(9 * SECOND);
     world.change_leader();
     assert_eq!(replaced(&world), 1);
-    world.pass(SECOND);
+    world.advance(SECOND);
     assert_eq!(replaced(&world), 2);
-    world.pass(10 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(replaced(&world), 3);
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
-    world.pass(25 * SECOND);
+    world.advance(25 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
 
 #[test]
-fn a_bad_update_pauses_and_the_next_one_goes_on() {
+fn a_bad_update_pauses_and_the_next_one_completes() {
     let mut world = World::new();
     world.create(4, |_| {});
     world.update(|s| image(s, "bad"));
@@ -103,7 +103,7 @@ fn a_bad_update_pauses_and_the_next_one_goes_on() {
         status.message
     );
     assert_eq!(world.running(), 3, "only one slot was tried");
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         world.running(),
         3,
@@ -111,7 +111,7 @@ fn a_bad_update_pauses_and_the_next_one_goes_on() {
         world.show()
     );
     world.update(|s| image(s, "good"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 4)
@@ -126,7 +126,7 @@ fn a_bad_start_first_update_keeps_all_old_tasks() {
     });
     world.fewest_running = Some(usize::MAX);
     world.update(|s| image(s, "bad"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.fewest_running, Some(3));
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
 }
@@ -141,7 +141,7 @@ fn the_failure_ratio_and_continue() {
         });
     });
     world.update(|s| image(s, "bad"));
-    world.pass(30 * SECOND);
+    world.advance(30 * SECOND);
     let status = world.service().update_status.clone().expect("status");
     assert_eq!(
         (status.state, status.failures),
@@ -154,10 +154,10 @@ fn the_failure_ratio_and_continue() {
         s.update = config(|c| c.failure_action = FailureAction::Continue)
     });
     world.update(|s| image(s, "bad"));
-    world.pass(30 * SECOND);
+    world.advance(30 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
     world.behaviours.remove("bad");
-    world.pass(30 * SECOND);
+    world.advance(30 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 2)
@@ -173,7 +173,7 @@ fn an_update_in_the_middle_of_another_takes_over() {
         force(s);
         s.update = config(|c| c.parallelism = 0);
     });
-    world.pass(6 * SECOND);
+    world.advance(6 * SECOND);
     assert!(
         world
             .store
@@ -220,24 +220,24 @@ fn success_needs_a_running_task_of_the_new_spec_in_every_slot() {
         });
     });
     world.update(|s| image(s, "hung"));
-    world.pass(3600 * SECOND);
-    assert_eq!(world.running(), 2, "the old ones");
+    world.advance(3600 * SECOND);
+    assert_eq!(world.running(), 2, "the old tasks still run");
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
     world.behaviours.remove("hung");
     world.settle();
-    world.pass(6 * SECOND);
+    world.advance(6 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
     assert_eq!(world.ids().len(), 2);
 }
 
 #[test]
-fn slots_that_are_out_already_are_replaced_first() {
+fn slots_without_a_running_task_are_replaced_first() {
     let mut world = World::new();
     world.create(3, |s| restart(s, RestartCondition::Any, 0));
     world.end(3, TaskState::Failed);
     let kept = [world.live(1).id.clone(), world.live(2).id.clone()];
     world.update(|s| image(s, "hung"));
-    world.pass(30 * SECOND);
+    world.advance(30 * SECOND);
     assert!(
         kept.iter().all(|id| world.ids().contains(id)),
         "{}",
@@ -246,7 +246,7 @@ fn slots_that_are_out_already_are_replaced_first() {
 }
 
 #[test]
-fn a_start_first_update_that_may_not_be_tried_again_leaves_the_old_tasks() {
+fn a_failed_start_first_update_without_restarts_keeps_the_old_tasks() {
     let mut world = World::new();
     world.create(2, |s| {
         restart(s, RestartCondition::None, 0);
@@ -257,13 +257,13 @@ fn a_start_first_update_that_may_not_be_tried_again_leaves_the_old_tasks() {
     });
     let old = world.ids();
     world.update(|s| image(s, "bad"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.ids(), old, "{}", world.show());
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
 
 #[test]
-fn an_update_that_goes_on_after_failures_does_not_try_without_end_at_once() {
+fn an_update_that_continues_after_failures_backs_off() {
     let mut world = World::new();
     world.create(1, |s| {
         s.update = config(|c| {
@@ -280,7 +280,7 @@ fn an_update_that_goes_on_after_failures_does_not_try_without_end_at_once() {
             .start_after
             .map_or(0, |at| at.since(world.now).as_secs());
         waits.push(wait);
-        world.pass(Duration::from_secs(wait));
+        world.advance(Duration::from_secs(wait));
     }
     assert_eq!(waits, [5, 5, 5, 10, 20, 40]);
 }
@@ -312,16 +312,16 @@ fn marked_tasks_are_replaced_without_an_update_status() {
                 c.delay = 10 * SECOND;
             });
         });
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         let before = world.ids();
         world.fewest_running = Some(usize::MAX);
         let marked = mark(&mut world, &[2, 3], ReplaceReason::Restart);
         let left = |world: &World| world.ids().iter().filter(|id| before.contains(id)).count();
         assert_eq!(left(&world), 3, "one at a time: {}", world.show());
         world.change_leader();
-        world.pass(9 * SECOND);
+        world.advance(9 * SECOND);
         assert_eq!(left(&world), 3);
-        world.pass(SECOND);
+        world.advance(SECOND);
         assert_eq!(left(&world), 2);
         assert!(marked.iter().all(|id| !world.ids().contains(id)));
         assert_eq!(
@@ -338,7 +338,7 @@ fn a_paused_update_does_not_stop_a_replacement() {
     world.update(|s| image(s, "bad"));
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
     world.behaviours.remove("bad");
-    world.pass(20 * SECOND);
+    world.advance(20 * SECOND);
     let marked = mark(&mut world, &[3], ReplaceReason::Restart);
     assert!(!world.ids().contains(&marked[0]), "{}", world.show());
     assert_eq!(world.running(), 3);
@@ -356,13 +356,13 @@ fn failures_of_replacements_do_not_count_against_an_update() {
     world.create(2, |_| {});
     world.behaviours.insert("good", Behaviour::Fails);
     mark(&mut world, &[1], ReplaceReason::Restart);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), None);
     assert!(world.store.tasks().all(|t| !t.failure_counted));
 }
 
 #[test]
-fn a_restart_by_hand_does_not_wait_for_the_backoff_and_a_rebalance_does() {
+fn a_manual_restart_skips_the_backoff_and_a_rebalance_does_not() {
     for (reason, state) in [
         (ReplaceReason::Restart, "running"),
         (ReplaceReason::Rebalance, "ready"),
@@ -371,7 +371,7 @@ fn a_restart_by_hand_does_not_wait_for_the_backoff_and_a_rebalance_does() {
         world.create(1, |_| {});
         for _ in 0..6 {
             world.end(1, TaskState::Failed);
-            world.pass(if world.live(1).restarts.len() < 6 {
+            world.advance(if world.live(1).restarts.len() < 6 {
                 60 * SECOND
             } else {
                 SECOND
@@ -383,7 +383,7 @@ fn a_restart_by_hand_does_not_wait_for_the_backoff_and_a_rebalance_does() {
 }
 
 #[test]
-fn a_change_of_the_order_in_the_middle_counts_the_slot_that_it_stops() {
+fn switching_to_stop_first_during_an_update_respects_parallelism() {
     let mut world = World::new();
     world.create(3, |s| {
         s.update = config(|c| {
@@ -395,12 +395,12 @@ fn a_change_of_the_order_in_the_middle_counts_the_slot_that_it_stops() {
     assert_eq!(world.ids().len(), 6, "old and new in every slot");
     world.fewest_running = Some(usize::MAX);
     world.update(|s| s.update = config(|c| c.parallelism = 1));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.fewest_running, Some(2), "{}", world.show());
 }
 
 #[test]
-fn updates_into_updates_leave_at_most_two_tasks_in_a_slot() {
+fn overlapping_updates_leave_at_most_two_tasks_in_a_slot() {
     let mut world = World::new();
     world.create(2, |s| {
         s.update = config(|c| {
@@ -417,7 +417,7 @@ fn updates_into_updates_leave_at_most_two_tasks_in_a_slot() {
         assert_eq!(world.running(), 2);
     }
     world.update(|s| image(s, "good"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!((world.ids().len(), world.running()), (2, 2));
 }
 
@@ -431,17 +431,17 @@ fn age_is_by_log_index_and_not_by_the_leaders_clock() {
     world.update(force);
     world.end(1, TaskState::Failed);
     world.change_leader();
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         world.ids().len(),
         0,
-        "the youngest one ended for good: {}",
+        "the newest task ended permanently: {}",
         world.show()
     );
 }
 
 #[test]
-fn a_change_of_constraints_rolls() {
+fn a_constraint_change_is_a_rolling_update() {
     let mut world = World::new();
     world.create(6, |_| {});
     world.fewest_running = Some(usize::MAX);
@@ -450,7 +450,7 @@ fn a_change_of_constraints_rolls() {
     assert_eq!(
         world.fewest_running,
         Some(5),
-        "one at a time, as the service says"
+        "one at a time, as configured"
     );
     assert_eq!(world.store.tasks_on_node(&NodeId::from("n1")).count(), 2);
 }
@@ -461,7 +461,7 @@ fn scaling_in_the_middle_keeps_the_update_going() {
     world.create(3, |s| s.update = config(|c| c.delay = 10 * SECOND));
     world.update(force);
     world.update(|s| s.mode = Mode::Replicated { replicas: Some(5) });
-    world.pass(90 * SECOND);
+    world.advance(90 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 5)
@@ -484,7 +484,7 @@ fn a_task_that_hangs_can_be_restarted_by_hand() {
 }
 
 #[test]
-fn a_slot_that_is_out_for_another_reason_counts() {
+fn an_unrelated_failed_slot_counts_against_parallelism() {
     let mut world = World::new();
     world.create(3, |_| {});
     let marked = mark(&mut world, &[1], ReplaceReason::Restart);
@@ -493,10 +493,10 @@ fn a_slot_that_is_out_for_another_reason_counts() {
     let marked = mark(&mut world, &[2], ReplaceReason::Restart);
     assert!(
         world.ids().contains(&marked[0]),
-        "slot 1 is out: {}",
+        "slot 1 is out of service: {}",
         world.show()
     );
-    world.pass(5 * SECOND);
+    world.advance(5 * SECOND);
     assert!(!world.ids().contains(&marked[0]), "{}", world.show());
 }
 
@@ -506,12 +506,16 @@ fn failures_before_an_update_do_not_count_against_it() {
     world.create(3, |_| {});
     world.update(|s| constraints(s, &["engine.labels.x!=1"]));
     world.end(1, TaskState::Failed);
-    world.pass(5 * SECOND);
-    assert_eq!(world.update_state(), None, "all suit");
+    world.advance(5 * SECOND);
+    assert_eq!(
+        world.update_state(),
+        None,
+        "all nodes satisfy the constraint"
+    );
     world.end(1, TaskState::Failed);
     let node = world.live(2).node.clone().expect("placed");
     world.describe(node.as_str(), "x=1");
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 3)
@@ -524,7 +528,7 @@ fn a_permanently_ended_task_is_replaced_by_the_next_update() {
         let mut world = World::new();
         world.create(replicas, |s| restart(s, RestartCondition::None, 0));
         world.end(1, TaskState::Failed);
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         world.update(|s| {
             s.labels.insert("a".into(), "b".into());
         });
@@ -535,7 +539,7 @@ fn a_permanently_ended_task_is_replaced_by_the_next_update() {
             (status.state, status.total_slots),
             (UpdateState::Updating, replicas)
         );
-        world.pass(5 * SECOND);
+        world.advance(5 * SECOND);
         assert_eq!(
             (world.update_state(), world.running() as u64),
             (Some(UpdateState::Completed), replicas),
@@ -552,7 +556,7 @@ fn replacing_a_permanently_ended_task_can_fail_the_update() {
     world.end(1, TaskState::Complete);
     world.update(|s| image(s, "bad"));
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("1:complete(shutdown),failed(shutdown)");
 }
 
@@ -563,10 +567,10 @@ fn a_task_that_ends_permanently_during_a_pause_waits_for_the_next_update() {
     world.update(|s| image(s, "bad"));
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
     world.end(3, TaskState::Failed);
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     world.check("1:shutdown,failed(shutdown) 2:running 3:failed(shutdown)");
     world.update(|s| image(s, "other"));
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 3),
@@ -590,7 +594,7 @@ fn permanently_ended_slots_are_replaced_within_the_parallelism() {
     }
     world.update(force);
     assert_eq!(world.running(), 2, "{}", world.show());
-    world.pass(10 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(world.running(), 4, "{}", world.show());
 }
 
@@ -606,9 +610,9 @@ fn failures_count_until_the_end_of_the_monitoring_time() {
             s.update = config(|c| c.monitor = Some(monitor * SECOND))
         });
         world.update(force);
-        world.pass(after * SECOND);
+        world.advance(after * SECOND);
         world.end(1, TaskState::Failed);
-        world.pass(60 * SECOND);
+        world.advance(60 * SECOND);
         assert_eq!(world.update_state(), Some(state), "{monitor} {after}");
     }
 }
@@ -618,23 +622,23 @@ fn a_delay_longer_than_the_monitoring_time_is_monitored() {
     let mut world = World::new();
     world.create(1, |s| s.update = config(|c| c.delay = 30 * SECOND));
     world.update(force);
-    world.pass(30 * SECOND);
+    world.advance(30 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
-    world.pass(31 * SECOND);
+    world.advance(31 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
 
 #[test]
-fn any_write_of_a_paused_service_takes_the_update_up_again() {
+fn any_service_write_resumes_a_paused_update() {
     let mut world = World::new();
     world.create(3, |_| {});
     world.update(|s| image(s, "bad"));
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
     world.behaviours.remove("bad");
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
     world.update(|s| s.mode = Mode::Replicated { replicas: Some(4) });
-    world.pass(60 * SECOND);
+    world.advance(60 * SECOND);
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::Completed), 4)
@@ -655,6 +659,6 @@ fn scaling_down_in_the_middle_removes_what_does_not_run() {
         .store
         .tasks()
         .filter(|t| t.is_wanted() && t.status.state == TaskState::Running);
-    assert_eq!(old.count(), 2, "the update goes on: {}", world.show());
+    assert_eq!(old.count(), 2, "the update continues: {}", world.show());
     assert_eq!(world.ids().len(), 3, "{}", world.show());
 }

@@ -13,7 +13,7 @@ impl IdSource for NoIds {
 }
 
 #[test]
-fn each_service_has_its_own_time() {
+fn each_service_has_its_own_wake_up_time() {
     let mut world = World::new();
     for name in ["a", "b", "s"] {
         world.create_as(name, Mode::Replicated { replicas: Some(1) }, |s| {
@@ -48,7 +48,7 @@ fn each_service_has_its_own_time() {
 }
 
 #[test]
-fn a_node_concerns_the_services_on_it_and_all_global_ones() {
+fn a_dirty_node_marks_its_services_and_all_global_ones() {
     let mut world = World::with_nodes(&["n1"]);
     world.create_as("here", Mode::Replicated { replicas: Some(1) }, |_| {});
     world.join("n2");
@@ -69,11 +69,11 @@ fn a_node_concerns_the_services_on_it_and_all_global_ones() {
     };
     assert_eq!(concerned("n1"), "g here j");
     assert_eq!(concerned("n2"), "g j there");
-    assert_eq!(concerned("n9"), "g j", "one that is new, or gone");
+    assert_eq!(concerned("n9"), "g j", "a new or removed node");
 }
 
 #[test]
-fn a_full_decision_names_what_it_left_out() {
+fn a_full_decision_lists_the_postponed_services() {
     let mut world = World::new();
     for name in ["a", "b", "c"] {
         world.create_as(name, Mode::Replicated { replicas: Some(2) }, |_| {});

@@ -1,7 +1,7 @@
 //! The scenarios' cluster. Its input (`n4 disk=ssd mem:8`) and output (`1:failed(shutdown),running`) are text.
 
 use super::invariants::Invariants;
-use crate::suits::Needs;
+use crate::suits::NodeRequirements;
 use crate::{Context, Decision, Limits, reconcile};
 use model::change::Proposal;
 use model::node::{DrainConfig, NodeDescription, NodeSpec, NodeStatus};
@@ -63,9 +63,9 @@ pub(super) struct World {
     pub(super) silent: Vec<NodeId>,
     /// Behaviour by image. Tasks of other images just run.
     pub(super) behaviours: BTreeMap<&'static str, Behaviour>,
-    /// Fewest running tasks seen after any commit, once armed.
+    /// The fewest running tasks after any commit. Tracked only while it is `Some`.
     pub(super) fewest_running: Option<usize>,
-    /// Most slots with two wanted tasks, or none that runs, seen after any commit, once armed.
+    /// The most slots with a wanted task that does not run, after any commit. Tracked only while it is `Some`.
     pub(super) most_moving: Option<usize>,
     pub(super) invariants: Invariants,
 }
@@ -152,7 +152,7 @@ impl World {
         let decision = reconcile(&mut ctx, &self.store, dirty);
         assert_eq!(decision.wake_at, decision.wake.values().min().copied());
         if let Some(at) = decision.wake_at {
-            assert!(at > self.now, "asks to be woken in the past");
+            assert!(at > self.now, "the wake-up time is in the past");
         }
         decision
     }
@@ -191,12 +191,12 @@ impl World {
     }
 
     /// Acts as allocator, scheduler and agents: places tasks and moves them towards their desired state.
-    pub(super) fn obey(&mut self) -> bool {
-        self.obey_for(|_| true)
+    pub(super) fn run_agents(&mut self) -> bool {
+        self.run_agents_for(|_| true)
     }
 
     /// As [`World::obey`], for some tasks.
-    pub(super) fn obey_for(&mut self, mut chosen: impl FnMut(&Task) -> bool) -> bool {
+    pub(super) fn run_agents_for(&mut self, mut chosen: impl FnMut(&Task) -> bool) -> bool {
         let tasks: Vec<Arc<Task>> = self.store.tasks().cloned().collect();
         let mut any = false;
         for task in tasks.into_iter().filter(|task| chosen(task)) {
@@ -258,7 +258,7 @@ impl World {
 
     /// Assigns the task to the least loaded suitable node.
     fn place(&self, task: &Task) -> Option<Change> {
-        let needs = Needs::of(&task.spec);
+        let needs = NodeRequirements::of(&task.spec);
         let asked = task.spec.reservations();
         let claim = |node: &Node| {
             let free = self
@@ -304,10 +304,10 @@ impl World {
     pub(super) fn settle(&mut self) {
         for _ in 0..ROUNDS {
             let decided = self.decide();
-            let obeyed = self.obey();
-            if !decided && !obeyed {
+            let agents_acted = self.run_agents();
+            if !decided && !agents_acted {
                 let more = self.reconcile(&Dirty::everything()).changes;
-                assert!(more.is_empty(), "the hints do not cover {more:#?}");
+                assert!(more.is_empty(), "the dirty set missed {more:#?}");
                 return;
             }
         }
@@ -324,7 +324,7 @@ impl World {
 
     /// Advances the clock by `duration`, and reconciles each service at its wake-up times.
     #[track_caller]
-    pub(super) fn pass(&mut self, duration: Duration) {
+    pub(super) fn advance(&mut self, duration: Duration) {
         let until = self.now + duration;
         while let Some(at) = self.due.values().min().copied().filter(|at| *at <= until) {
             self.now = at.max(self.now);
@@ -521,12 +521,12 @@ impl World {
     pub(super) fn roll_back(&mut self) {
         let service = self.service().clone();
         let previous = service.previous_spec.clone().expect("a previous spec");
-        self.go_back(&service, previous);
+        self.write_rollback(&service, previous);
         self.settle();
     }
 
     #[track_caller]
-    pub(super) fn go_back(&mut self, service: &Service, spec: Arc<ServiceSpec>) {
+    pub(super) fn write_rollback(&mut self, service: &Service, spec: Arc<ServiceSpec>) {
         let status = UpdateStatus {
             state: UpdateState::RollbackStarted,
             started_at: Some(self.now),

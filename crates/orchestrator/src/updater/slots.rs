@@ -80,7 +80,7 @@ fn running_predecessor<'m>(members: &'m [Member], new: &Member) -> Option<&'m Me
 }
 
 /// The task that should keep running until its successor has the image. Older managers do not support predecessors.
-fn worth_keeping(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
+fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
     let keeps = |m: &Member| m.is_wanted() && m.is_running() && m.dirty;
     let known = plan.view.format() >= FORMAT_WITH_CLAIMS;
     members.iter().position(keeps).filter(|_| known)
@@ -146,7 +146,7 @@ pub(super) fn replace(
             continue;
         }
         match members.iter().position(|m| m.is_wanted() && !m.is_stale()) {
-            None => match worth_keeping(plan, members).filter(|_| takes_out) {
+            None => match predecessor_to_keep(plan, members).filter(|_| takes_out) {
                 Some(old) => {
                     prepare_successor(ctx, plan, slot, old);
                     busy += u64::from(!is_counted);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The outcome for this decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Watch {
+pub(crate) enum MonitorOutcome {
     /// The service keeps its spec.
     Continues,
     /// The service is rolled back, so nothing more is decided for its current spec.
@@ -19,9 +19,9 @@ pub(crate) enum Watch {
 
 /// Counts the running update's tasks that ended too early, records its progress, and fails it if there are too many
 /// failures or no progress.
-pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> Watch {
+pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> MonitorOutcome {
     let Some(mut status) = plan.status().filter(|s| s.state.is_under_way()).cloned() else {
-        return Watch::Continues;
+        return MonitorOutcome::Continues;
     };
     let config = config(plan);
     if status.progressed_at.is_none() {
@@ -42,7 +42,7 @@ pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> Watch 
         return fail(ctx, plan, &config, status, cause);
     }
     plan.set_status(status);
-    Watch::Continues
+    MonitorOutcome::Continues
 }
 
 /// The tasks that were created from the current spec.
@@ -223,7 +223,7 @@ fn fail(
     config: &UpdateConfig,
     mut status: UpdateStatus,
     cause: Cause,
-) -> Watch {
+) -> MonitorOutcome {
     let is_rollback = status.state == UpdateState::RollbackStarted;
     let rolls_back = config.failure_action == FailureAction::Rollback && !is_rollback;
     let target = fallback::of(plan.service).filter(|_| rolls_back);
@@ -245,7 +245,7 @@ fn fail(
             cause: RevisionCause::FailedUpdate,
             status: Some(status),
         });
-        return Watch::RollsBack;
+        return MonitorOutcome::RollsBack;
     }
     (status.state, status.message) = if is_rollback {
         let message = cause.message("rollback paused");
@@ -258,5 +258,5 @@ fn fail(
     }
     status.completed_at = Some(ctx.now);
     plan.set_status(status);
-    Watch::Continues
+    MonitorOutcome::Continues
 }
