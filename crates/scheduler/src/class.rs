@@ -22,16 +22,16 @@ pub(crate) struct ClassPosition {
 
 /// What the nodes of a class share, besides role, platform and policy.
 #[derive(Clone, Debug)]
-pub(crate) struct Traits {
+pub(crate) struct ClassTraits {
     /// The kinds of generic resources.
     pub(crate) kinds: Vec<String>,
     /// The values of the labels that services refer to, in the order of the index's keys.
     pub(crate) labels: Vec<String>,
 }
 
-impl Traits {
-    fn of(node: &Node, keys: &[LabelKey]) -> Traits {
-        Traits {
+impl ClassTraits {
+    fn of(node: &Node, keys: &[LabelKey]) -> ClassTraits {
+        ClassTraits {
             kinds: kinds(node).into_iter().map(str::to_owned).collect(),
             labels: keys.iter().map(|key| key.value(node).into()).collect(),
         }
@@ -75,7 +75,7 @@ pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
 /// A non-empty class of nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Class {
-    pub(crate) traits: Traits,
+    pub(crate) traits: ClassTraits,
     /// The output of [`write_traits`].
     text: String,
     /// The nodes that accept tasks.
@@ -135,7 +135,7 @@ impl Classes {
     pub(crate) fn class_for(&mut self, node: &Node, keys: &[LabelKey], text: &str) -> ClassNo {
         match self.by_traits.get(text) {
             Some(no) => *no,
-            None => self.begin(Traits::of(node, keys), text),
+            None => self.begin(ClassTraits::of(node, keys), text),
         }
     }
 
@@ -190,7 +190,7 @@ impl Classes {
         self.generation += 1;
     }
 
-    fn begin(&mut self, traits: Traits, text: &str) -> ClassNo {
+    fn begin(&mut self, traits: ClassTraits, text: &str) -> ClassNo {
         let no = self.free.pop().unwrap_or_else(|| {
             self.all.push(None);
             self.firsts.push(None);

@@ -1,7 +1,7 @@
 //! Explains why no node was found, with Docker's messages.
 
 use crate::class::HostNo;
-use crate::filter::{Demand, Filter, Lack, Seen};
+use crate::filter::{Demand, Filter, NodeWithUsage, UnmetRequirement};
 use crate::index::Index;
 use model::NodeId;
 use model::task::{GenericValue, Platform, Resources};
@@ -14,11 +14,11 @@ use store::Store;
 pub(crate) struct Tally<'a> {
     refused: [u64; Filter::ALL.len()],
     /// Each unmet requirement, and the number of nodes that it excluded.
-    lacks: Vec<(Lack<'a>, u64)>,
+    lacks: Vec<(UnmetRequirement<'a>, u64)>,
 }
 
 impl<'a> Tally<'a> {
-    pub(crate) fn add(&mut self, filter: Filter, demand: &'a Demand<'_>, seen: &Seen<'_>) {
+    pub(crate) fn add(&mut self, filter: Filter, demand: &'a Demand<'_>, seen: &NodeWithUsage<'_>) {
         self.refused[filter as usize] += 1;
         for lack in demand.lacks(filter, seen) {
             match self.lacks.iter_mut().find(|(known, _)| *known == lack) {
@@ -40,7 +40,10 @@ impl<'a> Tally<'a> {
         if counts.is_empty() {
             return "no suitable node".into();
         }
-        let pieces: Vec<String> = counts.into_iter().map(|(f, n)| piece(f, n)).collect();
+        let pieces: Vec<String> = counts
+            .into_iter()
+            .map(|(f, n)| describe_rejections(f, n))
+            .collect();
         format!(
             "no suitable node ({}){}",
             pieces.join("; "),
@@ -50,7 +53,7 @@ impl<'a> Tally<'a> {
 }
 
 /// `: needs node.labels.disk==ssd, 512MiB of memory`.
-fn needs(lacks: &[(Lack<'_>, u64)]) -> String {
+fn needs(lacks: &[(UnmetRequirement<'_>, u64)]) -> String {
     let lacks = lacks.iter();
     let mut lacks: Vec<(Reverse<u64>, String)> = lacks
         .map(|(what, count)| (Reverse(*count), lack(what)))
@@ -63,17 +66,17 @@ fn needs(lacks: &[(Lack<'_>, u64)]) -> String {
     }
 }
 
-fn lack(lack: &Lack<'_>) -> String {
+fn lack(lack: &UnmetRequirement<'_>) -> String {
     match lack {
-        Lack::Constraint(constraint) => constraint.to_string(),
-        Lack::Cpus(1_000_000_000) => "1 CPU".into(),
-        Lack::Cpus(nanos) => format!("{} CPUs", *nanos as f64 / 1e9),
-        Lack::Memory(bytes) => format!("{} of memory", size(*bytes)),
-        Lack::Generic(asked) => match &asked.value {
+        UnmetRequirement::Constraint(constraint) => constraint.to_string(),
+        UnmetRequirement::Cpus(1_000_000_000) => "1 CPU".into(),
+        UnmetRequirement::Cpus(nanos) => format!("{} CPUs", *nanos as f64 / 1e9),
+        UnmetRequirement::Memory(bytes) => format!("{} of memory", size(*bytes)),
+        UnmetRequirement::Generic(asked) => match &asked.value {
             GenericValue::Discrete(count) => format!("{}={count}", asked.kind),
             GenericValue::Named(name) => format!("{}={name}", asked.kind),
         },
-        Lack::Platform(Platform { architecture, os }) => {
+        UnmetRequirement::Platform(Platform { architecture, os }) => {
             let parts = [os.as_str(), architecture.as_str()];
             let parts = parts.into_iter().filter(|part| !part.is_empty());
             parts.collect::<Vec<_>>().join("/")
@@ -94,14 +97,14 @@ fn size(bytes: i64) -> String {
 }
 
 /// Explains why the only node that a task can run on rejects it.
-pub(crate) fn refusal(filter: Filter, demand: &Demand<'_>, seen: &Seen<'_>) -> String {
+pub(crate) fn refusal(filter: Filter, demand: &Demand<'_>, seen: &NodeWithUsage<'_>) -> String {
     let lacks = demand.lacks(filter, seen).into_iter();
-    let lacks: Vec<(Lack<'_>, u64)> = lacks.map(|lack| (lack, 1)).collect();
-    piece(filter, 1) + &needs(&lacks)
+    let lacks: Vec<(UnmetRequirement<'_>, u64)> = lacks.map(|lack| (lack, 1)).collect();
+    describe_rejections(filter, 1) + &needs(&lacks)
 }
 
 /// Describes how many nodes a filter rejected. This is the whole message for a task that is bound to one node.
-pub(crate) fn piece(filter: Filter, count: u64) -> String {
+pub(crate) fn describe_rejections(filter: Filter, count: u64) -> String {
     let nodes = if count == 1 {
         "1 node".into()
     } else {
@@ -123,7 +126,7 @@ pub(crate) fn piece(filter: Filter, count: u64) -> String {
 /// repeatedly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reasons {
-    cached: BTreeMap<Question, String>,
+    cached: BTreeMap<DemandKey, String>,
     /// The journal's capacity counter at the time the explanations were computed.
     room: u64,
 }
@@ -133,12 +136,12 @@ const MAX_REASONS: usize = 16_384;
 
 /// The parts of a demand that matter while no node changes: the number of its placement rules, CPUs, memory and
 /// generic resources.
-type Question = (u64, i64, i64, Vec<(String, Amount)>);
+type DemandKey = (u64, i64, i64, Vec<(String, Amount)>);
 
 /// The requested amount of a generic resource: a count, or a name.
 type Amount = (i64, Option<String>);
 
-fn question(demand: &Demand<'_>) -> Question {
+fn demand_key(demand: &Demand<'_>) -> DemandKey {
     let generic = demand.generic.iter().map(|asked| {
         let amount = match &asked.value {
             GenericValue::Discrete(count) => (*count, None),
@@ -169,7 +172,7 @@ impl Reasons {
         if self.cached.is_empty() || !is_general(demand) {
             return None;
         }
-        self.cached.get(&question(demand)).map(String::as_str)
+        self.cached.get(&demand_key(demand)).map(String::as_str)
     }
 
     /// Explains why no node accepts `demand`. `of_service` gives the service's active tasks on each node.
@@ -185,7 +188,7 @@ impl Reasons {
         }
         let text = tally(view, index, demand, of_service).explain();
         if is_general(demand) && self.cached.len() < MAX_REASONS {
-            self.cached.insert(question(demand), text.clone());
+            self.cached.insert(demand_key(demand), text.clone());
         }
         text
     }
@@ -199,7 +202,7 @@ fn tally<'a>(
 ) -> Tally<'a> {
     let mut tally = Tally::default();
     for (no, host) in index.hosts() {
-        let seen = Seen {
+        let seen = NodeWithUsage {
             node: &host.node,
             reserved: host.usage.reserved,
             generic: index.generic_use(view, no),

@@ -61,7 +61,7 @@ pub(crate) struct PlacementRules {
     /// `None` if the constraints cannot be parsed, in which case no node satisfies them.
     constraints: Option<Constraints>,
     /// The labels to spread over, outermost first.
-    pub(crate) preferred: Vec<LabelKey>,
+    pub(crate) spread_keys: Vec<LabelKey>,
     /// The labels that the constraints refer to.
     labels: Vec<LabelKey>,
 }
@@ -84,10 +84,10 @@ impl PlacementRules {
         PlacementRules {
             number,
             labels: shared
-                .filter_map(|c| LabelKey::of_constraint(c.key()))
+                .filter_map(|c| LabelKey::from_constraint(c.key()))
                 .collect(),
             constraints,
-            preferred: LabelKey::preferred(placement),
+            spread_keys: LabelKey::spread_keys(placement),
         }
     }
 
@@ -97,7 +97,7 @@ impl PlacementRules {
 
     /// All labels in the constraints and preferences.
     pub(crate) fn labels(&self) -> impl Iterator<Item = &LabelKey> + Clone {
-        self.labels.iter().chain(&self.preferred)
+        self.labels.iter().chain(&self.spread_keys)
     }
 }
 
@@ -111,7 +111,7 @@ struct Constraints {
 }
 
 /// A node with its current usage.
-pub(crate) struct Seen<'a> {
+pub(crate) struct NodeWithUsage<'a> {
     pub(crate) node: &'a Node,
     pub(crate) reserved: Resources,
     pub(crate) generic: Option<&'a GenericUse>,
@@ -152,13 +152,13 @@ impl<'a> Demand<'a> {
     }
 
     /// The first filter that rejects the node, if any.
-    pub(crate) fn refused_by(&self, seen: &Seen<'_>) -> Option<Filter> {
+    pub(crate) fn refused_by(&self, seen: &NodeWithUsage<'_>) -> Option<Filter> {
         Filter::ALL
             .into_iter()
             .find(|filter| !self.passes(*filter, seen))
     }
 
-    fn passes(&self, filter: Filter, seen: &Seen<'_>) -> bool {
+    fn passes(&self, filter: Filter, seen: &NodeWithUsage<'_>) -> bool {
         let node = seen.node;
         match filter {
             Filter::Ready => takes_tasks(node),
@@ -178,13 +178,17 @@ impl<'a> Demand<'a> {
     }
 
     /// The requirements that a node rejected by `filter` does not meet.
-    pub(crate) fn lacks(&self, filter: Filter, seen: &Seen<'_>) -> Vec<Lack<'_>> {
+    pub(crate) fn lacks(
+        &self,
+        filter: Filter,
+        seen: &NodeWithUsage<'_>,
+    ) -> Vec<UnmetRequirement<'_>> {
         match filter {
             Filter::Constraint => {
                 let all = self.rules.constraints.iter();
                 let all = all.flat_map(|c| c.shared.iter().chain(&c.own));
                 let unmet = all.filter(|constraint| !constraint.matches(seen.node));
-                unmet.map(Lack::Constraint).collect()
+                unmet.map(UnmetRequirement::Constraint).collect()
             }
             Filter::Resources => {
                 let Resources {
@@ -200,8 +204,8 @@ impl<'a> Demand<'a> {
                     nano_cpus: 0,
                     ..self.asked
                 };
-                let cpus = (!fits(cpus)).then_some(Lack::Cpus(nano_cpus));
-                let memory = (!fits(memory)).then_some(Lack::Memory(memory_bytes));
+                let cpus = (!fits(cpus)).then_some(UnmetRequirement::Cpus(nano_cpus));
+                let memory = (!fits(memory)).then_some(UnmetRequirement::Memory(memory_bytes));
                 let gets = |asked: &GenericResource| {
                     let asked = std::slice::from_ref(asked);
                     match seen.generic {
@@ -210,10 +214,14 @@ impl<'a> Demand<'a> {
                     }
                 };
                 let generic = self.generic.iter().filter(|asked| !gets(asked));
-                let generic = generic.map(Lack::Generic);
+                let generic = generic.map(UnmetRequirement::Generic);
                 cpus.into_iter().chain(memory).chain(generic).collect()
             }
-            Filter::Platform => self.platforms.iter().map(Lack::Platform).collect(),
+            Filter::Platform => self
+                .platforms
+                .iter()
+                .map(UnmetRequirement::Platform)
+                .collect(),
             Filter::Ready
             | Filter::Version
             | Filter::Policy
@@ -222,7 +230,7 @@ impl<'a> Demand<'a> {
         }
     }
 
-    fn gets_generic(&self, seen: &Seen<'_>) -> bool {
+    fn gets_generic(&self, seen: &NodeWithUsage<'_>) -> bool {
         self.generic.is_empty() || self.claim(seen.node, seen.generic).is_some()
     }
 
@@ -273,7 +281,7 @@ impl<'a> Demand<'a> {
         ]
         .into_iter()
         .all(|filter| {
-            let seen = Seen {
+            let seen = NodeWithUsage {
                 node,
                 reserved: Resources::default(),
                 generic: None,
@@ -301,8 +309,8 @@ impl<'a> Demand<'a> {
     }
 
     /// The labels to spread over, outermost first.
-    pub(crate) fn preferred(&self) -> &[LabelKey] {
-        &self.rules.preferred
+    pub(crate) fn spread_keys(&self) -> &[LabelKey] {
+        &self.rules.spread_keys
     }
 
     /// The labels that must have a specific value, in lower case.
@@ -313,7 +321,7 @@ impl<'a> Demand<'a> {
             .as_ref()
             .map_or(&[][..], |c| &c.shared);
         shared.iter().filter_map(|c| {
-            let key = LabelKey::of_constraint(c.key())?;
+            let key = LabelKey::from_constraint(c.key())?;
             Some((key, c.wanted()?.to_ascii_lowercase()))
         })
     }
@@ -342,7 +350,7 @@ impl<'a> Demand<'a> {
 
 /// A requirement that a node does not meet.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Lack<'a> {
+pub(crate) enum UnmetRequirement<'a> {
     Constraint(&'a Constraint),
     /// Billionths of a CPU.
     Cpus(i64),

@@ -290,7 +290,7 @@ impl Index {
     }
 
     /// Builds the index of host names, unless it exists.
-    fn know_names(&mut self) {
+    fn index_host_names(&mut self) {
         if self.by_name.is_some() {
             return;
         }
@@ -438,7 +438,7 @@ impl Index {
     /// needs.
     pub(crate) fn shape(&mut self, demand: &Demand<'_>) -> Arc<Shape> {
         if let Some(Named::Host(_)) = demand.names_node() {
-            self.know_names();
+            self.index_host_names();
         }
         if self.shapes_of != self.classes.generation() || self.shapes.len() >= MAX_SHAPES {
             self.shapes.clear();
@@ -454,7 +454,7 @@ impl Index {
     }
 
     fn make_shape(&self, demand: &Demand<'_>) -> Shape {
-        let labels = self.positions(demand.preferred());
+        let labels = self.positions(demand.spread_keys());
         let classes = self.classes_for(demand).into_iter();
         let classes = classes.filter_map(|no| {
             let class = self.classes.get(no)?;

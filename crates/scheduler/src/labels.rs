@@ -6,7 +6,7 @@ use model::task::Placement;
 /// A node label or an engine label.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LabelKey {
-    of_engine: bool,
+    is_engine_label: bool,
     name: String,
 }
 
@@ -15,45 +15,46 @@ const ENGINE: &str = "engine.labels.";
 
 impl LabelKey {
     /// The label that a constraint with this key refers to.
-    pub(crate) fn of_constraint(key: &str) -> Option<LabelKey> {
-        let (of_engine, name) = match key.strip_prefix(NODE) {
+    pub(crate) fn from_constraint(key: &str) -> Option<LabelKey> {
+        let (is_engine_label, name) = match key.strip_prefix(NODE) {
             Some(name) => (false, name),
             None => (true, key.strip_prefix(ENGINE)?),
         };
         Some(LabelKey {
-            of_engine,
+            is_engine_label,
             name: name.into(),
         })
     }
 
     /// The label that a preference spreads over. As in Docker, preferences for anything else are ignored.
-    pub(crate) fn of_preference(text: &str) -> Option<LabelKey> {
-        let after = |prefix: &str| {
-            let begin = text.get(..prefix.len())?;
-            begin
-                .eq_ignore_ascii_case(prefix)
+    pub(crate) fn from_preference(text: &str) -> Option<LabelKey> {
+        let strip_prefix_ignore_case = |prefix: &str| {
+            let head = text.get(..prefix.len())?;
+            head.eq_ignore_ascii_case(prefix)
                 .then(|| &text[prefix.len()..])
         };
-        let (of_engine, name) = match after(NODE) {
+        let (is_engine_label, name) = match strip_prefix_ignore_case(NODE) {
             Some(name) => (false, name),
-            None => (true, after(ENGINE)?),
+            None => (true, strip_prefix_ignore_case(ENGINE)?),
         };
         (!name.is_empty()).then(|| LabelKey {
-            of_engine,
+            is_engine_label,
             name: name.into(),
         })
     }
 
     /// The labels that `placement` spreads over, outermost first.
-    pub(crate) fn preferred(placement: Option<&Placement>) -> Vec<LabelKey> {
+    pub(crate) fn spread_keys(placement: Option<&Placement>) -> Vec<LabelKey> {
         let preferences = placement.map_or(&[][..], |p| &p.preferences);
         let labels = preferences.iter();
-        labels.filter_map(|p| LabelKey::of_preference(p)).collect()
+        labels
+            .filter_map(|p| LabelKey::from_preference(p))
+            .collect()
     }
 
     /// The value on `node`, or an empty string if the label is missing.
     pub(crate) fn value<'n>(&self, node: &'n Node) -> &'n str {
-        let labels = if self.of_engine {
+        let labels = if self.is_engine_label {
             node.description.as_ref().map(|d| &d.engine_labels)
         } else {
             Some(&node.spec.labels)
@@ -66,6 +67,7 @@ impl LabelKey {
 
 /// Appends a part to a composite key. A length prefix keeps the parts distinct, whatever they contain.
 pub(crate) fn push_part(text: &mut String, part: &str) {
+    // Writes the length in decimal, without allocating a string for it.
     let mut digits = [0; 20];
     let mut at = digits.len();
     let mut rest = part.len();
@@ -84,7 +86,7 @@ mod tests {
     use super::push_part;
 
     #[test]
-    fn parts_stay_apart() {
+    fn parts_are_length_prefixed() {
         let mut text = String::new();
         let long = "x".repeat(120);
         for part in ["", "1:a", "b", &long] {

@@ -146,9 +146,9 @@ impl Scheduler {
 
     /// A scheduler that also caches the rankings that are normally rebuilt each time.
     #[cfg(test)]
-    fn that_keeps_all_rankings() -> Scheduler {
+    fn caching_all_rankings() -> Scheduler {
         let mut scheduler = Scheduler::default();
-        scheduler.memory.standings = standing::Standings::of_all();
+        scheduler.memory.ranking_cache = standing::RankingCache::of_all();
         scheduler
     }
 

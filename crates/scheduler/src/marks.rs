@@ -4,7 +4,7 @@ use crate::class::HostNo;
 
 /// A group's state on one host.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Own {
+pub(crate) struct GroupHostState {
     pub(crate) of_service: u32,
     pub(crate) keeps_failing: bool,
     /// The number of tasks that the current search placed on the host.
@@ -16,29 +16,29 @@ pub(crate) struct Own {
 pub(crate) struct Marks {
     /// By host number: the position in `list` plus one, or 0 if the host is unmarked.
     at: Vec<u32>,
-    list: Vec<(HostNo, Own)>,
+    list: Vec<(HostNo, GroupHostState)>,
 }
 
 impl Marks {
-    pub(crate) fn get(&self, no: HostNo) -> Option<&Own> {
+    pub(crate) fn get(&self, no: HostNo) -> Option<&GroupHostState> {
         let at = self.at.get(no as usize)?.checked_sub(1)?;
         Some(&self.list[at as usize].1)
     }
 
-    pub(crate) fn entry(&mut self, no: HostNo) -> &mut Own {
+    pub(crate) fn entry(&mut self, no: HostNo) -> &mut GroupHostState {
         let slot = no as usize;
         if self.at.len() <= slot {
             self.at.resize(slot + 1, 0);
         }
         if self.at[slot] == 0 {
-            self.list.push((no, Own::default()));
+            self.list.push((no, GroupHostState::default()));
             self.at[slot] = u32::try_from(self.list.len()).expect("fewer hosts than 2^32");
         }
         &mut self.list[self.at[slot] as usize - 1].1
     }
 
     /// Iterates in arbitrary order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (HostNo, &Own)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (HostNo, &GroupHostState)> {
         self.list.iter().map(|(no, own)| (*no, own))
     }
 

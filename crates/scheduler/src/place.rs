@@ -3,12 +3,12 @@
 mod tied;
 
 use crate::class::HostNo;
-use crate::explain::{Reasons, piece, refusal};
-use crate::filter::{Demand, Filter, PlacementRules, Seen};
+use crate::explain::{Reasons, describe_rejections, refusal};
+use crate::filter::{Demand, Filter, NodeWithUsage, PlacementRules};
 use crate::index::Index;
 use crate::ranking::Ranking;
-use crate::search::{Others, Search};
-use crate::standing::{Past, Standings};
+use crate::search::{ExtraHosts, Search};
+use crate::standing::{GroupHistory, RankingCache};
 use crate::tree::Shape;
 use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES};
 use model::task::GenericResource;
@@ -31,7 +31,7 @@ pub(crate) struct Group<'a> {
 /// The caches kept between decisions, other than the index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory {
-    pub(crate) standings: Standings,
+    pub(crate) ranking_cache: RankingCache,
     reasons: Reasons,
     /// Reused for each group that has no cached ranking.
     scratch: Ranking,
@@ -103,7 +103,7 @@ impl<'a> Placer<'a> {
             return left.for_each(|task| self.set_error(task, &text));
         }
         let shape = self.index.shape(demand);
-        let past = Past {
+        let past = GroupHistory {
             view: self.view,
             service: group.service,
             placed: &self.placed,
@@ -154,10 +154,10 @@ impl<'a> Placer<'a> {
     fn place_bound(&mut self, task: &Task, demand: &Demand<'_>) {
         let no = task.node.as_ref().and_then(|id| self.index.find(id));
         let Some((no, host)) = no.and_then(|no| Some((no, self.index.host(no)?))) else {
-            return self.set_error(task, &piece(Filter::Ready, 1));
+            return self.set_error(task, &describe_rejections(Filter::Ready, 1));
         };
         let in_use = self.index.generic_use(self.view, no);
-        let seen = Seen {
+        let seen = NodeWithUsage {
             node: &host.node,
             reserved: host.usage.reserved,
             generic: in_use,
@@ -221,11 +221,13 @@ fn rank<'m>(
     index: &Index,
     shape: &Arc<Shape>,
     demand: &Demand<'_>,
-    past: &Past<'_>,
+    past: &GroupHistory<'_>,
     spec_version: u64,
-) -> (&'m mut Ranking, Others) {
+) -> (&'m mut Ranking, ExtraHosts) {
     let Memory {
-        standings, scratch, ..
+        ranking_cache,
+        scratch,
+        ..
     } = memory;
     let group = (past, spec_version);
     if let Some(name) = demand.names_node() {
@@ -234,20 +236,20 @@ fn rank<'m>(
         for no in index.named(name) {
             scratch.add(index, shape, demand, no);
         }
-    } else if standings.follow(index, shape, demand, group) {
-        return (standings.ranking(group), Others::None);
+    } else if ranking_cache.follow(index, shape, demand, group) {
+        return (ranking_cache.ranking(group), ExtraHosts::None);
     } else {
         past.mark(index, &mut scratch.own);
-        if standings.begin(index, shape, demand, group, &mut scratch.own) {
-            return (standings.ranking(group), Others::None);
+        if ranking_cache.begin(index, shape, demand, group, &mut scratch.own) {
+            return (ranking_cache.ranking(group), ExtraHosts::None);
         }
         scratch.begin(shape);
         scratch.add_own(index, shape, demand);
     }
     scratch.count_all(index, shape);
     let others = match demand.names_node() {
-        Some(_) => Others::None,
-        None => Others::All,
+        Some(_) => ExtraHosts::None,
+        None => ExtraHosts::All,
     };
     (scratch, others)
 }

@@ -3,7 +3,7 @@
 use crate::class::{ClassNo, ClassPosition, HostNo};
 use crate::filter::Demand;
 use crate::index::{Host, Index};
-use crate::marks::{Marks, Own};
+use crate::marks::{GroupHostState, Marks};
 use crate::tree::{PoolNo, Rank, Shape, Tree};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,7 +18,7 @@ pub(crate) struct Ranking {
 }
 
 /// A host's current rank for the group.
-pub(crate) fn rank_of(host: &Host, own: Own) -> Rank {
+pub(crate) fn rank_of(host: &Host, own: GroupHostState) -> Rank {
     Rank {
         keeps_failing: own.keeps_failing,
         of_service: own.of_service,
@@ -35,7 +35,7 @@ fn pool_for(
     shape: &Shape,
     demand: &Demand<'_>,
     no: HostNo,
-    own: Own,
+    own: GroupHostState,
 ) -> Option<(PoolNo, Rank)> {
     let host = index.host(no).filter(|host| host.is_open)?;
     let pool = shape.pool_of(host.class)?;

@@ -1,6 +1,6 @@
 //! Finds the running tasks to move so that each service is spread as if it were scheduled now.
 
-use crate::filter::{Demand, Seen, takes_tasks};
+use crate::filter::{Demand, NodeWithUsage, takes_tasks};
 use crate::labels::LabelKey;
 use crate::place::failing_nodes;
 use crate::ports;
@@ -27,7 +27,7 @@ struct Host<'a> {
 }
 
 /// The resources and tasks that the moves chosen so far add to each node, across all services.
-type Coming<'a> = BTreeMap<&'a NodeId, (Resources, u64)>;
+type IncomingLoad<'a> = BTreeMap<&'a NodeId, (Resources, u64)>;
 
 /// Returns at most `limit` moves, as (task, source, destination), that spread each of `services` evenly over its
 /// eligible nodes. Afterwards, sibling preference branches and the nodes of a branch differ by at most one task, as far
@@ -42,7 +42,7 @@ pub fn rebalance(
     now: Timestamp,
 ) -> Vec<(TaskId, NodeId, NodeId)> {
     let mut moves = Vec::new();
-    let mut coming = Coming::new();
+    let mut coming = IncomingLoad::new();
     for id in services {
         if let Some(service) = view.service(id)
             && moves.len() < limit
@@ -58,10 +58,10 @@ fn rebalance_one<'a>(
     service: &'a Service,
     limit: usize,
     now: Timestamp,
-    coming: &mut Coming<'a>,
+    coming: &mut IncomingLoad<'a>,
     moves: &mut Vec<(TaskId, NodeId, NodeId)>,
 ) {
-    let labels = LabelKey::preferred(service.spec.task.placement.as_ref());
+    let labels = LabelKey::spread_keys(service.spec.task.placement.as_ref());
     // A held service would be placed by a template that its tasks do not have yet.
     let movable = matches!(service.spec.mode, Mode::Replicated { .. }) && service.hold.is_none();
     if !movable || is_even(view, service, &labels) {
@@ -105,7 +105,7 @@ fn hosts<'a>(
     demand: &Demand<'_>,
     labels: &[LabelKey],
     now: Timestamp,
-    coming: &Coming<'_>,
+    coming: &IncomingLoad<'_>,
 ) -> Vec<Host<'a>> {
     let host = |node: &'a Arc<Node>| {
         let more = coming.get(&node.id).map_or(0, |(_, tasks)| *tasks);
@@ -184,13 +184,13 @@ fn keep_best_empty(hosts: &mut Vec<Host<'_>>, tasks: usize) {
     hosts.retain(|_| keep.next().unwrap_or(false));
 }
 
-fn takes(view: &Store, demand: &Demand<'_>, host: &Host<'_>, coming: &Coming<'_>) -> bool {
+fn takes(view: &Store, demand: &Demand<'_>, host: &Host<'_>, coming: &IncomingLoad<'_>) -> bool {
     let id = &host.node.id;
     let Usage { mut reserved, .. } = view.node_usage(id);
     let (more, tasks) = coming.get(id).copied().unwrap_or_default();
     reserved.nano_cpus += more.nano_cpus;
     reserved.memory_bytes += more.memory_bytes;
-    let seen = Seen {
+    let seen = NodeWithUsage {
         node: host.node,
         reserved,
         generic: view.generic_use(id),

@@ -55,7 +55,7 @@ impl<'a> Walk<'a> {
 }
 
 /// The hosts that a search considers in addition to those already ranked.
-pub(crate) enum Others {
+pub(crate) enum ExtraHosts {
     /// All hosts of the suitable classes.
     All,
     /// No other hosts.
@@ -70,12 +70,12 @@ impl<'a> Search<'a> {
         demand: &'a Demand<'a>,
         shape: &'a Shape,
         ranking: &'a mut Ranking,
-        others: Others,
+        others: ExtraHosts,
     ) -> Search<'a> {
         let classes = index.classes();
         let walks: Vec<Walk<'_>> = match others {
-            Others::None => Vec::new(),
-            Others::All => {
+            ExtraHosts::None => Vec::new(),
+            ExtraHosts::All => {
                 let firsts = shape
                     .pools
                     .iter()

@@ -19,12 +19,12 @@ const MIN_HOSTS: usize = 64;
 const SHARE: usize = 8;
 /// The maximum total of hosts in cached rankings, at about 50 bytes each. One ranking is always allowed.
 const MAX_RANKED: usize = 1 << 19;
-/// A ranking is rebuilt if more than about 1/`WORTH_FOLLOWING` of the service's hosts changed, because looking up one
+/// A ranking is rebuilt if more than about 1/`REBUILD_DIVISOR` of the service's hosts changed, because looking up one
 /// host costs as much as reading several in order.
-const WORTH_FOLLOWING: usize = 8;
+const REBUILD_DIVISOR: usize = 8;
 
 /// A group's existing placements and failures.
-pub(crate) struct Past<'a> {
+pub(crate) struct GroupHistory<'a> {
     pub(crate) view: &'a Store,
     pub(crate) service: &'a ServiceId,
     /// The number of the service's tasks that this decision has already placed on each host.
@@ -33,7 +33,7 @@ pub(crate) struct Past<'a> {
     pub(crate) failing: Vec<HostNo>,
 }
 
-impl Past<'_> {
+impl GroupHistory<'_> {
     /// Marks all hosts on which the group has tasks or keeps failing.
     pub(crate) fn mark(&self, index: &Index, own: &mut Marks) {
         own.clear();
@@ -60,7 +60,7 @@ impl Past<'_> {
 
 /// A ranking of all hosts that suit a group.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct CachedRanking {
     pub(crate) ranking: Ranking,
     shape: Arc<Shape>,
     /// The journal position that the ranking reflects.
@@ -68,11 +68,11 @@ pub(crate) struct Standing {
     failing: Vec<HostNo>,
     /// The number of hosts in the ranking when it was built.
     made_with: usize,
-    /// The last use, on the clock of [`Standings`].
+    /// The last use, on the clock of [`RankingCache`].
     used: u64,
 }
 
-impl Standing {
+impl CachedRanking {
     /// Ranks all hosts. `own` has the group's marked hosts.
     fn renew(
         &mut self,
@@ -98,12 +98,12 @@ impl Standing {
         index: &Index,
         shape: &Arc<Shape>,
         demand: &Demand<'_>,
-        past: &Past<'_>,
+        past: &GroupHistory<'_>,
     ) -> bool {
         let Some(changed) = index.journal().since(self.seen) else {
             return false;
         };
-        let too_many = MIN_HOSTS + self.ranking.own.len() / WORTH_FOLLOWING;
+        let too_many = MIN_HOSTS + self.ranking.own.len() / REBUILD_DIVISOR;
         // Stale entries stay in the ranking until they reach the top.
         let too_long = 2 * self.made_with + too_many;
         if !Arc::ptr_eq(&self.shape, shape)
@@ -116,14 +116,20 @@ impl Standing {
         hosts.sort_unstable();
         hosts.dedup();
         for no in hosts {
-            self.look_at(index, demand, past, no);
+            self.update_host(index, demand, past, no);
         }
         self.seen = index.journal().end();
         self.failing.clone_from(&past.failing);
         true
     }
 
-    fn look_at(&mut self, index: &Index, demand: &Demand<'_>, past: &Past<'_>, no: HostNo) {
+    fn update_host(
+        &mut self,
+        index: &Index,
+        demand: &Demand<'_>,
+        past: &GroupHistory<'_>,
+        no: HostNo,
+    ) {
         let Some(host) = index.host(no) else {
             return;
         };
@@ -140,15 +146,15 @@ impl Standing {
 
 /// The cached rankings, by service and spec version.
 #[derive(Clone, Debug)]
-pub(crate) struct Standings {
-    all: BTreeMap<(ServiceId, u64), Standing>,
+pub(crate) struct RankingCache {
+    all: BTreeMap<(ServiceId, u64), CachedRanking>,
     clock: u64,
     min_hosts: usize,
 }
 
-impl Default for Standings {
+impl Default for RankingCache {
     fn default() -> Self {
-        Standings {
+        RankingCache {
             all: BTreeMap::new(),
             clock: 0,
             min_hosts: MIN_HOSTS,
@@ -156,13 +162,13 @@ impl Default for Standings {
     }
 }
 
-impl Standings {
+impl RankingCache {
     /// Caches rankings even for services on only a few nodes.
     #[cfg(test)]
-    pub(crate) fn of_all() -> Standings {
-        Standings {
+    pub(crate) fn of_all() -> RankingCache {
+        RankingCache {
             min_hosts: 1,
-            ..Standings::default()
+            ..RankingCache::default()
         }
     }
 
@@ -172,25 +178,25 @@ impl Standings {
         index: &Index,
         shape: &Arc<Shape>,
         demand: &Demand<'_>,
-        (past, spec_version): (&Past<'_>, u64),
+        (past, spec_version): (&GroupHistory<'_>, u64),
     ) -> bool {
         if self.all.is_empty() {
             return false;
         }
         let key = (past.service.clone(), spec_version);
-        let Some(standing) = self.all.get_mut(&key) else {
+        let Some(cached) = self.all.get_mut(&key) else {
             return false;
         };
         self.clock += 1;
-        standing.used = self.clock;
-        if standing.follow(index, shape, demand, past) {
+        cached.used = self.clock;
+        if cached.follow(index, shape, demand, past) {
             return true;
         }
-        let mut own = std::mem::take(&mut standing.ranking.own);
+        let mut own = std::mem::take(&mut cached.ranking.own);
         past.mark(index, &mut own);
-        let is_kept = is_worth_it(self.min_hosts, index, &own);
+        let is_kept = is_worth_caching(self.min_hosts, index, &own);
         if is_kept {
-            standing.renew(index, shape, demand, own, past.failing.clone());
+            cached.renew(index, shape, demand, own, past.failing.clone());
         } else {
             self.all.remove(&key);
         }
@@ -203,15 +209,15 @@ impl Standings {
         index: &Index,
         shape: &Arc<Shape>,
         demand: &Demand<'_>,
-        (past, spec_version): (&Past<'_>, u64),
+        (past, spec_version): (&GroupHistory<'_>, u64),
         own: &mut Marks,
     ) -> bool {
-        if !is_worth_it(self.min_hosts, index, own) {
+        if !is_worth_caching(self.min_hosts, index, own) {
             return false;
         }
         self.make_room(MAX_RANKED / index.len().max(1));
         self.clock += 1;
-        let mut standing = Standing {
+        let mut cached = CachedRanking {
             ranking: Ranking::default(),
             shape: shape.clone(),
             seen: index.journal().end(),
@@ -220,23 +226,26 @@ impl Standings {
             used: self.clock,
         };
         let own = std::mem::take(own);
-        standing.renew(index, shape, demand, own, past.failing.clone());
+        cached.renew(index, shape, demand, own, past.failing.clone());
         self.all
-            .insert((past.service.clone(), spec_version), standing);
+            .insert((past.service.clone(), spec_version), cached);
         true
     }
 
     /// A group's cached ranking, which must exist.
-    pub(crate) fn ranking(&mut self, (past, spec_version): (&Past<'_>, u64)) -> &mut Ranking {
+    pub(crate) fn ranking(
+        &mut self,
+        (past, spec_version): (&GroupHistory<'_>, u64),
+    ) -> &mut Ranking {
         let key = (past.service.clone(), spec_version);
-        let standing = self.all.get_mut(&key);
-        &mut standing.expect("a ranking that is kept").ranking
+        let cached = self.all.get_mut(&key);
+        &mut cached.expect("a ranking that is kept").ranking
     }
 
     /// Evicts the least recently used rankings, so that one more fits within `limit`.
     fn make_room(&mut self, limit: usize) {
         while self.all.len() >= limit.max(1) {
-            let oldest = self.all.iter().min_by_key(|(_, standing)| standing.used);
+            let oldest = self.all.iter().min_by_key(|(_, cached)| cached.used);
             let Some(key) = oldest.map(|(key, _)| key.clone()) else {
                 return;
             };
@@ -245,12 +254,12 @@ impl Standings {
     }
 }
 
-fn is_worth_it(min_hosts: usize, index: &Index, own: &Marks) -> bool {
+fn is_worth_caching(min_hosts: usize, index: &Index, own: &Marks) -> bool {
     own.len() >= min_hosts && own.len() * SHARE >= index.len()
 }
 
 #[cfg(test)]
-impl Standings {
+impl RankingCache {
     /// The number of cached rankings.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
@@ -264,9 +273,9 @@ mod tests {
 
     #[test]
     fn least_recently_used_rankings_are_evicted() {
-        let mut standings = Standings::default();
+        let mut ranking_cache = RankingCache::default();
         for (used, service) in [(3, "a"), (1, "b"), (4, "c"), (2, "d")] {
-            let standing = Standing {
+            let cached = CachedRanking {
                 ranking: Ranking::default(),
                 shape: Arc::new(Shape::new::<std::iter::Empty<&str>>(
                     vec![],
@@ -277,12 +286,20 @@ mod tests {
                 made_with: 0,
                 used,
             };
-            standings.all.insert((service.into(), 1), standing);
+            ranking_cache.all.insert((service.into(), 1), cached);
         }
-        standings.make_room(3);
-        let left: Vec<_> = standings.all.keys().map(|(id, _)| id.as_str()).collect();
+        ranking_cache.make_room(3);
+        let left: Vec<_> = ranking_cache
+            .all
+            .keys()
+            .map(|(id, _)| id.as_str())
+            .collect();
         assert_eq!(left, ["a", "c"]);
-        standings.make_room(0);
-        assert_eq!(standings.len(), 0, "the next one always has a place");
+        ranking_cache.make_room(0);
+        assert_eq!(
+            ranking_cache.len(),
+            0,
+            "there is always room for the next ranking"
+        );
     }
 }

@@ -4,7 +4,7 @@
 use super::{Group, Placer, assign};
 use crate::class::HostNo;
 use crate::explain::{Tally, refusal};
-use crate::filter::{Demand, Filter, Seen};
+use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::index::Host;
 use crate::ports;
 use model::claim::LocalVolume;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The volumes and the predecessor that constrain a task.
-pub(super) struct Ties<'a> {
+pub(super) struct PlacementTies<'a> {
     task: &'a Task,
     predecessor: Option<&'a Task>,
     /// The volumes that it claims, or that are already claimed.
@@ -30,7 +30,7 @@ struct Spread {
 
 /// The branches that a node is in, outermost first.
 fn branches(demand: &Demand<'_>, node: &Node) -> Vec<Vec<String>> {
-    let labels = demand.preferred().iter();
+    let labels = demand.spread_keys().iter();
     let path: Vec<String> = labels.map(|label| label.value(node).into()).collect();
     (1..=path.len()).map(|end| path[..end].to_vec()).collect()
 }
@@ -58,7 +58,7 @@ type Choice = Result<(HostNo, Arc<Node>, Vec<GenericResource>), String>;
 
 impl<'a> Placer<'a> {
     /// Returns `None` for a task that can be placed like the rest of its group.
-    pub(super) fn ties(&self, task: &'a Task) -> Option<Ties<'a>> {
+    pub(super) fn ties(&self, task: &'a Task) -> Option<PlacementTies<'a>> {
         let mut volumes = Vec::new();
         if self.view.claims_are_on() {
             let service = self.view.service(&task.service);
@@ -69,7 +69,7 @@ impl<'a> Placer<'a> {
             });
         }
         let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
-        (predecessor.is_some() || !volumes.is_empty()).then_some(Ties {
+        (predecessor.is_some() || !volumes.is_empty()).then_some(PlacementTies {
             task,
             predecessor,
             volumes,
@@ -82,7 +82,12 @@ impl<'a> Placer<'a> {
         known.or_else(|| self.claimed.get(volume))
     }
 
-    pub(super) fn place_tied(&mut self, group: &Group<'a>, demand: &Demand<'_>, tied: &[Ties<'a>]) {
+    pub(super) fn place_tied(
+        &mut self,
+        group: &Group<'a>,
+        demand: &Demand<'_>,
+        tied: &[PlacementTies<'a>],
+    ) {
         let mut spread = self.spread(group, demand);
         let failing = self.failing_hosts(group);
         for ties in tied {
@@ -135,7 +140,7 @@ impl<'a> Placer<'a> {
     /// because it has most of the image and any data that the task left there.
     fn choose(
         &self,
-        ties: &Ties<'_>,
+        ties: &PlacementTies<'_>,
         demand: &Demand<'_>,
         spread: &Spread,
         failing: &[HostNo],
@@ -161,7 +166,7 @@ impl<'a> Placer<'a> {
             if best.as_ref().is_some_and(|(other, _)| *other < rank) {
                 continue;
             }
-            let refused = |filter, seen: &Seen<'_>| tally.add(filter, demand, seen);
+            let refused = |filter, seen: &NodeWithUsage<'_>| tally.add(filter, demand, seen);
             if let Ok(given) = self.try_host(ties, demand, spread, (no, host), refused) {
                 best = Some((rank, (no, node.clone(), given)));
             }
@@ -173,7 +178,7 @@ impl<'a> Placer<'a> {
     /// Chooses the node that has the task's claimed volumes. `claims` must not be empty.
     fn follow(
         &self,
-        ties: &Ties<'_>,
+        ties: &PlacementTies<'_>,
         claims: &[&Claim],
         demand: &Demand<'_>,
         spread: &Spread,
@@ -196,7 +201,7 @@ impl<'a> Placer<'a> {
             )));
         };
         let node = &host.node;
-        let refused = |filter, seen: &Seen<'_>| match (filter, node.spec.availability) {
+        let refused = |filter, seen: &NodeWithUsage<'_>| match (filter, node.spec.availability) {
             (Filter::Ready, _) if node.status.state != NodeState::Ready => {
                 format!("the node is {}", node.status.state.name())
             }
@@ -235,11 +240,11 @@ impl<'a> Placer<'a> {
     /// The generic resources that the task gets on a host, or the result of `refused` for the filter that rejects it.
     fn try_host<E>(
         &self,
-        ties: &Ties<'_>,
+        ties: &PlacementTies<'_>,
         demand: &Demand<'_>,
         spread: &Spread,
         (no, host): (HostNo, &Host),
-        refused: impl FnOnce(Filter, &Seen<'_>) -> E,
+        refused: impl FnOnce(Filter, &NodeWithUsage<'_>) -> E,
     ) -> Result<Vec<GenericResource>, E> {
         let node = &host.node;
         let mut usage = host.usage;
@@ -253,7 +258,7 @@ impl<'a> Placer<'a> {
             in_use.subtract(&old.generic);
             asked_ports.retain(|port| !ports::wanted(old.endpoint.as_ref()).any(|p| p == *port));
         }
-        let seen = Seen {
+        let seen = NodeWithUsage {
             node,
             reserved: usage.reserved,
             generic: Some(&in_use),

@@ -14,7 +14,7 @@ use model::{
 use std::sync::Arc;
 use store::{Dirty, Store};
 
-pub(super) struct Lab {
+pub(super) struct Fixture {
     pub(super) store: Store,
     pub(super) now: Timestamp,
 }
@@ -144,19 +144,19 @@ fn task_spec(text: &str) -> TaskSpec {
     spec
 }
 
-impl Lab {
-    pub(super) fn new(nodes: &str) -> Lab {
-        let mut lab = Lab {
+impl Fixture {
+    pub(super) fn new(nodes: &str) -> Fixture {
+        let mut fixture = Fixture {
             store: Store::new(),
             now: Timestamp(1_000_000_000_000),
         };
         let nodes = nodes.lines().map(str::trim).filter(|l| !l.is_empty());
-        lab.apply(
+        fixture.apply(
             nodes
                 .map(|line| Change::CreateNode(Box::new(node(line))))
                 .collect(),
         );
-        lab
+        fixture
     }
 
     #[track_caller]

@@ -1,7 +1,7 @@
 //! A naive reference scheduler that checks all nodes for each task. The real one must make the same decisions.
 
-use crate::explain::{Tally, piece, refusal};
-use crate::filter::{Demand, Filter, Seen};
+use crate::explain::{Tally, describe_rejections, refusal};
+use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::labels::LabelKey;
 use crate::ports::{self, HostPort};
 use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES};
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{GenericUse, Store, Usage};
 
-struct Plain<'a> {
+struct ReferenceScheduler<'a> {
     view: &'a Store,
     now: Timestamp,
     usage: BTreeMap<NodeId, (Usage, GenericUse)>,
@@ -27,7 +27,7 @@ pub(super) fn decide(view: &Store, now: Timestamp) -> Vec<Change> {
         let generic = view.generic_use(&node.id).cloned().unwrap_or_default();
         (node.id.clone(), (view.node_usage(&node.id), generic))
     });
-    let mut plain = Plain {
+    let mut plain = ReferenceScheduler {
         view,
         now,
         usage: usage.collect(),
@@ -55,17 +55,17 @@ pub(super) fn decide(view: &Store, now: Timestamp) -> Vec<Change> {
     plain.changes
 }
 
-impl Plain<'_> {
+impl ReferenceScheduler<'_> {
     fn of_service(&self, service: &ServiceId, node: &NodeId) -> u64 {
         let placed = self.active.get(&(service.clone(), node.clone()));
         self.view.active_on(service, node) + placed.copied().unwrap_or(0)
     }
 
-    fn seen<'n>(&'n self, task: &Task, node: &'n Node) -> Seen<'n> {
+    fn seen<'n>(&'n self, task: &Task, node: &'n Node) -> NodeWithUsage<'n> {
         let asked: Vec<HostPort> = ports::wanted(task.endpoint.as_ref()).collect();
         let mut given = self.ports.iter();
         let (usage, generic) = &self.usage[&node.id];
-        Seen {
+        NodeWithUsage {
             node,
             reserved: usage.reserved,
             generic: Some(generic),
@@ -94,7 +94,7 @@ impl Plain<'_> {
         task: &Task,
         node: &Node,
     ) -> (Vec<u64>, bool, u64, u64, NodeId) {
-        let labels = LabelKey::preferred(task.spec.placement.as_ref());
+        let labels = LabelKey::spread_keys(task.spec.placement.as_ref());
         let counts = (1..=labels.len()).map(|level| {
             let labels = &labels[..level];
             let beside =
@@ -134,7 +134,7 @@ impl Plain<'_> {
             .and_then(|id| self.view.node(id))
             .cloned();
         let Some(node) = node else {
-            return self.set_error(task, piece(Filter::Ready, 1));
+            return self.set_error(task, describe_rejections(Filter::Ready, 1));
         };
         match self.refused_by(task, &node) {
             None | Some(Filter::MaxReplicas) => self.assign(task, &node),
@@ -148,7 +148,7 @@ impl Plain<'_> {
 
     fn assign(&mut self, task: &Task, node: &Node) {
         let demand = Demand::new(&task.spec, task.endpoint.as_ref());
-        let (usage, generic) = self.usage.get_mut(&node.id).expect("a node that is there");
+        let (usage, generic) = self.usage.get_mut(&node.id).expect("the node exists");
         let given: Vec<GenericResource> = demand.claim(node, Some(generic)).expect("it fits");
         generic.add(&given);
         usage.active += 1;

@@ -1,6 +1,6 @@
 //! Property tests: the store accepts every decision, tasks are spread, and no task waits unnecessarily.
 
-use super::lab::Lab;
+use super::lab::Fixture;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -35,27 +35,27 @@ fn service() -> impl Strategy<Value = (String, u64)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
     #[test]
-    fn placements_hold_fill_and_spread(nodes in nodes(), services in prop::collection::vec(service(), 1..4)) {
-        let mut lab = Lab::new(&nodes);
+    fn placements_are_valid_complete_and_evenly_spread(nodes in nodes(), services in prop::collection::vec(service(), 1..4)) {
+        let mut fixture = Fixture::new(&nodes);
         for (i, (spec, tasks)) in services.iter().enumerate() {
-            lab.service(&format!("s{i}"), spec, 1..=*tasks);
+            fixture.service(&format!("s{i}"), spec, 1..=*tasks);
         }
         // Applying fails if the store rejects a placement on a node that is not ready, not active or overcommitted.
-        lab.schedule();
-        let waiting = lab.store.pending_tasks().count();
+        fixture.schedule();
+        let waiting = fixture.store.pending_tasks().count();
         // The explanations of earlier groups may mention capacity that later groups have since used.
-        lab.schedule();
-        prop_assert_eq!(lab.store.pending_tasks().count(), waiting, "a second look places nothing");
-        prop_assert_eq!(lab.schedule(), 0, "a third one changes nothing");
-        for task in lab.store.pending_tasks() {
+        fixture.schedule();
+        prop_assert_eq!(fixture.store.pending_tasks().count(), waiting, "a second pass places nothing");
+        prop_assert_eq!(fixture.schedule(), 0, "a third pass changes nothing");
+        for task in fixture.store.pending_tasks() {
             prop_assert!(task.status.error.starts_with("no suitable node"));
         }
         for (i, (spec, _)) in services.iter().enumerate() {
             let id = format!("s{i}").as_str().into();
             let mut per_node: BTreeMap<_, u64> = BTreeMap::new();
-            for task in lab.store.tasks_of_service(&id) {
+            for task in fixture.store.tasks_of_service(&id) {
                 let Some(node) = &task.node else { continue };
-                let node = lab.store.node(node).expect("a node that is there");
+                let node = fixture.store.node(node).expect("the node exists");
                 if spec.contains("disk==ssd") {
                     prop_assert_eq!(node.spec.labels["disk"].as_str(), "ssd");
                 }
@@ -71,14 +71,14 @@ proptest! {
             // Without reservations nothing but the constraint keeps the tasks from being spread evenly.
             if spec.starts_with("mem=0 max=0") {
                 let ssd_only = spec.contains("disk==ssd");
-                let open = lab.store.nodes().filter(|n| {
+                let open = fixture.store.nodes().filter(|n| {
                     n.status.state == model::NodeState::Ready
                         && n.spec.availability == model::Availability::Active
                         && (!ssd_only || n.spec.labels["disk"] == "ssd")
                 });
                 let least = open.map(|n| per_node.get(&n.id).copied().unwrap_or(0)).min();
                 prop_assert!(least.is_none_or(|least| most - least <= 1));
-                prop_assert!(least.is_none() || lab.store.tasks_of_service(&id).all(|t| t.node.is_some()));
+                prop_assert!(least.is_none() || fixture.store.tasks_of_service(&id).all(|t| t.node.is_some()));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The cached scheduler, a fresh one and the reference implementation agree after any history, and their decisions
 //! keep the invariants.
 
-use super::lab::{Lab, node};
+use super::lab::{Fixture, node};
 use super::plain;
 use crate::{Scheduler, rebalance};
 use model::task::{GenericValue, Resources};
@@ -92,33 +92,39 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// The nth task that satisfies `which`.
-fn task(lab: &Lab, nth: &Nth, which: impl Fn(&model::Task) -> bool) -> Option<String> {
-    let ids: Vec<_> = lab.store.tasks().filter(|t| which(t)).collect();
+fn task(fixture: &Fixture, nth: &Nth, which: impl Fn(&model::Task) -> bool) -> Option<String> {
+    let ids: Vec<_> = fixture.store.tasks().filter(|t| which(t)).collect();
     (!ids.is_empty()).then(|| ids[nth.index(ids.len())].id.to_string())
 }
 
-fn take(lab: &mut Lab, step: &Step, number: usize) {
+fn apply_step(fixture: &mut Fixture, step: &Step, number: usize) {
     match step {
-        Step::Service(spec, tasks) => lab.service(&format!("s{number:02}x"), spec, 1..=*tasks),
-        Step::Global(spec) => lab.global(&format!("g{number:02}x"), spec),
+        Step::Service(spec, tasks) => fixture.service(&format!("s{number:02}x"), spec, 1..=*tasks),
+        Step::Global(spec) => fixture.global(&format!("g{number:02}x"), spec),
         Step::More(nth, tasks) => {
-            let services = lab.store.services().filter(|s| !s.spec.mode.is_global());
+            let services = fixture
+                .store
+                .services()
+                .filter(|s| !s.spec.mode.is_global());
             let names: Vec<_> = services.map(|s| s.spec.name.clone()).collect();
             if !names.is_empty() {
                 let name = &names[nth.index(names.len())];
-                let used = lab.store.tasks_of_service(&name.as_str().into()).count() as u64;
-                lab.tasks(name, used + 1..=used + tasks);
+                let used = fixture
+                    .store
+                    .tasks_of_service(&name.as_str().into())
+                    .count() as u64;
+                fixture.tasks(name, used + 1..=used + tasks);
             }
         }
         Step::End(nth, state) => {
-            if let Some(id) = task(lab, nth, |t| t.holds_resources()) {
-                let change = lab.state(&id, *state);
-                lab.apply(vec![change]);
+            if let Some(id) = task(fixture, nth, |t| t.holds_resources()) {
+                let change = fixture.state(&id, *state);
+                fixture.apply(vec![change]);
             }
         }
         Step::Stop(nth) => {
-            if let Some(id) = task(lab, nth, |t| t.is_wanted()) {
-                lab.apply(vec![Change::SetDesired {
+            if let Some(id) = task(fixture, nth, |t| t.is_wanted()) {
+                fixture.apply(vec![Change::SetDesired {
                     id: id.into(),
                     desired: DesiredState::Shutdown,
                 }]);
@@ -126,43 +132,44 @@ fn take(lab: &mut Lab, step: &Step, number: usize) {
         }
         Step::Node(n, words) => {
             let line = format!("n{n} {words}");
-            if lab.store.node(&format!("n{n}").into()).is_some() {
-                lab.set_node(&line);
+            if fixture.store.node(&format!("n{n}").into()).is_some() {
+                fixture.set_node(&line);
             } else {
-                lab.apply(vec![Change::CreateNode(Box::new(node(&line)))]);
+                fixture.apply(vec![Change::CreateNode(Box::new(node(&line)))]);
             }
         }
-        Step::RemoveNode(n) => remove_node(lab, &format!("n{n}").into()),
-        Step::Wait => lab.now = lab.now + std::time::Duration::from_secs(200),
+        Step::RemoveNode(n) => remove_node(fixture, &format!("n{n}").into()),
+        Step::Wait => fixture.now = fixture.now + std::time::Duration::from_secs(200),
     }
 }
 
-fn remove_node(lab: &mut Lab, id: &NodeId) {
-    if lab.store.node(id).is_none() {
+fn remove_node(fixture: &mut Fixture, id: &NodeId) {
+    if fixture.store.node(id).is_none() {
         return;
     }
-    let running = lab.store.tasks_on_node(id).filter(|t| t.may_run());
+    let running = fixture.store.tasks_on_node(id).filter(|t| t.may_run());
     let ids: Vec<_> = running.map(|t| t.id.to_string()).collect();
     let mut changes: Vec<_> = ids
         .iter()
-        .map(|id| lab.state(id, TaskState::Orphaned))
+        .map(|id| fixture.state(id, TaskState::Orphaned))
         .collect();
     changes.push(Change::RemoveNode { id: id.clone() });
-    lab.apply(changes);
+    fixture.apply(changes);
 }
 
 /// Checks that no node is overcommitted and that no resource is assigned twice.
-fn check_promises(lab: &Lab) {
-    for node in lab.store.nodes() {
+fn check_invariants(fixture: &Fixture) {
+    for node in fixture.store.nodes() {
         let mut given: BTreeMap<(String, String), u64> = BTreeMap::new();
-        let tasks = lab.store.tasks_on_node(&node.id);
+        let tasks = fixture.store.tasks_on_node(&node.id);
         for task in tasks.filter(|t| t.holds_resources()) {
             for resource in &task.generic {
                 let (name, count) = match &resource.value {
                     GenericValue::Named(name) => (name.clone(), 1),
-                    GenericValue::Discrete(n) => {
-                        (String::new(), u64::try_from(*n).expect("more than none"))
-                    }
+                    GenericValue::Discrete(n) => (
+                        String::new(),
+                        u64::try_from(*n).expect("a non-negative count"),
+                    ),
                 };
                 let kind = resource.kind.clone();
                 *given.entry((kind, name)).or_default() += count;
@@ -172,12 +179,12 @@ fn check_promises(lab: &Lab) {
             let bound = if name.is_empty() { 2 } else { 1 };
             assert!(
                 count <= bound,
-                "{kind} {name} of {} is given {count} times",
+                "{kind} {name} of {} is assigned {count} times",
                 node.id
             );
         }
     }
-    for task in lab.store.pending_tasks() {
+    for task in fixture.store.pending_tasks() {
         assert!(
             !task.status.error.is_empty(),
             "{} waits without a reason",
@@ -187,20 +194,20 @@ fn check_promises(lab: &Lab) {
 }
 
 /// Checks that moves only relocate tasks, and that rebalancing terminates.
-fn check_moves(lab: &mut Lab) {
-    let services: Vec<ServiceId> = lab.store.services().map(|s| s.id.clone()).collect();
-    let assigned = lab
+fn check_moves(fixture: &mut Fixture) {
+    let services: Vec<ServiceId> = fixture.store.services().map(|s| s.id.clone()).collect();
+    let assigned = fixture
         .store
         .tasks()
         .filter(|t| t.status.state == TaskState::Assigned);
     let ids: Vec<_> = assigned.map(|t| t.id.to_string()).collect();
-    let running = ids.iter().map(|id| lab.state(id, TaskState::Running));
+    let running = ids.iter().map(|id| fixture.state(id, TaskState::Running));
     let running = running.collect();
-    lab.apply(running);
-    let moves = rebalance(&lab.store, &services, 1000, lab.now);
+    fixture.apply(running);
+    let moves = rebalance(&fixture.store, &services, 1000, fixture.now);
     let mut text = String::new();
     for (id, from, to) in &moves {
-        let task = lab.store.task(id).expect("a task that is there");
+        let task = fixture.store.task(id).expect("the task exists");
         assert_eq!(task.placed_on(), Some(from));
         assert_ne!(from, to);
         writeln!(text, "{id}: {from} {to}").expect("text");
@@ -210,15 +217,15 @@ fn check_moves(lab: &mut Lab) {
     moved.dedup();
     assert_eq!(moved.len(), moves.len(), "a task moves once: {text}");
     for limit in 0..moves.len() {
-        let fewer = rebalance(&lab.store, &services, limit, lab.now);
-        assert_eq!(fewer, moves[..limit], "a bound only cuts");
+        let fewer = rebalance(&fixture.store, &services, limit, fixture.now);
+        assert_eq!(fewer, moves[..limit], "a limit only truncates the list");
     }
     for round in 0..ROUNDS {
-        let moves = rebalance(&lab.store, &services, 1000, lab.now);
+        let moves = rebalance(&fixture.store, &services, 1000, fixture.now);
         if round > 0 {
             // Only capacity freed by a move can make another move possible.
             for (id, _, _) in &moves {
-                let asks = &lab.store.task(id).expect("task").spec;
+                let asks = &fixture.store.task(id).expect("task").spec;
                 let asks_nothing = asks.reservations() == Resources::default()
                     && asks.generic_reservations().is_empty();
                 assert!(!asks_nothing, "{id} moves after {text}");
@@ -227,18 +234,18 @@ fn check_moves(lab: &mut Lab) {
         if moves.is_empty() {
             return;
         }
-        move_all(lab, &moves, round);
+        move_all(fixture, &moves, round);
     }
-    panic!("moves without an end, first {text}");
+    panic!("rebalancing does not terminate; first moves: {text}");
 }
 
 /// More rounds of moves than any cluster of the test needs.
 const ROUNDS: usize = 20;
 
 /// Stops each task, and starts a replacement on the move's destination.
-fn move_all(lab: &mut Lab, moves: &[(TaskId, NodeId, NodeId)], round: usize) {
+fn move_all(fixture: &mut Fixture, moves: &[(TaskId, NodeId, NodeId)], round: usize) {
     let stops = moves.iter().flat_map(|(id, _, _)| {
-        let over = lab.state(id.as_str(), TaskState::Complete);
+        let over = fixture.state(id.as_str(), TaskState::Complete);
         let stop = Change::SetDesired {
             id: id.clone(),
             desired: DesiredState::Shutdown,
@@ -246,13 +253,13 @@ fn move_all(lab: &mut Lab, moves: &[(TaskId, NodeId, NodeId)], round: usize) {
         [stop, over]
     });
     let stops = stops.collect();
-    lab.apply(stops);
+    fixture.apply(stops);
     for (id, _, to) in moves {
-        let task = lab.store.task(id).expect("task").clone();
+        let task = fixture.store.task(id).expect("task").clone();
         let new = format!("m{round}{id}");
-        let service = lab.store.service(&task.service).expect("service");
-        let node = lab.store.node(to).expect("node");
-        let in_use = lab.store.generic_use(to).cloned().unwrap_or_default();
+        let service = fixture.store.service(&task.service).expect("service");
+        let node = fixture.store.node(to).expect("node");
+        let in_use = fixture.store.generic_use(to).cloned().unwrap_or_default();
         let given = in_use.claim(node, task.spec.generic_reservations());
         let changes = vec![
             Change::CreateTask(NewTask {
@@ -265,16 +272,16 @@ fn move_all(lab: &mut Lab, moves: &[(TaskId, NodeId, NodeId)], round: usize) {
                 start_after: None,
                 restarts: vec![],
             }),
-            lab.state(&new, TaskState::Pending),
+            fixture.state(&new, TaskState::Pending),
             Change::AssignTask {
                 id: new.as_str().into(),
                 node: to.clone(),
-                generic: given.expect("the node of a move has what is asked for"),
-                status: TaskStatus::new(TaskState::Assigned, lab.now, "moved"),
+                generic: given.expect("the destination has the requested resources"),
+                status: TaskStatus::new(TaskState::Assigned, fixture.now, "moved"),
             },
-            lab.state(&new, TaskState::Running),
+            fixture.state(&new, TaskState::Running),
         ];
-        lab.apply(changes);
+        fixture.apply(changes);
     }
 }
 
@@ -282,21 +289,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
     #[test]
     fn all_schedulers_decide_the_same(steps in prop::collection::vec((step(), any::<bool>()), 1..40)) {
-        let mut lab = Lab::new("n0 mem=100 zone=a\nn1 mem=100 zone=b gpu=x\nn2 mem=60");
+        let mut fixture = Fixture::new("n0 mem=100 zone=a\nn1 mem=100 zone=b gpu=x\nn2 mem=60");
         let mut old = Scheduler::default();
-        let mut ranking = Scheduler::that_keeps_all_rankings();
+        let mut ranking = Scheduler::caching_all_rankings();
         for (number, (step, applied)) in steps.iter().enumerate() {
-            take(&mut lab, step, number);
-            let expected = plain::decide(&lab.store, lab.now);
-            prop_assert_eq!(&lab.decide_with(&mut old), &expected, "the one that remembers");
-            prop_assert_eq!(&lab.decide_with(&mut ranking), &expected, "the one that keeps all rankings");
-            prop_assert_eq!(&lab.decide_with(&mut Scheduler::default()), &expected, "a new one");
+            apply_step(&mut fixture, step, number);
+            let expected = plain::decide(&fixture.store, fixture.now);
+            prop_assert_eq!(&fixture.decide_with(&mut old), &expected, "the scheduler with caches");
+            prop_assert_eq!(&fixture.decide_with(&mut ranking), &expected, "the scheduler that caches all rankings");
+            prop_assert_eq!(&fixture.decide_with(&mut Scheduler::default()), &expected, "a fresh scheduler");
             if *applied {
                 // This fails if the store rejects any change.
-                lab.apply(expected);
-                check_promises(&lab);
+                fixture.apply(expected);
+                check_invariants(&fixture);
             }
         }
-        check_moves(&mut lab);
+        check_moves(&mut fixture);
     }
 }
