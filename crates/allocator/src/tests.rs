@@ -77,7 +77,7 @@ fn decide(store: &Store, changes_per_decision: usize) -> Vec<Change> {
 }
 
 #[test]
-fn new_tasks_become_pending_as_many_as_a_decision_takes() {
+fn new_tasks_become_pending_up_to_the_decision_limit() {
     let mut store = Store::new();
     let mut changes = vec![service("s", Mode::default())];
     changes.extend((1..=5).map(|slot| task(&format!("t{slot}"), "s", slot)));
@@ -93,7 +93,11 @@ fn new_tasks_become_pending_as_many_as_a_decision_takes() {
         assert_eq!(store.new_tasks().len(), left);
     }
     let pending: Vec<_> = store.pending_tasks().map(|t| t.id.as_str()).collect();
-    assert_eq!(pending, ["t1", "t2", "t3", "t4"], "what nobody wants stays");
+    assert_eq!(
+        pending,
+        ["t1", "t2", "t3", "t4"],
+        "an unwanted task is skipped"
+    );
     let status = &store.task(&"t1".into()).expect("task").status;
     assert_eq!(status.message, "pending task scheduling");
 }
@@ -141,7 +145,7 @@ proptest! {
                     panic!("{change:?}")
                 };
                 prop_assert_eq!(status.state, TaskState::Pending);
-                prop_assert!(moved.insert(id.clone()), "{} goes on twice", id);
+                prop_assert!(moved.insert(id.clone()), "{} became pending twice", id);
             }
             // This fails if the store rejects any change.
             apply(&mut store, changes);
@@ -273,7 +277,7 @@ fn services_and_tasks_get_addresses_until_there_are_none() {
 }
 
 #[test]
-fn published_ports_are_found_once_and_kept() {
+fn published_ports_are_allocated_once_and_kept() {
     let mut store = with_network();
     let ingress = NetworkSpec {
         name: "ingress".into(),
@@ -311,7 +315,7 @@ fn published_ports_are_found_once_and_kept() {
 }
 
 #[test]
-fn an_update_that_waits_leaves_the_endpoint_as_it_is() {
+fn a_held_update_does_not_change_the_endpoint() {
     let mut store = with_network();
     fill(&mut store, 1);
     let id = ServiceId::from("web");
