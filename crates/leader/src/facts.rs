@@ -25,7 +25,7 @@ impl Leader {
             return;
         };
         let wanted = wanted(step.view, node);
-        let seen = Seen {
+        let seen = FactSource {
             view: step.view,
             quiet: self.liveness.quiet(),
         };
@@ -91,7 +91,7 @@ impl Leader {
         if self.sessions.is_empty() {
             return;
         }
-        let seen = Seen {
+        let seen = FactSource {
             view: step.view,
             quiet: self.liveness.quiet(),
         };
@@ -151,12 +151,12 @@ pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
 }
 
 /// The source of facts: the replicated state and the set of quiet nodes.
-struct Seen<'a> {
+struct FactSource<'a> {
     view: &'a Store,
     quiet: &'a BTreeSet<NodeId>,
 }
 
-impl Seen<'_> {
+impl FactSource<'_> {
     /// All facts of a network.
     fn of_network(&self, id: &NetworkId) -> Vec<Fact> {
         let view = self.view;

@@ -39,8 +39,8 @@ struct Group {
 impl Leaving {
     /// The desired state to send to the task's node.
     pub(super) fn desired(&self, task: &Task) -> DesiredState {
-        let is_news = task.meta.changed > self.seen && serves_and_should_not(task);
-        match is_news || self.tasks.contains(&task.id) {
+        let is_newly_stopping = task.meta.changed > self.seen && is_stopping_but_serving(task);
+        match is_newly_stopping || self.tasks.contains(&task.id) {
             true => DesiredState::Running,
             false => task.desired,
         }
@@ -93,7 +93,7 @@ impl Leaving {
 }
 
 /// Whether a task should stop but may still have or receive connections.
-fn serves_and_should_not(task: &Task) -> bool {
+fn is_stopping_but_serving(task: &Task) -> bool {
     task.status.state == TaskState::Running && !task.is_wanted() && !task.attachments.is_empty()
 }
 
@@ -117,12 +117,15 @@ impl Leader {
             let Event::Task(Changed { id, old, new, .. }) = event else {
                 continue;
             };
-            let Some(task) = new.as_ref().filter(|task| serves_and_should_not(task)) else {
+            let Some(task) = new.as_ref().filter(|task| is_stopping_but_serving(task)) else {
                 // The task has exited by itself or was deleted.
                 self.leaving.tasks.remove(id);
                 continue;
             };
-            if old.as_ref().is_some_and(|old| !serves_and_should_not(old)) {
+            if old
+                .as_ref()
+                .is_some_and(|old| !is_stopping_but_serving(old))
+            {
                 let networks = networks(task).collect();
                 stops.entry(networks).or_default().push(id.clone());
             }
@@ -147,7 +150,11 @@ impl Leader {
             ..Leaving::default()
         };
         let mut stops = Stops::new();
-        for task in step.view.tasks().filter(|task| serves_and_should_not(task)) {
+        for task in step
+            .view
+            .tasks()
+            .filter(|task| is_stopping_but_serving(task))
+        {
             let networks = networks(task).collect();
             stops.entry(networks).or_default().push(task.id.clone());
         }

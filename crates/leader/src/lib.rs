@@ -100,7 +100,7 @@ impl Leader {
             self.release_stops(&mut step);
             self.propose_reports(&mut step);
             self.run_loops(&mut step);
-            self.ask_to_be_woken(&mut step);
+            self.schedule_wake_up(&mut step);
         }
         step.out
     }
@@ -238,7 +238,7 @@ impl Leader {
         }
     }
 
-    fn ask_to_be_woken(&mut self, step: &mut Step<'_>) {
+    fn schedule_wake_up(&mut self, step: &mut Step<'_>) {
         // While a decision is in flight, its outcome triggers the next step.
         let loops = [self.due.values().min().copied(), self.rebalance.due()];
         let loops = loops.into_iter().flatten().min();

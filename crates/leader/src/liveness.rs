@@ -11,7 +11,7 @@ use model::node::Away;
 use model::{
     Change, Node, NodeDescription, NodeId, NodeState, NodeStatus, Proposal, Task, Timestamp,
 };
-use slow::Verdicts;
+use slow::SilenceHistory;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const LEAST_SILENCE: Duration = Duration::from_secs(1);
 /// heartbeats are missing by then. Its tasks stay, so a false positive only causes uneven load.
 const QUIET: Duration = Duration::from_secs(1);
 /// Heartbeats arrive at least every half second, so a node this close to being quiet has missed one.
-const AS_GOOD_AS_QUIET: Duration = Duration::from_millis(400);
+const NEARLY_QUIET: Duration = Duration::from_millis(400);
 /// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
 /// The stop grace period of a task that sets none, as in Docker.
@@ -65,7 +65,7 @@ pub(super) struct Liveness {
     presences: BTreeMap<NodeId, Presence>,
     /// The nodes that have been silent for [`QUIET`].
     quiet: BTreeSet<NodeId>,
-    verdicts: Verdicts,
+    verdicts: SilenceHistory,
 }
 
 struct Deadline {
@@ -176,7 +176,7 @@ impl Liveness {
                 Cause::Away => self.hosts.watch(node, now, silence),
                 // Probe early enough to know by the deadline whether only the daemon is gone.
                 _ if node.status.absence_limit.is_some() => {
-                    self.hosts.ask_from(&node.id, at - silence);
+                    self.hosts.start_probing_at(&node.id, at - silence);
                 }
                 _ => {}
             }
@@ -190,7 +190,7 @@ impl Liveness {
             };
             self.deadlines.insert(node.id.clone(), deadline);
             if cause == Cause::NewLeader {
-                self.ask_when_overdue(node, silence);
+                self.probe_when_overdue(node, silence);
             }
         }
     }
@@ -217,7 +217,7 @@ impl Liveness {
         let missing = self
             .deadlines
             .values()
-            .filter(|d| due(d, now + AS_GOOD_AS_QUIET));
+            .filter(|d| due(d, now + NEARLY_QUIET));
         let missing = missing.count() + self.quiet.len();
         let all = self.deadlines.len().max(missing);
         let is_mass = missing >= limits.mass_loss_nodes && missing * 2 > all;
@@ -384,7 +384,7 @@ impl Leader {
         match (before, away) {
             // Its tasks have stopped.
             (Some(Away::Host), Away::Daemon) => self.is_down(step, id, SHUT_DOWN),
-            _ => self.goes_away(step, id, away, "the daemon was stopped"),
+            _ => self.mark_away(step, id, away, "the daemon was stopped"),
         }
     }
 
@@ -396,12 +396,12 @@ impl Leader {
         self.sessions.remove(id);
         // A node that announced its shutdown already has a deadline.
         if self.liveness.leaving.remove(id).is_none() {
-            self.goes_away(step, id, Away::Daemon, "the daemon closed its session");
+            self.mark_away(step, id, Away::Daemon, "the daemon closed its session");
         }
     }
 
     /// Marks a node as away: the host is alive, and its tasks run until it stops them.
-    fn goes_away(&mut self, step: &mut Step<'_>, id: &NodeId, away: Away, what: &str) {
+    fn mark_away(&mut self, step: &mut Step<'_>, id: &NodeId, away: Away, what: &str) {
         let Some(node) = step.view.node(id) else {
             return;
         };
@@ -455,7 +455,7 @@ impl Leader {
         let within = self.liveness.verdicts.heard(node, last, step.now, silence);
         self.expect(step, node, within, Cause::Silence);
         if let Some(known) = step.view.node(node) {
-            self.liveness.ask_when_overdue(known, silence);
+            self.liveness.probe_when_overdue(known, silence);
         }
         if self.liveness.quiet.remove(node) {
             self.send_node_facts(step, node);
@@ -546,7 +546,7 @@ impl Leader {
             self.probe_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);
-        self.liveness.spare_slow(step.now, silence);
+        self.liveness.extend_slow_deadlines(step.now, silence);
         let mass_loss = self.liveness.is_mass_loss(step.now, silence, &self.limits);
         for id in self.liveness.fallen_quiet(step.now, &self.limits) {
             self.send_node_facts(step, &id);
@@ -559,7 +559,7 @@ impl Leader {
         for (id, cause) in late {
             let answers = self.liveness.hosts.answered_since(&id, step.now - silence);
             if cause == Cause::NewLeader && answers {
-                self.goes_away(
+                self.mark_away(
                     step,
                     &id,
                     Away::Daemon,

@@ -89,7 +89,7 @@ impl Leader {
             };
             let known = self.reports.waiting.get(&id).unwrap_or(&task.status);
             keep_reason(task, known, &mut status);
-            if task.node.as_ref() != Some(&node) || !is_news(known, &status) {
+            if task.node.as_ref() != Some(&node) || !is_new_status(known, &status) {
                 continue;
             }
             status.applied_at = step.now;
@@ -119,7 +119,7 @@ impl Leader {
                 continue;
             };
             keep_reason(task, &task.status, &mut status);
-            if is_news(&task.status, &status) {
+            if is_new_status(&task.status, &status) {
                 changes.push(Change::SetTaskStatus { id, status });
             }
         }
@@ -170,7 +170,7 @@ fn is_progress(task: &Task, status: &TaskStatus) -> bool {
 }
 
 /// Whether the status has a later state, or the same state with different details.
-fn is_news(known: &TaskStatus, status: &TaskStatus) -> bool {
+fn is_new_status(known: &TaskStatus, status: &TaskStatus) -> bool {
     status.state > known.state
         || (status.state == known.state
             && (status.message != known.message

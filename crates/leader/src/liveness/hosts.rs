@@ -23,10 +23,10 @@ const FAILURES: u32 = 2;
 pub(super) struct Hosts {
     /// When each host last responded. Silence means nothing for a host that never responds, such as behind a firewall.
     answered: BTreeMap<NodeId, Timestamp>,
-    asked: BTreeMap<NodeId, Asked>,
+    asked: BTreeMap<NodeId, ProbedHost>,
 }
 
-struct Asked {
+struct ProbedHost {
     next: Timestamp,
     /// The host counts as silent after this long without a response. `None` while silence has no consequence.
     silence: Option<Duration>,
@@ -57,8 +57,8 @@ pub(super) fn target(node: &Node) -> Option<(SocketAddr, ProbeTarget)> {
 
 impl Hosts {
     /// Starts probing at `next`, only to learn whether the host is alive.
-    pub(super) fn ask_from(&mut self, node: &NodeId, next: Timestamp) {
-        let asked = Asked {
+    pub(super) fn start_probing_at(&mut self, node: &NodeId, next: Timestamp) {
+        let asked = ProbedHost {
             next,
             silence: None,
             silent_at: None,
@@ -71,7 +71,7 @@ impl Hosts {
     /// after `silence` without a response.
     pub(super) fn watch(&mut self, node: &Node, now: Timestamp, silence: Duration) {
         let answers = node.status.presence_port.is_some() || self.answered.contains_key(&node.id);
-        let asked = Asked {
+        let asked = ProbedHost {
             next: now,
             silence: Some(silence),
             silent_at: answers.then(|| now + silence),

@@ -23,13 +23,13 @@ const MEMORY: Duration = Duration::from_secs(300);
 
 /// How often nodes were declared down for their silence, and when they were last too slow.
 #[derive(Default)]
-pub(super) struct Verdicts {
+pub(super) struct SilenceHistory {
     nodes: BTreeMap<NodeId, (u32, Timestamp)>,
     /// The silence timeout under which the verdicts were reached. Changing the setting clears them.
     silence: Duration,
 }
 
-impl Verdicts {
+impl SilenceHistory {
     pub(super) fn note(&mut self, node: &NodeId, now: Timestamp) {
         self.nodes.retain(|_, (_, at)| now.since(*at) < MEMORY);
         let count = self.nodes.get(node).map_or(0, |(count, _)| *count);
@@ -62,17 +62,17 @@ impl Verdicts {
 impl Liveness {
     /// Schedules a probe for when the next heartbeat is overdue, early enough to finish before the node counts as
     /// quiet. Only the presence port counts, because a refusal may come from a router in front of a dead host.
-    pub(super) fn ask_when_overdue(&mut self, node: &Node, silence: Duration) {
+    pub(super) fn probe_when_overdue(&mut self, node: &Node, silence: Duration) {
         let deadline = self.deadlines.get_mut(&node.id);
         if let (Some(deadline), Some(_)) = (deadline, node.status.presence_port) {
             let from = deadline.since + quiet(silence) * 7 / 10;
             deadline.asked_from = Some(from);
-            self.hosts.ask_from(&node.id, from);
+            self.hosts.start_probing_at(&node.id, from);
         }
     }
 
     /// Extends the deadlines of nodes whose hosts respond, so that they keep their tasks and connections.
-    pub(super) fn spare_slow(&mut self, now: Timestamp, silence: Duration) {
+    pub(super) fn extend_slow_deadlines(&mut self, now: Timestamp, silence: Duration) {
         for (id, deadline) in &mut self.deadlines {
             let Some(from) = deadline.asked_from else {
                 continue;

@@ -46,10 +46,10 @@ pub fn plan(
     }
     // Changes that would happen anyway are not attributed to the write.
     let mut without = before.clone();
-    World::new(&mut without, now, limits, SequentialIds::default()).run();
+    Simulation::new(&mut without, now, limits, SequentialIds::default()).run();
     let without = compare::compare(&before, &without);
 
-    let mut world = World::new(&mut state, now, limits, ids);
+    let mut world = Simulation::new(&mut state, now, limits, ids);
     world
         .apply(changes)
         .map_err(|refusal| ControlError::FailedPrecondition(refusal.to_string()))?;
@@ -136,7 +136,7 @@ impl IdSource for SequentialIds {
 }
 
 /// A copy of the state with its own clock.
-struct World<'a> {
+struct Simulation<'a> {
     now: Timestamp,
     limits: &'a Limits,
     ids: SequentialIds,
@@ -148,14 +148,14 @@ struct World<'a> {
     state: &'a mut Store,
 }
 
-impl World<'_> {
+impl Simulation<'_> {
     fn new<'a>(
         state: &'a mut Store,
         now: Timestamp,
         limits: &'a Limits,
         ids: SequentialIds,
-    ) -> World<'a> {
-        World {
+    ) -> Simulation<'a> {
+        Simulation {
             now,
             limits,
             ids,

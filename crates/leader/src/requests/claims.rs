@@ -70,7 +70,7 @@ pub(super) fn release(context: &RequestContext<'_>, volume: String) -> Planned {
 }
 
 /// Refuses to remove a node with claimed volumes, which may hold the only copy of a service's data.
-pub(super) fn none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
+pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
     let claims = view.claims().filter(|claim| claim.node == *node);
     let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
     if volumes.is_empty() {

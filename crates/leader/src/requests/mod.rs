@@ -51,7 +51,7 @@ impl Pending {
 }
 
 /// The result of a request that was already applied.
-fn carried_out(view: &Store, request: RequestId) -> Option<Written> {
+fn applied_result(view: &Store, request: RequestId) -> Option<Written> {
     let applied = view.applied_request(request)?;
     Some(applied.written.clone())
 }
@@ -132,7 +132,7 @@ impl Leader {
         decisions: u32,
     ) {
         // A retry of an applied request gets the original result.
-        if let Some(written) = carried_out(step.view, request) {
+        if let Some(written) = applied_result(step.view, request) {
             reply(step, token, Ok(written));
             return;
         }
@@ -179,7 +179,7 @@ impl Leader {
             }
             (outcome, _) => {
                 // If the same request was in flight twice, return the result of the first.
-                let made = || carried_out(step.view, waiting.request).unwrap_or(waiting.written);
+                let made = || applied_result(step.view, waiting.request).unwrap_or(waiting.written);
                 let result = outcome.map(|()| made()).map_err(refused);
                 reply(step, waiting.token, result);
             }

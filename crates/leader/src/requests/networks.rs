@@ -106,7 +106,7 @@ pub(super) fn connect(
 ) -> Result<(Vec<Change>, Arc<ServiceSpec>), Rejected> {
     let ports = publishes(&spec).then_some("published ports");
     if let Some(what) = ports.or(spec.task.newer_than_0_1()) {
-        all_know(context, what)?;
+        ensure_all_nodes_support(context, what)?;
     }
     ports_are_free(context, service, &spec)?;
     let mut before = Vec::new();
@@ -170,7 +170,7 @@ fn all_can_encrypt(context: &RequestContext<'_>) -> Result<(), Rejected> {
 }
 
 /// Checks that no node runs 0.1.0, the version without networks, where a task would fail or run without `what`.
-fn all_know(context: &RequestContext<'_>, what: &str) -> Result<(), Rejected> {
+fn ensure_all_nodes_support(context: &RequestContext<'_>, what: &str) -> Result<(), Rejected> {
     let described = context
         .view
         .nodes()

@@ -63,7 +63,7 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NodeId, force: bool) -> P
         return precondition(format!("node {id} is not down and can't be removed"));
     }
     if !force {
-        claims::none_on(context.view, &id)?;
+        claims::ensure_none_on(context.view, &id)?;
     }
     let tasks = context.view.tasks_on_node(&id).filter(|t| t.may_run());
     let orphaned = tasks.map(|task| {

@@ -22,7 +22,7 @@ pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -
         };
         return Err(Rejected(ControlError::AlreadyExists(taken.to_string())));
     }
-    no_circle(context.view, &spec)?;
+    ensure_no_cycle(context.view, &spec)?;
     let (mut changes, spec) = networks::connect(context, None, spec)?;
     let id = ServiceId::generate(context.ids);
     changes.push(Change::CreateService {
@@ -51,7 +51,7 @@ pub(super) fn update(
         return unimplemented("service mode change is not allowed");
     }
     secrets_and_configs_exist(context.view, &spec.task.container)?;
-    no_circle(context.view, &spec)?;
+    ensure_no_cycle(context.view, &spec)?;
     let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     changes.push(Change::UpdateService {
         id,
@@ -88,7 +88,7 @@ pub(super) fn rollback(
         }
     };
     secrets_and_configs_exist(context.view, &spec.task.container)?;
-    no_circle(context.view, &spec)?;
+    ensure_no_cycle(context.view, &spec)?;
     let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     let status = UpdateStatus {
         state: UpdateState::RollbackStarted,
@@ -139,7 +139,7 @@ pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {
     Ok((vec![Change::RemoveService { id }], Written::Done))
 }
 
-fn no_circle(view: &Store, spec: &ServiceSpec) -> Result<(), Rejected> {
+fn ensure_no_cycle(view: &Store, spec: &ServiceSpec) -> Result<(), Rejected> {
     match orchestrator::circular(view, spec) {
         Some(on) => invalid(format!(
             "service {} would wait for itself through {}: remove one of the dependencies",

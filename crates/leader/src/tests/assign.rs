@@ -3,52 +3,54 @@
 use super::*;
 use model::service::RegistryAuth;
 
-fn agent<'a>(lab: &'a Lab, id: &str) -> &'a Agent {
-    &lab.agents[&NodeId::from(id)]
+fn agent<'a>(harness: &'a Harness, id: &str) -> &'a Agent {
+    &harness.agents[&NodeId::from(id)]
 }
 
 #[test]
-fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let (one, two) = (lab.secret("one", 10), lab.secret("two", 20));
+fn a_node_has_a_secret_only_while_its_tasks_need_it() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let (one, two) = (harness.secret("one", 10), harness.secret("two", 20));
     let plain = replicated("web", 1);
-    let web = lab.create(with_secret(&plain, &one, "one"));
-    lab.settle();
-    let running: Vec<_> = lab.spread(&web).into_keys().collect();
+    let web = harness.create(with_secret(&plain, &one, "one"));
+    harness.settle();
+    let running: Vec<_> = harness.spread(&web).into_keys().collect();
     let [home] = running.as_slice() else {
         panic!("{running:?}")
     };
     let other = if home == "a" { "b" } else { "a" };
     assert_eq!(
-        agent(&lab, home)
+        agent(&harness, home)
             .secrets_and_configs
             .keys()
             .collect::<Vec<_>>(),
         [&one]
     );
     assert_eq!(
-        agent(&lab, home).secrets_and_configs[&one]
+        agent(&harness, home).secrets_and_configs[&one]
             .spec
             .data
             .0
             .len(),
         10
     );
-    assert!(agent(&lab, other).secrets_and_configs.is_empty());
+    assert!(agent(&harness, other).secrets_and_configs.is_empty());
 
     // A second task on the same node: the secret is sent once (the agent checks that).
-    lab.update(&web, with_secret(&replicated("web", 4), &one, "one"))
+    harness
+        .update(&web, with_secret(&replicated("web", 4), &one, "one"))
         .unwrap();
-    lab.settle();
-    assert_eq!(lab.running(&web).len(), 4);
+    harness.settle();
+    assert_eq!(harness.running(&web).len(), 4);
     // Switch to another secret. The old one is revoked with the last task that uses it.
-    lab.update(&web, with_secret(&replicated("web", 4), &two, "two"))
+    harness
+        .update(&web, with_secret(&replicated("web", 4), &two, "two"))
         .unwrap();
-    lab.settle();
-    lab.pass(Duration::from_secs(20));
+    harness.settle();
+    harness.advance(Duration::from_secs(20));
     for id in ["a", "b"] {
         assert_eq!(
-            agent(&lab, id)
+            agent(&harness, id)
                 .secrets_and_configs
                 .keys()
                 .collect::<Vec<_>>(),
@@ -56,67 +58,68 @@ fn a_secret_is_on_the_nodes_that_need_it_as_long_as_they_do() {
             "{id}"
         );
     }
-    lab.ask(Write::RemoveService(web)).unwrap();
-    lab.settle();
+    harness.execute(Write::RemoveService(web)).unwrap();
+    harness.settle();
     for id in ["a", "b"] {
-        assert!(agent(&lab, id).secrets_and_configs.is_empty(), "{id}");
+        assert!(agent(&harness, id).secrets_and_configs.is_empty(), "{id}");
     }
 }
 
 #[test]
 fn a_reconnecting_agent_receives_all_that_it_needs() {
-    let mut lab = Lab::new(&["a"]);
-    let secret = lab.secret("one", 10);
-    lab.create(with_secret(&replicated("web", 2), &secret, "one"));
-    lab.settle();
-    lab.agents
+    let mut harness = Harness::new(&["a"]);
+    let secret = harness.secret("one", 10);
+    harness.create(with_secret(&replicated("web", 2), &secret, "one"));
+    harness.settle();
+    harness
+        .agents
         .get_mut("a")
-        .expect("there")
+        .expect("it exists")
         .secrets_and_configs
         .clear();
-    lab.connect(&"a".into());
-    lab.settle();
-    assert_eq!(agent(&lab, "a").secrets_and_configs.len(), 1);
-    assert_eq!(agent(&lab, "a").tasks.len(), 2);
+    harness.connect(&"a".into());
+    harness.settle();
+    assert_eq!(agent(&harness, "a").secrets_and_configs.len(), 1);
+    assert_eq!(agent(&harness, "a").tasks.len(), 2);
 }
 
 #[test]
-fn what_is_too_much_for_one_message_comes_in_several() {
-    let mut lab = Lab::new(&["a"]);
+fn large_assignments_are_split_into_several_messages() {
+    let mut harness = Harness::new(&["a"]);
     let size = 400 * 1024;
     let mut spec = replicated("web", 1);
     for number in 0..45 {
         let name = format!("s{number}");
-        let secret = lab.secret(&name, size);
+        let secret = harness.secret(&name, size);
         spec = with_secret(&spec, &secret, &name);
     }
-    lab.secrets_and_configs_may_follow = true;
-    let before = agent(&lab, "a").messages;
-    let web = lab.create(spec);
-    lab.settle();
-    assert_eq!(agent(&lab, "a").secrets_and_configs.len(), 45);
-    assert!(agent(&lab, "a").messages >= before + 3);
-    lab.connect(&"a".into());
-    lab.settle();
-    assert_eq!(agent(&lab, "a").secrets_and_configs.len(), 45);
-    lab.ask(Write::RemoveService(web)).unwrap();
-    lab.settle();
-    assert!(agent(&lab, "a").secrets_and_configs.is_empty());
+    harness.secrets_and_configs_may_follow = true;
+    let before = agent(&harness, "a").messages;
+    let web = harness.create(spec);
+    harness.settle();
+    assert_eq!(agent(&harness, "a").secrets_and_configs.len(), 45);
+    assert!(agent(&harness, "a").messages >= before + 3);
+    harness.connect(&"a".into());
+    harness.settle();
+    assert_eq!(agent(&harness, "a").secrets_and_configs.len(), 45);
+    harness.execute(Write::RemoveService(web)).unwrap();
+    harness.settle();
+    assert!(agent(&harness, "a").secrets_and_configs.is_empty());
 }
 
 #[test]
-fn credentials_are_those_that_the_service_has_now() {
-    let mut lab = Lab::new(&["a"]);
+fn assignments_carry_the_current_registry_credentials() {
+    let mut harness = Harness::new(&["a"]);
     let auth = |text: &str| Some(RegistryAuth(text.into()));
     let with = |text: &str, replicas| ServiceSpec {
         registry_auth: auth(text),
         ..replicated("web", replicas)
     };
-    let web = lab.create(with("first", 1));
-    lab.settle();
-    lab.update(&web, with("second", 2)).unwrap();
-    lab.settle();
-    let auths: Vec<_> = agent(&lab, "a")
+    let web = harness.create(with("first", 1));
+    harness.settle();
+    harness.update(&web, with("second", 2)).unwrap();
+    harness.settle();
+    let auths: Vec<_> = agent(&harness, "a")
         .tasks
         .values()
         .map(|t| (t.slot, t.registry_auth.clone()))
@@ -124,8 +127,8 @@ fn credentials_are_those_that_the_service_has_now() {
     assert!(auths.contains(&(1, auth("first"))), "{auths:?}");
     assert!(auths.contains(&(2, auth("second"))), "{auths:?}");
     // In a new session, the older task gets the current credentials too.
-    lab.connect(&"a".into());
-    let tasks = agent(&lab, "a").tasks.values();
+    harness.connect(&"a".into());
+    let tasks = agent(&harness, "a").tasks.values();
     let all: BTreeSet<_> = tasks
         .map(|t| t.registry_auth.clone().map(|a| a.0))
         .collect();
@@ -133,33 +136,33 @@ fn credentials_are_those_that_the_service_has_now() {
 }
 
 /// Opens a session as an agent that was not restarted, and counts the changes that it is sent.
-fn resume(lab: &mut Lab) -> usize {
-    let agent = lab.agents.get_mut("a").expect("there");
+fn resume(harness: &mut Harness) -> usize {
+    let agent = harness.agents.get_mut("a").expect("it exists");
     let tasks = agent.tasks.iter().map(|(id, t)| (id.clone(), t.desired));
     let held = HeldAssignments {
         tasks: tasks.collect(),
         secrets_and_configs: agent.secrets_and_configs.keys().cloned().collect(),
     };
     (agent.silent, agent.changes) = (false, 0);
-    lab.connect_holding(&"a".into(), Some(held));
-    lab.agents["a"].changes
+    harness.connect_holding(&"a".into(), Some(held));
+    harness.agents["a"].changes
 }
 
 #[test]
 fn a_new_session_carries_only_what_has_changed() {
-    let mut lab = Lab::new(&["a"]);
-    let (one, two) = (lab.secret("one", 10), lab.secret("two", 10));
+    let mut harness = Harness::new(&["a"]);
+    let (one, two) = (harness.secret("one", 10), harness.secret("two", 10));
     let spec = |replicas| with_secret(&replicated("web", replicas), &one, "one");
-    let web = lab.create(spec(50));
-    lab.settle();
-    assert_eq!(resume(&mut lab), 0);
+    let web = harness.create(spec(50));
+    harness.settle();
+    assert_eq!(resume(&mut harness), 0);
 
-    lab.agents.get_mut("a").expect("there").silent = true;
-    lab.update(&web, spec(49)).unwrap();
-    lab.create(with_secret(&replicated("db", 1), &two, "two"));
-    lab.settle();
+    harness.agents.get_mut("a").expect("it exists").silent = true;
+    harness.update(&web, spec(49)).unwrap();
+    harness.create(with_secret(&replicated("db", 1), &two, "two"));
+    harness.settle();
     // One task stops; one is new, with its secret. The agent checks the digest.
-    assert_eq!(resume(&mut lab), 3);
-    lab.settle();
-    assert_eq!(lab.running(&web).len(), 49);
+    assert_eq!(resume(&mut harness), 3);
+    harness.settle();
+    assert_eq!(harness.running(&web).len(), 49);
 }

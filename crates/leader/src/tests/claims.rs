@@ -35,18 +35,18 @@ fn db(replicas: u64) -> ServiceSpec {
 }
 
 /// Three nodes, and `db` with its volume on `a`.
-fn lab_with_db() -> (Lab, ServiceId) {
-    let mut lab = Lab::new(&["a", "b", "c"]);
-    lab.turn_claims(true).unwrap();
-    let id = lab.start(db(1));
-    assert_eq!(lab.placements(&id), "a:1");
-    (lab, id)
+fn harness_with_db() -> (Harness, ServiceId) {
+    let mut harness = Harness::new(&["a", "b", "c"]);
+    harness.set_volume_claims(true).unwrap();
+    let id = harness.start(db(1));
+    assert_eq!(harness.placements(&id), "a:1");
+    (harness, id)
 }
 
-impl Lab {
-    fn turn_claims(&mut self, on: bool) -> Result<Written, ControlError> {
+impl Harness {
+    fn set_volume_claims(&mut self, on: bool) -> Result<Written, ControlError> {
         let cluster = self.store.cluster().unwrap();
-        self.ask(Write::UpdateCluster {
+        self.execute(Write::UpdateCluster {
             version: cluster.meta.version,
             spec: ClusterSpec {
                 volume_claims: on,
@@ -79,16 +79,16 @@ impl Lab {
 
     fn cut_off(&mut self, node: &str) {
         self.agents.get_mut(node).unwrap().silent = true;
-        self.pass(LONG);
+        self.advance(LONG);
         assert_eq!(self.state(node), NodeState::Down);
     }
 
-    fn bring_back(&mut self, node: &str) {
+    fn reconnect(&mut self, node: &str) {
         self.agents.get_mut(node).unwrap().silent = false;
         self.connect(&node.into());
     }
 
-    fn make_available(&mut self, node: &str, availability: Availability) {
+    fn set_availability(&mut self, node: &str, availability: Availability) {
         let node = self.store.node(&node.into()).unwrap();
         let spec = NodeSpec {
             availability,
@@ -99,250 +99,258 @@ impl Lab {
             ..node.spec.clone()
         };
         let (id, version) = (node.id.clone(), node.meta.version);
-        self.ask(Write::UpdateNode { id, version, spec }).unwrap();
+        self.execute(Write::UpdateNode { id, version, spec })
+            .unwrap();
         self.settle();
     }
 
     fn release(&mut self) -> Result<Written, ControlError> {
-        let answer = self.ask(Write::ReleaseClaim("data".into()));
+        let answer = self.execute(Write::ReleaseClaim("data".into()));
         self.settle();
         answer
     }
 }
 
 #[test]
-fn a_claimed_task_outlasts_silence_and_an_update_meanwhile() {
-    let (mut lab, id) = lab_with_db();
-    assert_eq!(lab.store.claim("data").unwrap().state, ClaimState::Marked);
-    let before = lab.running(&id);
-    lab.cut_off("a");
+fn a_claimed_task_waits_for_its_down_node_even_during_an_update() {
+    let (mut harness, id) = harness_with_db();
+    assert_eq!(
+        harness.store.claim("data").unwrap().state,
+        ClaimState::Marked
+    );
+    let before = harness.running(&id);
+    harness.cut_off("a");
     let waits = "waits for volume data on host host-a: the node is down";
     assert_eq!(
-        (lab.running(&id), lab.reason(&id).as_str()),
+        (harness.running(&id), harness.reason(&id).as_str()),
         (before.clone(), waits)
     );
-    lab.update(&id, changed(&db(1), |task| task.force_update = 1))
+    harness
+        .update(&id, changed(&db(1), |task| task.force_update = 1))
         .unwrap();
-    lab.pass(LONG);
+    harness.advance(LONG);
     assert_eq!(
-        (lab.running(&id), lab.reason(&id).as_str()),
+        (harness.running(&id), harness.reason(&id).as_str()),
         (before.clone(), waits)
     );
-    lab.bring_back("a");
-    lab.settle();
-    assert_eq!(lab.placements(&id), "a:1");
-    assert_ne!(lab.running(&id), before);
+    harness.reconnect("a");
+    harness.settle();
+    assert_eq!(harness.placements(&id), "a:1");
+    assert_ne!(harness.running(&id), before);
 }
 
 #[test]
-fn a_drain_stops_a_claimed_task_and_holds_up_no_other() {
-    let (mut lab, id) = lab_with_db();
-    let web = lab.start(replicated("web", 6));
-    lab.make_available("a", Availability::Drain);
+fn a_drain_stops_a_claimed_task_and_moves_the_others() {
+    let (mut harness, id) = harness_with_db();
+    let web = harness.start(replicated("web", 6));
+    harness.set_availability("a", Availability::Drain);
     assert_eq!(
-        (lab.placements(&id), lab.placements(&web)),
+        (harness.placements(&id), harness.placements(&web)),
         ("".into(), "b:3 c:3".into())
     );
     let waits = "waits for volume data on host host-a: the node is drained";
-    assert_eq!(lab.reason(&id), waits);
-    lab.make_available("a", Availability::Active);
-    assert_eq!(lab.placements(&id), "a:1");
+    assert_eq!(harness.reason(&id), waits);
+    harness.set_availability("a", Availability::Active);
+    assert_eq!(harness.placements(&id), "a:1");
 }
 
 #[test]
 fn a_new_service_gets_the_claim_once_the_old_task_has_stopped() {
-    let (mut lab, old) = lab_with_db();
-    lab.cut_off("a");
-    lab.ask(Write::RemoveService(old)).unwrap();
-    let new = lab.start(db(1));
-    lab.bring_back("a");
-    while lab.commit() {}
+    let (mut harness, old) = harness_with_db();
+    harness.cut_off("a");
+    harness.execute(Write::RemoveService(old)).unwrap();
+    let new = harness.start(db(1));
+    harness.reconnect("a");
+    while harness.commit() {}
     assert!(
-        lab.reason(&new).contains("has not stopped"),
+        harness.reason(&new).contains("has not stopped"),
         "{}",
-        lab.reason(&new)
+        harness.reason(&new)
     );
-    lab.settle();
-    assert_eq!(lab.placements(&new), "a:1");
+    harness.settle();
+    assert_eq!(harness.placements(&new), "a:1");
 }
 
 #[test]
-fn more_replicas_and_jobs_follow_and_nothing_is_rebalanced() {
-    let (mut lab, id) = lab_with_db();
-    lab.update(&id, db(3)).unwrap();
-    lab.settle();
-    let before = lab.running(&id);
-    lab.ask(Write::Rebalance(Vec::new())).unwrap();
+fn new_replicas_and_jobs_run_on_the_claimed_node_and_are_not_rebalanced() {
+    let (mut harness, id) = harness_with_db();
+    harness.update(&id, db(3)).unwrap();
+    harness.settle();
+    let before = harness.running(&id);
+    harness.execute(Write::Rebalance(Vec::new())).unwrap();
     let job = Mode::ReplicatedJob {
         max_concurrent: Some(2),
         total_completions: None,
     };
-    let backup = lab.start(mounting(&spec("backup", job), "data", true));
+    let backup = harness.start(mounting(&spec("backup", job), "data", true));
     assert_eq!(
-        (lab.placements(&id), lab.running(&id)),
+        (harness.placements(&id), harness.running(&id)),
         ("a:3".into(), before)
     );
-    let tasks = lab.store.tasks_of_service(&backup);
+    let tasks = harness.store.tasks_of_service(&backup);
     let nodes: Vec<_> = tasks.map(|task| task.node.clone()).collect();
     assert_eq!(nodes, [Some("a".into()), Some("a".into())]);
 }
 
 #[test]
 fn slots_have_their_own_claims_and_the_last_replica_gets_one() {
-    let mut lab = Lab::new(&["a", "b", "c"]);
-    lab.turn_claims(true).unwrap();
-    let id = lab.start(db(3));
-    let queue = lab.start(mounting(&replicated("queue", 3), "q{{.Task.Slot}}", false));
-    assert_eq!(lab.placements(&queue), "a:1 b:1 c:1");
-    let volumes: Vec<&str> = lab.store.claims().map(|c| c.volume.as_str()).collect();
+    let mut harness = Harness::new(&["a", "b", "c"]);
+    harness.set_volume_claims(true).unwrap();
+    let id = harness.start(db(3));
+    let queue = harness.start(mounting(&replicated("queue", 3), "q{{.Task.Slot}}", false));
+    assert_eq!(harness.placements(&queue), "a:1 b:1 c:1");
+    let volumes: Vec<&str> = harness.store.claims().map(|c| c.volume.as_str()).collect();
     assert_eq!(volumes, ["q1", "q2", "q3"]);
-    lab.update(&id, db(1)).unwrap();
-    lab.settle();
-    let node = &lab.store.claim("data").unwrap().node;
-    assert_eq!(lab.placements(&id), format!("{node}:1"));
+    harness.update(&id, db(1)).unwrap();
+    harness.settle();
+    let node = &harness.store.claim("data").unwrap().node;
+    assert_eq!(harness.placements(&id), format!("{node}:1"));
 
     let both = mounting(&mounting(&replicated("both", 1), "q1", true), "q2", true);
-    let both = lab.start(both);
+    let both = harness.start(both);
     assert!(
-        lab.reason(&both).contains("needs volume q2 on host"),
+        harness.reason(&both).contains("needs volume q2 on host"),
         "{}",
-        lab.reason(&both)
+        harness.reason(&both)
     );
 }
 
 #[test]
-fn only_a_release_lets_a_task_go_elsewhere() {
-    let (mut lab, id) = lab_with_db();
-    let refusal = lab.release().unwrap_err().to_string();
+fn a_claimed_task_moves_only_after_a_release() {
+    let (mut harness, id) = harness_with_db();
+    let refusal = harness.release().unwrap_err().to_string();
     assert!(refusal.contains("stop or remove the service"), "{refusal}");
-    lab.cut_off("a");
+    harness.cut_off("a");
     let remove = |force| Write::RemoveNode {
         id: "a".into(),
         force,
     };
-    let refusal = lab.ask(remove(false)).unwrap_err().to_string();
+    let refusal = harness.execute(remove(false)).unwrap_err().to_string();
     assert!(refusal.contains("claimed volumes (data)"), "{refusal}");
-    lab.ask(remove(true)).unwrap();
-    lab.pass(LONG);
+    harness.execute(remove(true)).unwrap();
+    harness.advance(LONG);
     assert!(
-        lab.reason(&id)
+        harness
+            .reason(&id)
             .contains("on host host-a: the node was removed"),
         "{}",
-        lab.reason(&id)
+        harness.reason(&id)
     );
-    lab.release().unwrap();
-    assert_eq!(lab.placements(&id), "b:1");
-    assert_eq!(lab.store.claim("data").unwrap().node.as_str(), "b");
+    harness.release().unwrap();
+    assert_eq!(harness.placements(&id), "b:1");
+    assert_eq!(harness.store.claim("data").unwrap().node.as_str(), "b");
 }
 
 #[test]
-fn turning_claims_on_adopts_where_tasks_run_unless_that_is_in_doubt() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let id = lab.start(on(&db(1), "b"));
-    let twin = lab.start(on(&mounting(&replicated("twin", 1), "data", false), "a"));
-    assert_eq!(lab.store.claims().len(), 0);
-    let refusal = lab.turn_claims(true).unwrap_err().to_string();
+fn enabling_claims_adopts_current_placements_unless_they_are_ambiguous() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let id = harness.start(on(&db(1), "b"));
+    let twin = harness.start(on(&mounting(&replicated("twin", 1), "data", false), "a"));
+    assert_eq!(harness.store.claims().len(), 0);
+    let refusal = harness.set_volume_claims(true).unwrap_err().to_string();
     assert!(refusal.contains("both named data"), "{refusal}");
-    lab.ask(Write::RemoveService(twin)).unwrap();
+    harness.execute(Write::RemoveService(twin)).unwrap();
 
     let old = NodeDescription {
         has_claims: false,
         ..description("b")
     };
-    lab.write(vec![Change::SetNodeDescription {
+    harness.write(vec![Change::SetNodeDescription {
         id: "b".into(),
         description: Box::new(old),
     }]);
-    let refusal = lab.turn_claims(true).unwrap_err().to_string();
+    let refusal = harness.set_volume_claims(true).unwrap_err().to_string();
     assert!(
         refusal.contains("node host-b") && refusal.contains("upgrade"),
         "{refusal}"
     );
-    lab.connect(&"b".into());
-    lab.settle();
+    harness.connect(&"b".into());
+    harness.settle();
 
-    lab.turn_claims(true).unwrap();
-    lab.settle();
-    let state = |lab: &Lab| lab.store.claim("data").map(|claim| claim.state);
-    assert_eq!(state(&lab), Some(ClaimState::Adopted));
-    lab.update(&id, changed(&db(1), |task| task.force_update = 1))
+    harness.set_volume_claims(true).unwrap();
+    harness.settle();
+    let state = |harness: &Harness| harness.store.claim("data").map(|claim| claim.state);
+    assert_eq!(state(&harness), Some(ClaimState::Adopted));
+    harness
+        .update(&id, changed(&db(1), |task| task.force_update = 1))
         .unwrap();
-    lab.settle();
+    harness.settle();
     assert_eq!(
-        (lab.placements(&id), state(&lab)),
+        (harness.placements(&id), state(&harness)),
         ("b:1".into(), Some(ClaimState::Marked))
     );
-    lab.turn_claims(false).unwrap();
-    assert_eq!(state(&lab), None);
+    harness.set_volume_claims(false).unwrap();
+    assert_eq!(state(&harness), None);
 }
 
 #[test]
-fn tasks_wait_for_a_silent_host_as_long_as_their_service_says() {
-    let mut lab = Lab::new(&["a", "b"]);
-    lab.make_available("b", Availability::Pause);
+fn tasks_wait_for_a_silent_host_as_configured_by_host_wait() {
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.set_availability("b", Availability::Pause);
     let waiting = |spec, wait| ServiceSpec {
         host_wait: Some(wait),
         ..spec
     };
-    let brief = lab.start(waiting(replicated("brief", 1), HostWait::For(2 * LONG)));
-    let patient = lab.start(waiting(replicated("patient", 1), HostWait::Forever));
-    lab.make_available("b", Availability::Active);
-    let each = lab.start(waiting(spec("each", Mode::Global), HostWait::Forever));
-    lab.cut_off("a");
-    assert_eq!(lab.placements(&brief), "a:1");
+    let brief = harness.start(waiting(replicated("brief", 1), HostWait::For(2 * LONG)));
+    let patient = harness.start(waiting(replicated("patient", 1), HostWait::Forever));
+    harness.set_availability("b", Availability::Active);
+    let each = harness.start(waiting(spec("each", Mode::Global), HostWait::Forever));
+    harness.cut_off("a");
+    assert_eq!(harness.placements(&brief), "a:1");
     assert!(
-        lab.reason(&brief)
+        harness
+            .reason(&brief)
             .starts_with("waits for host host-a, which is down, for another")
     );
-    lab.pass(2 * LONG);
-    let placements = [&brief, &patient, &each].map(|id| lab.placements(id));
+    harness.advance(2 * LONG);
+    let placements = [&brief, &patient, &each].map(|id| harness.placements(id));
     assert_eq!(placements, ["b:1", "a:1", "a:1 b:1"]);
     let (id, force) = ("a".into(), false);
-    lab.ask(Write::RemoveNode { id, force }).unwrap();
-    lab.pass(LONG);
-    assert_eq!(lab.placements(&patient), "b:1");
+    harness.execute(Write::RemoveNode { id, force }).unwrap();
+    harness.advance(LONG);
+    assert_eq!(harness.placements(&patient), "b:1");
 }
 
 #[test]
-fn a_reader_that_came_first_moves_to_the_claim() {
-    let mut lab = Lab::new(&["a", "b"]);
-    lab.turn_claims(true).unwrap();
-    let reader = lab.start(mounting(&replicated("backup", 1), "data", true));
-    assert_eq!(lab.placements(&reader), "a:1");
-    lab.start(on(&db(1), "b"));
-    lab.pass(LONG);
-    assert_eq!(lab.placements(&reader), "b:1");
+fn an_existing_reader_moves_to_the_claimed_node() {
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.set_volume_claims(true).unwrap();
+    let reader = harness.start(mounting(&replicated("backup", 1), "data", true));
+    assert_eq!(harness.placements(&reader), "a:1");
+    harness.start(on(&db(1), "b"));
+    harness.advance(LONG);
+    assert_eq!(harness.placements(&reader), "b:1");
 }
 
 #[test]
 fn claims_stay_off_while_the_host_of_an_idle_services_volume_is_unknown() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let id = lab.start(db(0));
-    let services = lab.store.services().map(AsRef::as_ref);
+    let mut harness = Harness::new(&["a", "b"]);
+    let id = harness.start(db(0));
+    let services = harness.store.services().map(AsRef::as_ref);
     assert_eq!(model::claim::at_risk(services), ["db"]);
-    let refusal = lab.turn_claims(true).unwrap_err().to_string();
+    let refusal = harness.set_volume_claims(true).unwrap_err().to_string();
     assert!(refusal.contains("service db has no task"), "{refusal}");
-    lab.update(&id, on(&db(0), "b")).unwrap();
-    lab.turn_claims(true).unwrap();
+    harness.update(&id, on(&db(0), "b")).unwrap();
+    harness.set_volume_claims(true).unwrap();
 }
 
 #[test]
 fn scaling_down_keeps_the_lowest_slots_if_each_has_a_volume() {
-    let mut lab = Lab::new(&["a", "b"]);
-    lab.turn_claims(true).unwrap();
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.set_volume_claims(true).unwrap();
     let queue = |replicas| mounting(&replicated("queue", replicas), "q{{.Task.Slot}}", false);
-    let id = lab.start(queue(2));
-    let first = lab.store.claim("q1").unwrap().node.clone();
-    lab.make_available(first.as_str(), Availability::Drain);
-    lab.update(&id, queue(1)).unwrap();
-    lab.settle();
-    lab.make_available(first.as_str(), Availability::Active);
-    assert_eq!(lab.placements(&id), format!("{first}:1"));
+    let id = harness.start(queue(2));
+    let first = harness.store.claim("q1").unwrap().node.clone();
+    harness.set_availability(first.as_str(), Availability::Drain);
+    harness.update(&id, queue(1)).unwrap();
+    harness.settle();
+    harness.set_availability(first.as_str(), Availability::Active);
+    assert_eq!(harness.placements(&id), format!("{first}:1"));
 }
 
 #[test]
 fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
-    let mut lab = Lab::new(&["a", "b"]);
+    let mut harness = Harness::new(&["a", "b"]);
     let writer = ServiceSpec {
         host_wait: Some(HostWait::Forever),
         update: Some(UpdateConfig {
@@ -351,19 +359,20 @@ fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
         }),
         ..replicated("writer", 1)
     };
-    let id = lab.start(writer.clone());
-    let before = lab.running(&id);
-    lab.cut_off("a");
-    lab.update(&id, changed(&writer, |task| task.force_update = 1))
+    let id = harness.start(writer.clone());
+    let before = harness.running(&id);
+    harness.cut_off("a");
+    harness
+        .update(&id, changed(&writer, |task| task.force_update = 1))
         .unwrap();
-    lab.pass(LONG);
+    harness.advance(LONG);
     assert!(
-        !lab.placements(&id).contains('b'),
+        !harness.placements(&id).contains('b'),
         "{}",
-        lab.placements(&id)
+        harness.placements(&id)
     );
-    lab.bring_back("a");
-    lab.pass(LONG);
-    let after = lab.running(&id);
+    harness.reconnect("a");
+    harness.advance(LONG);
+    let after = harness.running(&id);
     assert!(after.len() == 1 && after != before, "{after:?}");
 }

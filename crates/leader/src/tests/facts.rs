@@ -8,17 +8,19 @@ use model::{Driver, NetworkId, NetworkSpec};
 use std::net::IpAddr;
 
 /// Two nodes that accept tasks, one that does not, and the network `shop`.
-fn shop() -> Lab {
-    let mut lab = Lab::new(&["a", "b", "c"]);
-    let version = lab.store.node(&"c".into()).unwrap().meta.version;
+fn shop() -> Harness {
+    let mut harness = Harness::new(&["a", "b", "c"]);
+    let version = harness.store.node(&"c".into()).unwrap().meta.version;
     let spec = NodeSpec {
         availability: model::Availability::Pause,
         ..NodeSpec::default()
     };
     let id = NodeId::from("c");
-    lab.ask(Write::UpdateNode { id, version, spec }).unwrap();
-    lab.ask(overlay("shop", &[])).unwrap();
-    lab
+    harness
+        .execute(Write::UpdateNode { id, version, spec })
+        .unwrap();
+    harness.execute(overlay("shop", &[])).unwrap();
+    harness
 }
 
 fn overlay(name: &str, options: &[&str]) -> Write {
@@ -45,32 +47,34 @@ fn web(replicas: u64) -> ServiceSpec {
 }
 
 /// The number of serving addresses in a node's facts.
-fn serving(lab: &Lab, node: &str) -> usize {
-    let facts = lab.agents[&NodeId::from(node)].facts.values();
+fn serving(harness: &Harness, node: &str) -> usize {
+    let facts = harness.agents[&NodeId::from(node)].facts.values();
     let serves = |fact: &&Fact| matches!(fact, Fact::Member(member) if member.serves);
     facts.filter(serves).count()
 }
 
 /// Checks that each node's accumulated facts equal a fresh complete set.
-fn check_all(lab: &mut Lab) {
+fn check_all(harness: &mut Harness) {
     for id in ["a", "b", "c"].map(NodeId::from) {
-        let received = lab.agents[&id].facts.clone();
-        lab.connect(&id);
-        lab.settle();
-        assert_eq!(lab.agents[&id].facts, received, "{id}");
+        let received = harness.agents[&id].facts.clone();
+        harness.connect(&id);
+        harness.settle();
+        assert_eq!(harness.agents[&id].facts, received, "{id}");
     }
 }
 
 #[test]
 fn keys_are_sent_on_encrypted_networks_only() {
-    let mut lab = shop();
-    let typo = lab.ask(overlay("vault", &["encryptd"])).unwrap_err();
+    let mut harness = shop();
+    let typo = harness
+        .execute(overlay("vault", &["encryptd"]))
+        .unwrap_err();
     assert!(typo.to_string().contains("did you mean"), "{typo}");
     let vault = || overlay("vault", &["encrypted"]);
-    let refused = lab.ask(vault()).unwrap_err().to_string();
+    let refused = harness.execute(vault()).unwrap_err().to_string();
     assert!(refused.contains("host-a cannot encrypt"), "{refused}");
     for (number, id) in (1..).zip(["a", "b", "c"]) {
-        lab.write(vec![Change::SetNodeDescription {
+        harness.write(vec![Change::SetNodeDescription {
             id: id.into(),
             description: Box::new(NodeDescription {
                 tunnel_key: Some([number; 32]),
@@ -78,7 +82,7 @@ fn keys_are_sent_on_encrypted_networks_only() {
             }),
         }]);
     }
-    lab.ask(vault()).unwrap();
+    harness.execute(vault()).unwrap();
     let both = changed(&web(4), |task| {
         let vault = NetworkAttachment {
             target: "vault".into(),
@@ -86,9 +90,9 @@ fn keys_are_sent_on_encrypted_networks_only() {
         };
         task.networks.push(vault);
     });
-    lab.create(both);
-    lab.settle();
-    let facts = lab.agents[&NodeId::from("a")].facts.values();
+    harness.create(both);
+    harness.settle();
+    let facts = harness.agents[&NodeId::from("a")].facts.values();
     let members = facts.filter_map(|fact| match fact {
         Fact::Member(member) => Some((member.node.as_str(), member.tunnel_key)),
         _ => None,
@@ -108,20 +112,20 @@ fn keys_are_sent_on_encrypted_networks_only() {
 }
 
 #[test]
-fn packets_go_to_the_address_that_a_host_names() {
-    let mut lab = shop();
-    lab.create(web(4));
-    lab.settle();
+fn facts_use_the_data_path_address_of_a_host() {
+    let mut harness = shop();
+    harness.create(web(4));
+    harness.settle();
     let own: IpAddr = "192.0.2.7".parse().unwrap();
-    lab.write(vec![Change::SetNodeDescription {
+    harness.write(vec![Change::SetNodeDescription {
         id: "b".into(),
         description: Box::new(NodeDescription {
             data_path: Some(own),
             ..description("b")
         }),
     }]);
-    lab.settle();
-    let facts = lab.agents[&NodeId::from("a")].facts.values();
+    harness.settle();
+    let facts = harness.agents[&NodeId::from("a")].facts.values();
     let hosts = facts.filter_map(|fact| match fact {
         Fact::Member(member) => Some((member.node.as_str(), member.host)),
         _ => None,
@@ -133,21 +137,22 @@ fn packets_go_to_the_address_that_a_host_names() {
 
 #[test]
 fn a_host_without_ipv6_gets_no_ipv6_traffic() {
-    let mut lab = Lab::new(&["a", "b"]);
-    lab.ask(Write::CreateNetwork(Arc::new(NetworkSpec {
-        name: "shop".into(),
-        driver: Driver {
-            name: OVERLAY.into(),
-            ..Driver::default()
-        },
-        ipv6: true,
-        ..NetworkSpec::default()
-    })))
-    .unwrap();
-    lab.create(web(2));
-    lab.settle();
-    let families = |lab: &Lab| {
-        let facts = lab.agents[&NodeId::from("a")].facts.values();
+    let mut harness = Harness::new(&["a", "b"]);
+    harness
+        .execute(Write::CreateNetwork(Arc::new(NetworkSpec {
+            name: "shop".into(),
+            driver: Driver {
+                name: OVERLAY.into(),
+                ..Driver::default()
+            },
+            ipv6: true,
+            ..NetworkSpec::default()
+        })))
+        .unwrap();
+    harness.create(web(2));
+    harness.settle();
+    let families = |harness: &Harness| {
+        let facts = harness.agents[&NodeId::from("a")].facts.values();
         let members = facts.filter_map(|fact| match fact {
             Fact::Member(member) => Some((member.node.to_string(), member.addresses.len())),
             _ => None,
@@ -155,54 +160,56 @@ fn a_host_without_ipv6_gets_no_ipv6_traffic() {
         members.collect::<BTreeMap<_, _>>()
     };
     let both = |b| BTreeMap::from([("a".to_owned(), 2), ("b".to_owned(), b)]);
-    assert_eq!(families(&lab), both(2));
-    lab.write(vec![Change::SetNodeDescription {
+    assert_eq!(families(&harness), both(2));
+    harness.write(vec![Change::SetNodeDescription {
         id: "b".into(),
         description: Box::new(NodeDescription {
             lacks_ipv6: true,
             ..description("b")
         }),
     }]);
-    lab.settle();
-    assert_eq!(families(&lab), both(1));
+    harness.settle();
+    assert_eq!(families(&harness), both(1));
 }
 
 #[test]
-fn a_host_knows_the_networks_of_its_tasks_and_no_others() {
-    let mut lab = shop();
-    let service = lab.create(web(4));
-    lab.settle();
-    assert_eq!(["a", "b", "c"].map(|n| serving(&lab, n)), [4, 4, 0]);
-    let facts = &lab.agents[&NodeId::from("a")].facts;
+fn a_host_gets_facts_only_for_the_networks_of_its_tasks() {
+    let mut harness = shop();
+    let service = harness.create(web(4));
+    harness.settle();
+    assert_eq!(["a", "b", "c"].map(|n| serving(&harness, n)), [4, 4, 0]);
+    let facts = &harness.agents[&NodeId::from("a")].facts;
     let named = facts.values().find_map(|fact| match fact {
         Fact::Service(service) => Some((service.names.clone(), service.addresses.len())),
         _ => None,
     });
     assert_eq!(named, Some((vec!["web".into(), "www".into()], 1)));
-    assert!(lab.agents[&NodeId::from("c")].facts.is_empty());
-    check_all(&mut lab);
-    lab.ask(Write::RemoveService(service)).unwrap();
-    lab.settle();
-    assert!(lab.agents.values().all(|agent| agent.facts.is_empty()));
-    let network = lab.store.network_by_name("shop").unwrap().id.clone();
-    lab.ask(Write::RemoveNetwork(network)).unwrap();
+    assert!(harness.agents[&NodeId::from("c")].facts.is_empty());
+    check_all(&mut harness);
+    harness.execute(Write::RemoveService(service)).unwrap();
+    harness.settle();
+    assert!(harness.agents.values().all(|agent| agent.facts.is_empty()));
+    let network = harness.store.network_by_name("shop").unwrap().id.clone();
+    harness.execute(Write::RemoveNetwork(network)).unwrap();
 }
 
-/// Removes them in the same order as `stack rm`.
+/// Removes the service and the network in the same order as `stack rm`.
 #[test]
 fn a_network_can_be_removed_right_after_its_last_service() {
-    let mut lab = shop();
-    let id = lab.create(web(4));
-    lab.settle();
-    let network = lab.store.network_by_name("shop").unwrap().id.clone();
-    lab.ask(Write::RemoveNetwork(network.clone())).unwrap_err();
-    let unheard = lab.apply(vec![Change::RemoveService { id }]);
-    assert!(lab.store.tasks().all(|task| task.is_wanted()));
-    lab.ask(Write::RemoveNetwork(network)).unwrap();
-    lab.step(unheard);
-    lab.settle();
-    assert_eq!(lab.store.tasks().len(), 0);
-    assert!(lab.agents.values().all(|agent| agent.facts.is_empty()));
+    let mut harness = shop();
+    let id = harness.create(web(4));
+    harness.settle();
+    let network = harness.store.network_by_name("shop").unwrap().id.clone();
+    harness
+        .execute(Write::RemoveNetwork(network.clone()))
+        .unwrap_err();
+    let undelivered = harness.apply(vec![Change::RemoveService { id }]);
+    assert!(harness.store.tasks().all(|task| task.is_wanted()));
+    harness.execute(Write::RemoveNetwork(network)).unwrap();
+    harness.step(undelivered);
+    harness.settle();
+    assert_eq!(harness.store.tasks().len(), 0);
+    assert!(harness.agents.values().all(|agent| agent.facts.is_empty()));
 }
 
 fn publishing(name: &str, published: u16) -> ServiceSpec {
@@ -224,16 +231,16 @@ fn publishing(name: &str, published: u16) -> ServiceSpec {
 }
 
 #[test]
-fn every_host_knows_where_published_ports_lead() {
-    let mut lab = shop();
-    lab.create(publishing("web", 8080));
-    lab.settle();
-    assert_eq!(["a", "b", "c"].map(|n| serving(&lab, n)), [2, 2, 2]);
-    check_all(&mut lab);
-    let ingress = lab.store.networks().find(|n| n.spec.ingress).unwrap();
+fn every_host_gets_the_backends_of_published_ports() {
+    let mut harness = shop();
+    harness.create(publishing("web", 8080));
+    harness.settle();
+    assert_eq!(["a", "b", "c"].map(|n| serving(&harness, n)), [2, 2, 2]);
+    check_all(&mut harness);
+    let ingress = harness.store.networks().find(|n| n.spec.ingress).unwrap();
     assert_eq!(ingress.hosts.len(), 3);
     let ingress: NetworkId = ingress.id.clone();
-    let again = lab.ask(Write::CreateService(Arc::new(publishing("other", 8080))));
+    let again = harness.execute(Write::CreateService(Arc::new(publishing("other", 8080))));
     let text = again.unwrap_err().to_string();
     assert!(
         text.starts_with("port '8080' is already in use by service 'web'"),
@@ -242,40 +249,40 @@ fn every_host_knows_where_published_ports_lead() {
     let mut tunnels = publishing("tunnels", 4789);
     let endpoint = tunnels.endpoint.as_mut().unwrap();
     endpoint.ports[0].protocol = Protocol::Udp;
-    let refused = lab.ask(Write::CreateService(Arc::new(tunnels)));
+    let refused = harness.execute(Write::CreateService(Arc::new(tunnels)));
     let text = refused.unwrap_err().to_string();
     assert!(text.contains("reserved by Starling"), "{text}");
     // A service that released a port cannot take it back once another service has it.
-    let web = lab.create(publishing("late", 8081));
-    lab.update(&web, publishing("late", 8082)).unwrap();
-    lab.settle();
-    lab.create(publishing("next", 8081));
-    lab.settle();
+    let web = harness.create(publishing("late", 8081));
+    harness.update(&web, publishing("late", 8082)).unwrap();
+    harness.settle();
+    harness.create(publishing("next", 8081));
+    harness.settle();
     let back = Write::RollbackService {
         id: web.clone(),
-        version: lab.service(&web).meta.version,
+        version: harness.service(&web).meta.version,
         to: None,
     };
-    let text = lab.ask(back).unwrap_err().to_string();
+    let text = harness.execute(back).unwrap_err().to_string();
     assert!(text.contains("port '8081' is already in use"), "{text}");
     // If two services request the port concurrently, the tasks of one wait and report why.
     for name in ["one", "two"] {
-        lab.send(Write::CreateService(Arc::new(publishing(name, 8083))));
+        harness.send(Write::CreateService(Arc::new(publishing(name, 8083))));
     }
-    lab.settle();
-    let waiting = lab.store.new_tasks();
+    harness.settle();
+    let waiting = harness.store.new_tasks();
     let waiting: Vec<&str> = waiting.map(|task| task.status.error.as_str()).collect();
     assert_eq!(waiting, ["another service publishes the port 8083/tcp"; 2]);
-    let refused = lab
-        .ask(Write::RemoveNetwork(ingress))
+    let refused = harness
+        .execute(Write::RemoveNetwork(ingress))
         .unwrap_err()
         .to_string();
     assert!(refused.contains("depends on it"), "{refused}");
 }
 
 #[test]
-fn a_service_tells_its_networks_where_its_named_ports_are() {
-    let mut lab = shop();
+fn service_facts_include_named_ports() {
+    let mut harness = shop();
     let listening = |name: &str| {
         let mut spec = publishing("web", 8080);
         spec.task = web(2).task;
@@ -290,10 +297,10 @@ fn a_service_tells_its_networks_where_its_named_ports_are() {
         ports.push(nameless);
         spec
     };
-    let received = |lab: &Lab| -> Vec<(String, u16)> {
-        let shop = lab.store.networks().find(|n| n.spec.name == "shop");
-        let shop = &shop.expect("there").id;
-        let facts = lab.agents[&NodeId::from("a")].facts.values();
+    let received = |harness: &Harness| -> Vec<(String, u16)> {
+        let shop = harness.store.networks().find(|n| n.spec.name == "shop");
+        let shop = &shop.expect("it exists").id;
+        let facts = harness.agents[&NodeId::from("a")].facts.values();
         let services = facts.filter_map(|fact| match fact {
             Fact::Service(service) if service.network == *shop => Some(service),
             _ => None,
@@ -301,145 +308,151 @@ fn a_service_tells_its_networks_where_its_named_ports_are() {
         let ports = services.flat_map(|service| &service.ports);
         ports.map(|port| (port.name.clone(), port.target)).collect()
     };
-    let service = lab.create(listening("http"));
-    lab.settle();
-    assert_eq!(received(&lab), [("http".to_owned(), 80)]);
-    lab.update(&service, listening("www")).unwrap();
-    lab.settle();
-    assert_eq!(received(&lab), [("www".to_owned(), 80)]);
-    check_all(&mut lab);
+    let service = harness.create(listening("http"));
+    harness.settle();
+    assert_eq!(received(&harness), [("http".to_owned(), 80)]);
+    harness.update(&service, listening("www")).unwrap();
+    harness.settle();
+    assert_eq!(received(&harness), [("www".to_owned(), 80)]);
+    check_all(&mut harness);
 }
 
 /// The number of tasks that are assigned to a node with the desired state running.
-fn assigned_to_run(lab: &Lab, node: &str) -> usize {
-    let tasks = lab.agents[&NodeId::from(node)].tasks.values();
+fn assigned_to_run(harness: &Harness, node: &str) -> usize {
+    let tasks = harness.agents[&NodeId::from(node)].tasks.values();
     let running = tasks.filter(|task| task.desired == DesiredState::Running);
     running.count()
 }
 
 #[test]
 fn a_task_is_stopped_once_it_gets_no_new_connections() {
-    let mut lab = shop();
-    let service = lab.create(web(2));
-    lab.settle();
+    let mut harness = shop();
+    let service = harness.create(web(2));
+    harness.settle();
     let b = NodeId::from("b");
-    let stuck = |lab: &mut Lab, stuck| lab.agents.get_mut(&b).expect("there").stuck = stuck;
-    stuck(&mut lab, true);
-    lab.update(&service, web(0)).unwrap();
-    lab.settle();
-    assert_eq!(["a", "b"].map(|n| serving(&lab, n)), [0, 0]);
-    assert_eq!(["a", "b"].map(|n| assigned_to_run(&lab, n)), [1, 1]);
+    let stuck =
+        |harness: &mut Harness, stuck| harness.agents.get_mut(&b).expect("it exists").stuck = stuck;
+    stuck(&mut harness, true);
+    harness.update(&service, web(0)).unwrap();
+    harness.settle();
+    assert_eq!(["a", "b"].map(|n| serving(&harness, n)), [0, 0]);
+    assert_eq!(["a", "b"].map(|n| assigned_to_run(&harness, n)), [1, 1]);
     // A new leader waits too, and a new session changes nothing.
-    lab.step(Input::LostLeadership);
-    lab.step(Input::BecameLeader);
+    harness.step(Input::LostLeadership);
+    harness.step(Input::BecameLeader);
     for id in ["a", "b", "c"].map(NodeId::from) {
-        lab.connect(&id);
+        harness.connect(&id);
     }
-    lab.settle();
-    assert_eq!(["a", "b"].map(|n| assigned_to_run(&lab, n)), [1, 1]);
-    assert_eq!(lab.spread(&service).len(), 0);
+    harness.settle();
+    assert_eq!(["a", "b"].map(|n| assigned_to_run(&harness, n)), [1, 1]);
+    assert_eq!(harness.spread(&service).len(), 0);
 
-    let session = lab.agents[&b].session.unwrap();
-    lab.step(Input::Follows {
+    let session = harness.agents[&b].session.unwrap();
+    harness.step(Input::Follows {
         node: b.clone(),
         session,
-        index: lab.store.index(),
+        index: harness.store.index(),
     });
-    assert_eq!(["a", "b"].map(|n| assigned_to_run(&lab, n)), [0, 0]);
-    lab.settle();
+    assert_eq!(["a", "b"].map(|n| assigned_to_run(&harness, n)), [0, 0]);
+    harness.settle();
 
     // The wait times out.
-    lab.update(&service, web(2)).unwrap();
-    lab.settle();
-    assert_eq!(["a", "b"].map(|n| serving(&lab, n)), [2, 2]);
-    lab.update(&service, web(0)).unwrap();
-    lab.settle();
-    lab.pass(Duration::from_secs(4));
-    assert_eq!(assigned_to_run(&lab, "a"), 1);
-    lab.pass(Duration::from_secs(1));
-    assert_eq!(assigned_to_run(&lab, "a"), 0);
+    harness.update(&service, web(2)).unwrap();
+    harness.settle();
+    assert_eq!(["a", "b"].map(|n| serving(&harness, n)), [2, 2]);
+    harness.update(&service, web(0)).unwrap();
+    harness.settle();
+    harness.advance(Duration::from_secs(4));
+    assert_eq!(assigned_to_run(&harness, "a"), 1);
+    harness.advance(Duration::from_secs(1));
+    assert_eq!(assigned_to_run(&harness, "a"), 0);
 }
 
 #[test]
-fn the_state_may_be_ahead_of_what_hosts_have_heard() {
-    let mut lab = shop();
-    lab.create(web(2));
-    lab.settle();
-    lab.pass(Duration::from_secs(5));
+fn a_stop_is_held_until_hosts_confirm_the_latest_facts() {
+    let mut harness = shop();
+    harness.create(web(2));
+    harness.settle();
+    harness.advance(Duration::from_secs(5));
     let [a, b] = ["a", "b"].map(NodeId::from);
-    let task = lab.store.tasks_on_node(&a).next().unwrap().id.clone();
+    let task = harness.store.tasks_on_node(&a).next().unwrap().id.clone();
     let stop = Change::SetDesired {
         id: task,
         desired: DesiredState::Shutdown,
     };
-    let committed = lab.apply(vec![stop]);
+    let committed = harness.apply(vec![stop]);
     // A new session does not get the stop of a task that other hosts may still send connections to.
-    lab.connect(&a);
-    assert_eq!(assigned_to_run(&lab, "a"), 1);
+    harness.connect(&a);
+    assert_eq!(assigned_to_run(&harness, "a"), 1);
     // A host's confirmation of earlier facts about the same task does not count either.
-    lab.agents.get_mut(&b).expect("there").stuck = true;
-    lab.agents.get_mut(&a).expect("there").silent = true;
-    lab.pass(Duration::from_millis(1100));
-    lab.agents.get_mut(&a).expect("there").silent = false;
-    let session = lab.agents[&b].session.unwrap();
-    let follows = |lab: &mut Lab, index| {
+    harness.agents.get_mut(&b).expect("it exists").stuck = true;
+    harness.agents.get_mut(&a).expect("it exists").silent = true;
+    harness.advance(Duration::from_millis(1100));
+    harness.agents.get_mut(&a).expect("it exists").silent = false;
+    let session = harness.agents[&b].session.unwrap();
+    let follows = |harness: &mut Harness, index| {
         let node = b.clone();
-        lab.step(Input::Follows {
+        harness.step(Input::Follows {
             node,
             session,
             index,
         });
     };
-    let earlier = lab.agents["b"].facts_index;
-    lab.step(committed);
-    follows(&mut lab, earlier);
-    assert_eq!(assigned_to_run(&lab, "a"), 1);
-    let index = lab.agents["b"].facts_index;
-    follows(&mut lab, index);
-    assert_eq!(assigned_to_run(&lab, "a"), 0);
+    let earlier = harness.agents["b"].facts_index;
+    harness.step(committed);
+    follows(&mut harness, earlier);
+    assert_eq!(assigned_to_run(&harness, "a"), 1);
+    let index = harness.agents["b"].facts_index;
+    follows(&mut harness, index);
+    assert_eq!(assigned_to_run(&harness, "a"), 0);
 }
 
 #[test]
-fn a_daemon_that_is_restarted_is_waited_for() {
-    let mut lab = shop();
-    let service = lab.create(web(2));
-    lab.settle();
+fn a_stop_waits_for_a_restarting_daemon() {
+    let mut harness = shop();
+    let service = harness.create(web(2));
+    harness.settle();
     let b = NodeId::from("b");
-    let session = lab.agents.get_mut(&b).expect("there").session.take();
-    lab.step(Input::SessionClosed {
+    let session = harness
+        .agents
+        .get_mut(&b)
+        .expect("it exists")
+        .session
+        .take();
+    harness.step(Input::SessionClosed {
         node: b.clone(),
         session: session.unwrap(),
     });
-    lab.settle();
-    lab.update(&service, web(0)).unwrap();
-    lab.settle();
-    assert_eq!(assigned_to_run(&lab, "a"), 1);
-    lab.connect(&b);
-    lab.settle();
-    assert_eq!(assigned_to_run(&lab, "a"), 0);
+    harness.settle();
+    harness.update(&service, web(0)).unwrap();
+    harness.settle();
+    assert_eq!(assigned_to_run(&harness, "a"), 1);
+    harness.connect(&b);
+    harness.settle();
+    assert_eq!(assigned_to_run(&harness, "a"), 0);
 }
 
 #[test]
-fn connections_leave_a_host_that_is_quiet_before_its_tasks_do() {
-    let mut lab = shop();
-    let service = lab.create(web(2));
-    lab.settle();
-    lab.pass(Duration::from_secs(5));
-    lab.agents.get_mut("a").expect("there").silent = true;
-    lab.pass(Duration::from_millis(900));
-    assert_eq!(serving(&lab, "b"), 2);
-    lab.pass(Duration::from_millis(200));
-    assert_eq!(serving(&lab, "b"), 1);
-    assert_eq!(lab.spread(&service).len(), 2, "they run where they are");
-    lab.agents.get_mut("a").expect("there").silent = false;
-    lab.pass(Duration::from_millis(500));
-    assert_eq!(serving(&lab, "b"), 2);
-    lab.pass(Duration::from_secs(5));
-    check_all(&mut lab);
+fn a_quiet_host_stops_serving_before_its_tasks_move() {
+    let mut harness = shop();
+    let service = harness.create(web(2));
+    harness.settle();
+    harness.advance(Duration::from_secs(5));
+    harness.agents.get_mut("a").expect("it exists").silent = true;
+    harness.advance(Duration::from_millis(900));
+    assert_eq!(serving(&harness, "b"), 2);
+    harness.advance(Duration::from_millis(200));
+    assert_eq!(serving(&harness, "b"), 1);
+    assert_eq!(harness.spread(&service).len(), 2, "the tasks do not move");
+    harness.agents.get_mut("a").expect("it exists").silent = false;
+    harness.advance(Duration::from_millis(500));
+    assert_eq!(serving(&harness, "b"), 2);
+    harness.advance(Duration::from_secs(5));
+    check_all(&mut harness);
 }
 
 #[test]
-fn a_task_is_known_by_its_hostname_unless_that_is_a_name_of_its_service() {
+fn task_names_include_the_hostname_unless_it_is_a_service_name() {
     for (template, expected) in [
         ("db-{{.Task.Slot}}", Some("db-1")),
         ("mail.example", Some("mail.example")),
@@ -447,18 +460,21 @@ fn a_task_is_known_by_its_hostname_unless_that_is_a_name_of_its_service() {
         ("WWW", None),
         ("{{.Service.Name}}", None),
     ] {
-        let mut lab = shop();
-        lab.create(changed(&web(1), |task| {
+        let mut harness = shop();
+        harness.create(changed(&web(1), |task| {
             task.container.hostname = template.into()
         }));
-        lab.settle();
-        let mut facts = lab.agents.values().flat_map(|agent| agent.facts.values());
+        harness.settle();
+        let mut facts = harness
+            .agents
+            .values()
+            .flat_map(|agent| agent.facts.values());
         let member = facts.find_map(|fact| match fact {
             Fact::Member(member) => Some(member),
             _ => None,
         });
         let member = member.unwrap();
-        let task = lab.store.task(&member.task).unwrap();
+        let task = harness.store.task(&member.task).unwrap();
         let mut names = vec![task.name()];
         names.extend(
             task.status
@@ -468,7 +484,7 @@ fn a_task_is_known_by_its_hostname_unless_that_is_a_name_of_its_service() {
         );
         names.extend(expected.into_iter().chain(["1.web"]).map(str::to_owned));
         assert_eq!(member.names, names, "{template}");
-        check_all(&mut lab);
+        check_all(&mut harness);
     }
 }
 

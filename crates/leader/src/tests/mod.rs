@@ -32,12 +32,12 @@ use std::time::Duration;
 use store::Store;
 
 /// The number of entries after which a test that has not converged fails.
-const PATIENCE: usize = 5_000;
+const MAX_SETTLE_ROUNDS: usize = 5_000;
 
 #[derive(Clone, Default)]
-struct Counted(u64);
+struct CountingIds(u64);
 
-impl IdSource for Counted {
+impl IdSource for CountingIds {
     fn next_id(&mut self) -> [u8; ID_BYTES] {
         self.0 += 1;
         let mut bytes = [0; ID_BYTES];
@@ -66,7 +66,7 @@ struct Agent {
     /// Whether every task that it starts fails.
     fails: bool,
     /// An image that it cannot pull.
-    lacks: Option<&'static str>,
+    missing_image: Option<&'static str>,
     /// The number of messages received.
     messages: usize,
     /// The number of changes in those messages.
@@ -90,7 +90,7 @@ impl Agent {
                         assert!(
                             over || secrets_and_configs_may_follow
                                 || self.secrets_and_configs.contains_key(&id),
-                            "{} comes before {id}",
+                            "{} was sent before {id}",
                             task.id
                         );
                     }
@@ -121,14 +121,14 @@ impl Agent {
         );
     }
 
-    fn learn(&mut self, facts: Facts) {
+    fn apply_facts(&mut self, facts: Facts) {
         self.facts_index = facts.index;
         facts.update(&mut self.facts);
     }
 
     /// Acts on the assignments and returns the statuses to report.
     fn work(&mut self, now: Timestamp) -> Vec<(TaskId, TaskStatus)> {
-        let mut news = Vec::new();
+        let mut statuses = Vec::new();
         for (id, task) in &self.tasks {
             let state = self.states.get(id).copied().unwrap_or(TaskState::Assigned);
             if state.is_terminal() {
@@ -136,7 +136,7 @@ impl Agent {
             }
             let next = match task.desired {
                 DesiredState::Ready | DesiredState::Running
-                    if self.lacks == Some(task.spec.container.image.as_str()) =>
+                    if self.missing_image == Some(task.spec.container.image.as_str()) =>
                 {
                     TaskState::Rejected
                 }
@@ -148,23 +148,23 @@ impl Agent {
                 DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,
             };
             if next > state {
-                news.push((id.clone(), TaskStatus::new(next, now, next.name())));
+                statuses.push((id.clone(), TaskStatus::new(next, now, next.name())));
             }
         }
-        for (id, status) in &news {
+        for (id, status) in &statuses {
             self.states.insert(id.clone(), status.state);
         }
-        news
+        statuses
     }
 }
 
-struct Lab {
+struct Harness {
     /// The outcomes of probes do not reach the leader.
     probes_hang: bool,
     store: Store,
     leader: Leader,
     now: Timestamp,
-    ids: Counted,
+    ids: CountingIds,
     agents: BTreeMap<NodeId, Agent>,
     queue: Vec<(ProposalToken, Proposal)>,
     replies: BTreeMap<RequestToken, Result<Written, ControlError>>,
@@ -275,18 +275,18 @@ fn secret_or_config_spec(name: &str, bytes: usize) -> Arc<SecretOrConfigSpec> {
     })
 }
 
-impl Lab {
+impl Harness {
     /// A converged cluster with these nodes ready.
-    fn new(nodes: &[&str]) -> Lab {
-        Lab::with(nodes.iter().map(|id| node(id)).collect())
+    fn new(nodes: &[&str]) -> Harness {
+        Harness::with(nodes.iter().map(|id| node(id)).collect())
     }
 
-    fn with(nodes: Vec<Node>) -> Lab {
-        let mut lab = Lab {
+    fn with(nodes: Vec<Node>) -> Harness {
+        let mut harness = Harness {
             store: Store::new(),
             leader: Leader::new(Limits::default()),
             now: Timestamp(1_000_000_000_000),
-            ids: Counted::default(),
+            ids: CountingIds::default(),
             agents: BTreeMap::new(),
             queue: Vec::new(),
             replies: BTreeMap::new(),
@@ -308,13 +308,13 @@ impl Lab {
         ];
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
         changes.extend(nodes.into_iter().map(|n| Change::CreateNode(Box::new(n))));
-        lab.write(changes);
-        lab.step(Input::BecameLeader);
+        harness.write(changes);
+        harness.step(Input::BecameLeader);
         for id in ids {
-            lab.connect(&id);
+            harness.connect(&id);
         }
-        lab.settle();
-        lab
+        harness.settle();
+        harness
     }
 
     /// Commits changes as if another manager or an earlier leader had proposed them.
@@ -323,7 +323,7 @@ impl Lab {
         self.step(committed);
     }
 
-    /// The same, but returns the input instead of passing it to the leader.
+    /// Like `write`, but returns the input instead of passing it to the leader.
     fn apply(&mut self, changes: Vec<Change>) -> Input {
         let index = self.store.index() + 1;
         let proposal = Proposal {
@@ -369,7 +369,7 @@ impl Lab {
                     let agent = self.agents.get_mut(&node).expect("a node with an agent");
                     if agent.session == Some(session) && !agent.silent {
                         let index = facts.index;
-                        agent.learn(facts);
+                        agent.apply_facts(facts);
                         if !agent.stuck {
                             answers.push(Input::Follows {
                                 node,
@@ -386,11 +386,11 @@ impl Lab {
                     }
                 }
                 Output::ProbeHost { node, target, .. } => {
-                    let lives = match target {
+                    let responding = match target {
                         ProbeTarget::Kernel => &self.answering,
                         ProbeTarget::Presence(_) => &self.supervised,
                     };
-                    let outcome = match lives.contains(&node) {
+                    let outcome = match responding.contains(&node) {
                         true => Input::HostAnswers { node, target },
                         false => Input::ProbeFailed { node, target },
                     };
@@ -445,7 +445,7 @@ impl Lab {
         let ids: Vec<NodeId> = self.agents.keys().cloned().collect();
         for id in ids {
             let now = self.now;
-            let agent = self.agents.get_mut(&id).expect("there");
+            let agent = self.agents.get_mut(&id).expect("it exists");
             let Some(session) = agent.session.filter(|_| !agent.silent) else {
                 continue;
             };
@@ -468,17 +468,17 @@ impl Lab {
 
     /// Runs until nothing changes, without advancing the time.
     fn settle(&mut self) {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_SETTLE_ROUNDS {
             let committed = self.commit();
             if !(self.work() || committed) {
                 return;
             }
         }
-        panic!("the cluster does not come to rest");
+        panic!("the cluster does not converge");
     }
 
     /// Advances the time in steps of half a second, with heartbeats from the connected agents.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
             let beat = self.now + Duration::from_millis(500);
@@ -487,10 +487,10 @@ impl Lab {
                 .filter(|at| *at > self.now)
                 .map_or(beat, |at| at.min(beat))
                 .min(end);
-            let there = self.agents.iter().filter(|(_, agent)| !agent.silent);
-            let there = there.filter_map(|(id, agent)| Some((id.clone(), agent.session?)));
-            let there: Vec<_> = there.collect();
-            for (node, session) in there {
+            let connected = self.agents.iter().filter(|(_, agent)| !agent.silent);
+            let connected = connected.filter_map(|(id, agent)| Some((id.clone(), agent.session?)));
+            let connected: Vec<_> = connected.collect();
+            for (node, session) in connected {
                 self.step(Input::Heartbeat { node, session });
             }
             self.step(Input::Tick);
@@ -510,16 +510,16 @@ impl Lab {
         token
     }
 
-    fn ask(&mut self, write: Write) -> Result<Written, ControlError> {
+    fn execute(&mut self, write: Write) -> Result<Written, ControlError> {
         let token = self.send(write);
         while !self.replies.contains_key(&token) {
             assert!(self.commit(), "the request is not answered");
         }
-        self.replies.remove(&token).expect("just seen")
+        self.replies.remove(&token).expect("a reply")
     }
 
     fn create(&mut self, spec: ServiceSpec) -> ServiceId {
-        match self.ask(Write::CreateService(Arc::new(spec))) {
+        match self.execute(Write::CreateService(Arc::new(spec))) {
             Ok(Written::Service(id)) => id,
             other => panic!("{other:?}"),
         }
@@ -528,14 +528,14 @@ impl Lab {
     fn secret(&mut self, name: &str, bytes: usize) -> SecretOrConfigId {
         let spec = secret_or_config_spec(name, bytes);
         let kind = SecretOrConfigKind::Secret;
-        match self.ask(Write::CreateSecretOrConfig { kind, spec }) {
+        match self.execute(Write::CreateSecretOrConfig { kind, spec }) {
             Ok(Written::SecretOrConfig(id)) => id,
             other => panic!("{other:?}"),
         }
     }
 
     fn service(&self, id: &ServiceId) -> &Arc<Service> {
-        self.store.service(id).expect("there")
+        self.store.service(id).expect("it exists")
     }
 
     fn update(&mut self, id: &ServiceId, spec: ServiceSpec) -> Result<Written, ControlError> {
@@ -544,12 +544,12 @@ impl Lab {
             version: self.service(id).meta.version,
             spec: Arc::new(spec),
         };
-        self.ask(write)
+        self.execute(write)
     }
 
     fn state(&self, id: &str) -> NodeState {
         let node = self.store.node(&NodeId::from(id));
-        node.expect("there").status.state
+        node.expect("it exists").status.state
     }
 
     /// Running tasks of a service on each node.

@@ -11,8 +11,13 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 /// Computes the plan for a write.
-fn made(lab: &Lab, write: Write) -> Result<WritePlan, ControlError> {
-    crate::plan(lab.store.clone(), lab.now, &Limits::default(), write)
+fn plan_for(harness: &Harness, write: Write) -> Result<WritePlan, ControlError> {
+    crate::plan(
+        harness.store.clone(),
+        harness.now,
+        &Limits::default(),
+        write,
+    )
 }
 
 fn spread_of(plan: &WritePlan) -> Vec<(String, String)> {
@@ -23,12 +28,12 @@ fn spread_of(plan: &WritePlan) -> Vec<(String, String)> {
 
 #[test]
 fn a_new_service_is_planned_with_its_nodes() {
-    let mut lab = Lab::new(&["a", "b"]);
-    lab.create(replicated("old", 1));
-    lab.settle();
-    let before = lab.store.snapshot();
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.create(replicated("old", 1));
+    harness.settle();
+    let before = harness.store.snapshot();
     let create = Write::CreateService(Arc::new(replicated("web", 3)));
-    let plan = made(&lab, create.clone()).unwrap();
+    let plan = plan_for(&harness, create.clone()).unwrap();
     assert_eq!(plan.start.len(), 3);
     assert!(
         plan.start
@@ -37,24 +42,28 @@ fn a_new_service_is_planned_with_its_nodes() {
     );
     assert_eq!((plan.version, plan.unchanged), (0, 1));
     assert!(plan.stop.is_empty() && plan.replace.is_empty() && plan.notes.is_empty());
-    assert_eq!(lab.store.snapshot(), before, "a plan changes nothing");
+    assert_eq!(harness.store.snapshot(), before, "a plan changes nothing");
     assert_eq!(spread_of(&plan).len(), 3);
-    assert_eq!(made(&lab, create).unwrap(), plan, "twice the same");
+    assert_eq!(
+        plan_for(&harness, create).unwrap(),
+        plan,
+        "planning is deterministic"
+    );
 }
 
 #[test]
-fn an_update_of_the_template_replaces_and_one_of_labels_does_not() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let web = lab.create(replicated("web", 4));
-    lab.settle();
-    let version = lab.service(&web).meta.version;
+fn a_template_update_replaces_tasks_and_a_label_update_does_not() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let web = harness.create(replicated("web", 4));
+    harness.settle();
+    let version = harness.service(&web).meta.version;
     let update = |spec: ServiceSpec| Write::UpdateService {
         id: web.clone(),
         version,
         spec: Arc::new(spec),
     };
-    let plan = made(
-        &lab,
+    let plan = plan_for(
+        &harness,
         update(changed(&replicated("web", 4), |t| t.force_update = 1)),
     )
     .unwrap();
@@ -62,19 +71,19 @@ fn an_update_of_the_template_replaces_and_one_of_labels_does_not() {
     assert_eq!(plan.version, version);
     let mut labelled = replicated("web", 4);
     labelled.labels.insert("a".into(), "b".into());
-    let plan = made(&lab, update(labelled)).unwrap();
+    let plan = plan_for(&harness, update(labelled)).unwrap();
     assert_eq!((plan.replace.len(), plan.unchanged), (0, 4));
-    let plan = made(&lab, update(replicated("web", 1))).unwrap();
+    let plan = plan_for(&harness, update(replicated("web", 1))).unwrap();
     assert_eq!((plan.stop.len(), plan.unchanged), (3, 1));
-    let refused = made(&lab, update(spec("web", Mode::Global))).unwrap_err();
+    let refused = plan_for(&harness, update(spec("web", Mode::Global))).unwrap_err();
     assert_eq!(refused.to_string(), "service mode change is not allowed");
 }
 
 #[test]
 fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let web = lab.create(replicated("web", 2));
-    lab.settle();
+    let mut harness = Harness::new(&["a", "b"]);
+    let web = harness.create(replicated("web", 2));
+    harness.settle();
     let nowhere = changed(&replicated("web", 2), |task| {
         task.placement = Some(Placement {
             constraints: vec!["node.labels.disk==ssd".into()],
@@ -84,10 +93,10 @@ fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
     });
     let update = |spec: ServiceSpec| Write::UpdateService {
         id: web.clone(),
-        version: lab.service(&web).meta.version,
+        version: harness.service(&web).meta.version,
         spec: Arc::new(spec),
     };
-    let plan = made(&lab, update(nowhere.clone())).unwrap();
+    let plan = plan_for(&harness, update(nowhere.clone())).unwrap();
     assert!(!plan.unplaced.is_empty());
     let reason = &plan.unplaced[0].reason;
     assert!(
@@ -105,7 +114,7 @@ fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
         order: UpdateOrder::StartFirst,
         ..UpdateConfig::default()
     });
-    let plan = made(&lab, update(bounded)).unwrap();
+    let plan = plan_for(&harness, update(bounded)).unwrap();
     let note = plan.notes.join("; ");
     assert!(
         note.contains("would fail and be rolled back"),
@@ -115,11 +124,11 @@ fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
 }
 
 #[test]
-fn a_drain_moves_what_is_there_and_jobs_run_to_their_end() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let web = lab.create(replicated("web", 4));
-    lab.settle();
-    let node = lab.store.node(&"a".into()).unwrap().clone();
+fn plans_cover_drains_and_all_completions_of_a_job() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let web = harness.create(replicated("web", 4));
+    harness.settle();
+    let node = harness.store.node(&"a".into()).unwrap().clone();
     let drain = Write::UpdateNode {
         id: "a".into(),
         version: node.meta.version,
@@ -132,7 +141,7 @@ fn a_drain_moves_what_is_there_and_jobs_run_to_their_end() {
             ..node.spec.clone()
         },
     };
-    let plan = made(&lab, drain).unwrap();
+    let plan = plan_for(&harness, drain).unwrap();
     assert_eq!((plan.replace.len(), plan.unchanged), (2, 2));
     assert!(plan.replace.iter().all(|r| r.new_node == Some("b".into())));
     assert_eq!(plan.version, node.meta.version);
@@ -140,9 +149,9 @@ fn a_drain_moves_what_is_there_and_jobs_run_to_their_end() {
         max_concurrent: Some(2),
         total_completions: Some(7),
     };
-    let plan = made(&lab, Write::CreateService(Arc::new(spec("job", job)))).unwrap();
+    let plan = plan_for(&harness, Write::CreateService(Arc::new(spec("job", job)))).unwrap();
     assert_eq!((plan.start.len(), plan.unchanged), (7, 4));
-    let error = made(&lab, Write::RemoveService(web)).unwrap_err();
+    let error = plan_for(&harness, Write::RemoveService(web)).unwrap_err();
     assert!(
         error
             .to_string()
@@ -186,10 +195,10 @@ fn any_mode() -> impl Strategy<Value = Mode> {
     ]
 }
 
-/// Constraint on a label, force, parallelism, start-first.
-type Change5 = (Option<bool>, u64, u64, bool, u64);
+/// The label constraint, force counter, parallelism, start-first flag and maximum replicas per node.
+type SpecChoice = (Option<bool>, u64, u64, bool, u64);
 
-fn any_change() -> impl Strategy<Value = Change5> {
+fn any_change() -> impl Strategy<Value = SpecChoice> {
     (
         prop::option::weighted(0.3, any::<bool>()),
         0..3_u64,
@@ -199,7 +208,7 @@ fn any_change() -> impl Strategy<Value = Change5> {
     )
 }
 
-fn apply(name: &str, mode: &Mode, change: &Change5) -> ServiceSpec {
+fn build_spec(name: &str, mode: &Mode, change: &SpecChoice) -> ServiceSpec {
     let (constraint, force, parallelism, start_first, max_replicas) = change;
     let mut spec = changed(&spec(name, mode.clone()), |task| {
         let constraints = constraint
@@ -234,14 +243,18 @@ fn labelled(at: usize) -> Node {
 }
 
 /// Chooses a kind of write by number.
-fn choose(lab: &Lab, services: &[(ServiceId, Mode)], pick: (u8, usize, Change5, u64)) -> Write {
+fn choose(
+    harness: &Harness,
+    services: &[(ServiceId, Mode)],
+    pick: (u8, usize, SpecChoice, u64),
+) -> Write {
     let (kind, at, change, replicas) = pick;
     let (id, mode) = &services[at % services.len()];
-    let service = lab.service(id);
+    let service = harness.service(id);
     let version = service.meta.version;
     let id = id.clone();
     match kind {
-        0 => Write::CreateService(Arc::new(apply(
+        0 => Write::CreateService(Arc::new(build_spec(
             "new",
             &Mode::Replicated {
                 replicas: Some(replicas),
@@ -255,7 +268,11 @@ fn choose(lab: &Lab, services: &[(ServiceId, Mode)], pick: (u8, usize, Change5, 
         },
         2 => Write::Rebalance(vec![]),
         3 => {
-            let node = lab.store.nodes().nth(at % lab.store.nodes().len()).unwrap();
+            let node = harness
+                .store
+                .nodes()
+                .nth(at % harness.store.nodes().len())
+                .unwrap();
             let mut spec = node.spec.clone();
             spec.availability = if replicas % 2 == 0 {
                 Availability::Drain
@@ -275,7 +292,7 @@ fn choose(lab: &Lab, services: &[(ServiceId, Mode)], pick: (u8, usize, Change5, 
                 },
                 other => other.clone(),
             };
-            let spec = Arc::new(apply(&service.spec.name, &mode, &change));
+            let spec = Arc::new(build_spec(&service.spec.name, &mode, &change));
             Write::UpdateService { id, version, spec }
         }
     }
@@ -291,24 +308,24 @@ proptest! {
         pick in (0..8_u8, any::<usize>(), any_change(), 0..8_u64),
         joined in any::<bool>(),
     ) {
-        let mut lab = Lab::with((0..nodes).map(labelled).collect());
+        let mut harness = Harness::with((0..nodes).map(labelled).collect());
         let created: Vec<_> = services.iter().enumerate().map(|(at, (mode, change))| {
-            let spec = apply(&format!("s{at}"), mode, change);
-            (lab.create(spec), mode.clone())
+            let spec = build_spec(&format!("s{at}"), mode, change);
+            (harness.create(spec), mode.clone())
         }).collect();
-        lab.settle();
-        lab.pass(Duration::from_secs(60));
+        harness.settle();
+        harness.advance(Duration::from_secs(60));
         if joined {
             let late = labelled(nodes);
             let id = late.id.clone();
-            lab.write(vec![Change::CreateNode(Box::new(late))]);
-            lab.connect(&id);
-            lab.settle();
-            lab.pass(Duration::from_secs(60));
+            harness.write(vec![Change::CreateNode(Box::new(late))]);
+            harness.connect(&id);
+            harness.settle();
+            harness.advance(Duration::from_secs(60));
         }
-        let write = choose(&lab, &created, pick);
-        let before = lab.store.clone();
-        let planned = made(&lab, write.clone());
+        let write = choose(&harness, &created, pick);
+        let before = harness.store.clone();
+        let planned = plan_for(&harness, write.clone());
         let own = match &write {
             Write::CreateService(spec) => Some(spec.name.clone()),
             Write::UpdateService { id, .. } | Write::RollbackService { id, .. } => {
@@ -316,19 +333,19 @@ proptest! {
             }
             _ => None,
         };
-        let answer = lab.ask(write);
+        let answer = harness.execute(write);
         match (planned, answer) {
             (Err(planned), Err(real)) => prop_assert_eq!(planned, real),
             (Ok(mut planned), Ok(_)) => {
-                lab.settle();
-                lab.pass(Duration::from_secs(600));
-                let mut real = compare(&before, &lab.store);
+                harness.settle();
+                harness.advance(Duration::from_secs(600));
+                let mut real = compare(&before, &harness.store);
                 // The state has converged, so other services' pending tasks are not caused by the write.
                 leave_out(&mut real, &compare(&before, &before), own.as_deref());
                 // Copy the version from the plan, so that both describe the same state.
                 real.version = planned.version;
                 real.fails = planned.fails;
-                if let Some(new) = lab.store.service_by_name("new") {
+                if let Some(new) = harness.store.service_by_name("new") {
                     let id = ServiceId::from("new");
                     for task in planned.start.iter_mut().chain(&mut real.start) {
                         if before.service(&task.service).is_none() || task.service == new.id {
@@ -355,8 +372,8 @@ proptest! {
 }
 
 #[test]
-fn a_plan_does_not_blame_the_change_for_what_others_wait_for() {
-    let picky = |name: &str| {
+fn a_plan_omits_pending_work_of_other_services() {
+    let needs_ssd = |name: &str| {
         changed(&replicated(name, 1), |task| {
             task.placement = Some(Placement {
                 constraints: vec!["node.labels.disk==ssd".into()],
@@ -364,27 +381,27 @@ fn a_plan_does_not_blame_the_change_for_what_others_wait_for() {
             });
         })
     };
-    let mut lab = Lab::new(&["a", "b"]);
-    lab.create(picky("stuck"));
-    let web = lab.create(replicated("web", 2));
-    lab.settle();
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.create(needs_ssd("stuck"));
+    let web = harness.create(replicated("web", 2));
+    harness.settle();
     let create = |spec: ServiceSpec| Write::CreateService(Arc::new(spec));
-    let plan = made(&lab, create(replicated("new", 2))).unwrap();
+    let plan = plan_for(&harness, create(replicated("new", 2))).unwrap();
     assert_eq!((plan.start.len(), plan.unplaced.len()), (2, 0), "{plan:?}");
     assert!(!plan.fails, "{plan:?}");
-    let plan = made(&lab, create(picky("new"))).unwrap();
+    let plan = plan_for(&harness, create(needs_ssd("new"))).unwrap();
     let waits: Vec<&str> = plan.unplaced.iter().map(|u| &*u.service_name).collect();
     assert_eq!(waits, ["new"]);
     assert!(plan.fails, "{plan:?}");
 
     // Nor is another service's running update attributed to the change.
-    let version = lab.service(&web).meta.version;
+    let version = harness.service(&web).meta.version;
     let update = Write::UpdateService {
         id: web,
         version,
         spec: Arc::new(changed(&replicated("web", 2), |task| task.force_update = 1)),
     };
-    lab.ask(update).unwrap();
-    let plan = made(&lab, create(replicated("new", 1))).unwrap();
+    harness.execute(update).unwrap();
+    let plan = plan_for(&harness, create(replicated("new", 1))).unwrap();
     assert_eq!((plan.start.len(), plan.replace.len()), (1, 0), "{plan:?}");
 }

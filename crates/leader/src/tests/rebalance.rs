@@ -4,126 +4,131 @@ use super::*;
 use crate::{LOOK_AGAIN, MOVES_AT_ONCE};
 use model::task::ResourceRequirements;
 
-fn crowded(services: usize, auto_rebalance: bool) -> (Lab, Vec<ServiceId>) {
-    let mut lab = Lab::new(&["a"]);
+fn crowded(services: usize, auto_rebalance: bool) -> (Harness, Vec<ServiceId>) {
+    let mut harness = Harness::new(&["a"]);
     let create = |at: usize| ServiceSpec {
         auto_rebalance,
         ..replicated(&format!("s{at}"), 4)
     };
-    let services: Vec<_> = (0..services).map(|at| lab.create(create(at))).collect();
-    lab.settle();
-    lab.write(vec![Change::CreateNode(Box::new(node("b")))]);
-    lab.connect(&"b".into());
-    lab.settle();
-    (lab, services)
+    let services: Vec<_> = (0..services).map(|at| harness.create(create(at))).collect();
+    harness.settle();
+    harness.write(vec![Change::CreateNode(Box::new(node("b")))]);
+    harness.connect(&"b".into());
+    harness.settle();
+    (harness, services)
 }
 
-fn even() -> BTreeMap<String, usize> {
+fn even_spread() -> BTreeMap<String, usize> {
     BTreeMap::from([("a".into(), 2), ("b".into(), 2)])
 }
 
 #[test]
 fn a_rebalance_moves_what_is_needed_under_the_update_configuration() {
-    let (mut lab, services) = crowded(1, false);
+    let (mut harness, services) = crowded(1, false);
     let [web] = services.as_slice() else {
         unreachable!()
     };
-    lab.pass(Duration::from_secs(90));
-    assert_eq!(lab.spread(web), BTreeMap::from([("a".into(), 4)]));
-    let before = lab.running(web);
-    lab.ask(Write::Rebalance(vec![])).unwrap();
-    lab.settle();
-    lab.pass(Duration::from_secs(20));
-    assert_eq!(lab.spread(web), even());
-    assert_eq!(lab.running(web).intersection(&before).count(), 2);
-    let status = &lab.service(web).update_status;
+    harness.advance(Duration::from_secs(90));
+    assert_eq!(harness.spread(web), BTreeMap::from([("a".into(), 4)]));
+    let before = harness.running(web);
+    harness.execute(Write::Rebalance(vec![])).unwrap();
+    harness.settle();
+    harness.advance(Duration::from_secs(20));
+    assert_eq!(harness.spread(web), even_spread());
+    assert_eq!(harness.running(web).intersection(&before).count(), 2);
+    let status = &harness.service(web).update_status;
     assert!(status.is_none(), "a move is not an update: {status:?}");
 }
 
 #[test]
-fn the_automatic_one_waits_for_quiet_and_moves_one_task_of_a_service_at_a_time() {
-    let (mut lab, services) = crowded(MOVES_AT_ONCE + 2, true);
+fn auto_rebalance_waits_for_quiet_and_moves_one_task_per_service() {
+    let (mut harness, services) = crowded(MOVES_AT_ONCE + 2, true);
     let quiet = Limits::default().rebalance_quiet;
-    let on_b = |lab: &Lab| {
+    let on_b = |harness: &Harness| {
         services
             .iter()
-            .map(|s| lab.spread(s).get("b").copied().unwrap_or(0))
+            .map(|s| harness.spread(s).get("b").copied().unwrap_or(0))
             .collect::<Vec<_>>()
     };
-    lab.pass(quiet - Duration::from_secs(2));
-    assert_eq!(on_b(&lab).iter().sum::<usize>(), 0);
-    lab.pass(Duration::from_secs(4));
+    harness.advance(quiet - Duration::from_secs(2));
+    assert_eq!(on_b(&harness).iter().sum::<usize>(), 0);
+    harness.advance(Duration::from_secs(4));
     assert!(
-        on_b(&lab).iter().all(|count| *count <= 1),
+        on_b(&harness).iter().all(|count| *count <= 1),
         "{:?}",
-        on_b(&lab)
+        on_b(&harness)
     );
-    assert_eq!(on_b(&lab).iter().sum::<usize>(), MOVES_AT_ONCE);
-    lab.pass(LOOK_AGAIN);
-    assert!(on_b(&lab).iter().sum::<usize>() <= 2 * MOVES_AT_ONCE);
-    lab.pass(LOOK_AGAIN * 6);
+    assert_eq!(on_b(&harness).iter().sum::<usize>(), MOVES_AT_ONCE);
+    harness.advance(LOOK_AGAIN);
+    assert!(on_b(&harness).iter().sum::<usize>() <= 2 * MOVES_AT_ONCE);
+    harness.advance(LOOK_AGAIN * 6);
     for service in &services {
-        assert_eq!(lab.spread(service), even());
+        assert_eq!(harness.spread(service), even_spread());
     }
 }
 
 #[test]
 fn a_new_leader_continues_automatic_rebalancing() {
-    let (mut lab, services) = crowded(1, true);
+    let (mut harness, services) = crowded(1, true);
     let [web] = services.as_slice() else {
         unreachable!()
     };
     let quiet = Limits::default().rebalance_quiet;
-    lab.pass(quiet + Duration::from_secs(1));
-    assert_eq!(lab.spread(web).get("b"), Some(&1));
-    lab.step(Input::LostLeadership);
-    lab.queue.clear();
-    lab.leader = Leader::new(Limits::default());
-    lab.step(Input::BecameLeader);
+    harness.advance(quiet + Duration::from_secs(1));
+    assert_eq!(harness.spread(web).get("b"), Some(&1));
+    harness.step(Input::LostLeadership);
+    harness.queue.clear();
+    harness.leader = Leader::new(Limits::default());
+    harness.step(Input::BecameLeader);
     for id in ["a", "b"] {
-        lab.connect(&id.into());
+        harness.connect(&id.into());
     }
-    lab.settle();
-    lab.pass(quiet * 2);
-    assert_eq!(lab.spread(web), even());
+    harness.settle();
+    harness.advance(quiet * 2);
+    assert_eq!(harness.spread(web), even_spread());
 }
 
 #[test]
 fn a_cluster_that_is_not_quiet_moves_nothing() {
-    let (mut lab, services) = crowded(1, true);
+    let (mut harness, services) = crowded(1, true);
     for _ in 0..5 {
-        lab.pass(Duration::from_secs(20));
-        let version = lab.store.node(&"b".into()).unwrap().meta.version;
+        harness.advance(Duration::from_secs(20));
+        let version = harness.store.node(&"b".into()).unwrap().meta.version;
         let spec = NodeSpec {
             labels: [("at".to_owned(), version.to_string())].into(),
             ..NodeSpec::default()
         };
         let id = NodeId::from("b");
-        lab.ask(Write::UpdateNode { id, version, spec }).unwrap();
+        harness
+            .execute(Write::UpdateNode { id, version, spec })
+            .unwrap();
     }
-    assert_eq!(lab.spread(&services[0]), BTreeMap::from([("a".into(), 4)]));
+    assert_eq!(
+        harness.spread(&services[0]),
+        BTreeMap::from([("a".into(), 4)])
+    );
 }
 
 #[test]
-fn a_host_where_all_failed_is_looked_at_again_when_that_is_forgotten() {
-    let (mut lab, services) = crowded(1, true);
+fn a_failing_host_is_retried_after_the_failure_window() {
+    let (mut harness, services) = crowded(1, true);
     let [web] = services.as_slice() else {
         unreachable!()
     };
-    lab.agents.get_mut(&NodeId::from("b")).unwrap().fails = true;
+    harness.agents.get_mut(&NodeId::from("b")).unwrap().fails = true;
     let quiet = Limits::default().rebalance_quiet;
-    lab.pass(quiet + Duration::from_secs(90));
+    harness.advance(quiet + Duration::from_secs(90));
     let crowded = BTreeMap::from([("a".into(), 4)]);
-    assert_eq!(lab.spread(web), crowded);
-    lab.agents.get_mut(&NodeId::from("b")).unwrap().fails = false;
-    lab.pass(Duration::from_secs(60));
-    assert_eq!(lab.spread(web), crowded);
-    lab.pass(scheduler::FAILURE_WINDOW + LOOK_AGAIN * 4);
-    assert_eq!(lab.spread(web), even());
+    assert_eq!(harness.spread(web), crowded);
+    harness.agents.get_mut(&NodeId::from("b")).unwrap().fails = false;
+    harness.advance(Duration::from_secs(60));
+    assert_eq!(harness.spread(web), crowded);
+    harness.advance(scheduler::FAILURE_WINDOW + LOOK_AGAIN * 4);
+    assert_eq!(harness.spread(web), even_spread());
 }
 
 #[test]
-fn room_that_a_task_leaves_is_taken_without_another_cause() {
+fn freed_capacity_triggers_a_rebalance() {
     let cpus = |spec: &ServiceSpec, count: i64| {
         changed(spec, |task| {
             task.resources = Some(ResourceRequirements {
@@ -135,20 +140,20 @@ fn room_that_a_task_leaves_is_taken_without_another_cause() {
             });
         })
     };
-    let mut lab = Lab::new(&["a"]);
-    let web = lab.create(ServiceSpec {
+    let mut harness = Harness::new(&["a"]);
+    let web = harness.create(ServiceSpec {
         auto_rebalance: true,
         ..cpus(&replicated("web", 4), 16)
     });
-    lab.settle();
-    lab.write(vec![Change::CreateNode(Box::new(node("b")))]);
-    lab.connect(&"b".into());
-    let large = lab.create(cpus(&replicated("large", 1), 60));
-    lab.settle();
-    lab.pass(Limits::default().rebalance_quiet * 3);
-    assert_eq!(lab.spread(&web), BTreeMap::from([("a".into(), 4)]));
-    assert_eq!(lab.spread(&large), BTreeMap::from([("b".into(), 1)]));
-    lab.ask(Write::RemoveService(large)).unwrap();
-    lab.pass(Limits::default().rebalance_quiet + LOOK_AGAIN * 4);
-    assert_eq!(lab.spread(&web), even());
+    harness.settle();
+    harness.write(vec![Change::CreateNode(Box::new(node("b")))]);
+    harness.connect(&"b".into());
+    let large = harness.create(cpus(&replicated("large", 1), 60));
+    harness.settle();
+    harness.advance(Limits::default().rebalance_quiet * 3);
+    assert_eq!(harness.spread(&web), BTreeMap::from([("a".into(), 4)]));
+    assert_eq!(harness.spread(&large), BTreeMap::from([("b".into(), 1)]));
+    harness.execute(Write::RemoveService(large)).unwrap();
+    harness.advance(Limits::default().rebalance_quiet + LOOK_AGAIN * 4);
+    assert_eq!(harness.spread(&web), even_spread());
 }

@@ -8,7 +8,7 @@ use model::service::UpdateConfig;
 
 /// The fixture: a service `web` at its second revision, a global service, secrets, a config and managers.
 struct Case {
-    lab: Lab,
+    harness: Harness,
     web: ServiceId,
     agent: ServiceId,
     used: SecretOrConfigId,
@@ -27,25 +27,26 @@ fn manager(id: &str, raft_id: u64) -> Node {
 }
 
 fn case(nodes: Vec<Node>) -> Case {
-    let mut lab = Lab::with(nodes);
-    let used = lab.secret("used", 4);
+    let mut harness = Harness::with(nodes);
+    let used = harness.secret("used", 4);
     let write = Write::CreateSecretOrConfig {
         kind: SecretOrConfigKind::Config,
         spec: secret_or_config_spec("conf", 4),
     };
-    let Ok(Written::SecretOrConfig(config)) = lab.ask(write) else {
+    let Ok(Written::SecretOrConfig(config)) = harness.execute(write) else {
         panic!("no config")
     };
     let plain = with_secret(&replicated("web", 2), &used, "used");
-    let web = lab.create(plain.clone());
-    lab.settle();
-    lab.update(&web, changed(&plain, |t| t.force_update = 1))
+    let web = harness.create(plain.clone());
+    harness.settle();
+    harness
+        .update(&web, changed(&plain, |t| t.force_update = 1))
         .unwrap();
-    lab.settle();
-    let agent = lab.create(spec("agent", Mode::Global));
-    lab.settle();
+    harness.settle();
+    let agent = harness.create(spec("agent", Mode::Global));
+    harness.settle();
     Case {
-        lab,
+        harness,
         web,
         agent,
         used,
@@ -60,24 +61,28 @@ impl Case {
 
     /// Asserts that the request is refused immediately with this error, and that nothing is proposed or changed.
     fn refused(&mut self, write: Write, expected: &ControlError) {
-        let before = self.lab.store.clone();
-        let token = self.lab.send(write.clone());
-        let answer = self.lab.replies.remove(&token);
+        let before = self.harness.store.clone();
+        let token = self.harness.send(write.clone());
+        let answer = self.harness.replies.remove(&token);
         assert_eq!(answer, Some(Err(expected.clone())), "{write:?}");
-        assert!(self.lab.queue.is_empty(), "{write:?}");
-        assert_eq!(self.lab.store.snapshot(), before.snapshot(), "{write:?}");
+        assert!(self.harness.queue.is_empty(), "{write:?}");
+        assert_eq!(
+            self.harness.store.snapshot(),
+            before.snapshot(),
+            "{write:?}"
+        );
     }
 
     fn update(&self, spec: ServiceSpec) -> Write {
         Write::UpdateService {
             id: self.web.clone(),
-            version: self.lab.service(&self.web).meta.version,
+            version: self.harness.service(&self.web).meta.version,
             spec: Arc::new(spec),
         }
     }
 
     fn node_update(&self, id: &str, change: impl FnOnce(&mut NodeSpec)) -> Write {
-        let node = self.lab.store.node(&id.into()).expect("there");
+        let node = self.harness.store.node(&id.into()).expect("it exists");
         let mut spec = node.spec.clone();
         change(&mut spec);
         Write::UpdateNode {
@@ -188,7 +193,7 @@ fn rollbacks() {
     let mut case = Case::new();
     let rollback = |case: &Case, id: &ServiceId, to| Write::RollbackService {
         id: id.clone(),
-        version: case.lab.service(id).meta.version,
+        version: case.harness.service(id).meta.version,
         to,
     };
     let agent = case.agent.clone();
@@ -213,11 +218,11 @@ fn rollbacks() {
     case.refused(stale, &ControlError::OutOfSequence);
     // An object that the old revision used has been removed.
     let without = case.update(changed(&replicated("web", 2), |t| t.force_update = 7));
-    case.lab.ask(without).unwrap();
-    case.lab.settle();
+    case.harness.execute(without).unwrap();
+    case.harness.settle();
     let (id, kind) = (case.used.clone(), SecretOrConfigKind::Secret);
-    case.lab
-        .ask(Write::RemoveSecretOrConfig { id, kind })
+    case.harness
+        .execute(Write::RemoveSecretOrConfig { id, kind })
         .unwrap();
     let back = rollback(&case, &web, Some(1));
     case.refused(back, &invalid("secret not found: used"));
@@ -234,13 +239,13 @@ fn tasks() {
         Write::RestartTasks(vec!["none".into()]),
         &missing("task none not found"),
     );
-    let over = case.lab.store.tasks_of_service(&case.web);
-    let over = over.filter(|t| !t.is_wanted()).map(|t| t.id.clone());
-    let over = over.min().expect("the update replaced some");
+    let stopped = case.harness.store.tasks_of_service(&case.web);
+    let stopped = stopped.filter(|t| !t.is_wanted()).map(|t| t.id.clone());
+    let stopped = stopped.min().expect("the update replaced some");
     let text = format!(
-        "task {over} cannot be restarted: it is shutdown and its desired state is shutdown; only a task that is meant to run can be restarted"
+        "task {stopped} cannot be restarted: it is shutdown and its desired state is shutdown; only a task that is meant to run can be restarted"
     );
-    case.refused(Write::RestartTasks(vec![over]), &precondition(&text));
+    case.refused(Write::RestartTasks(vec![stopped]), &precondition(&text));
     case.refused(
         Write::Rebalance(vec!["none".into()]),
         &missing("service none not found"),
@@ -283,20 +288,26 @@ fn secrets_and_configs() {
         &invalid("secret 'used' is in use by the following service: web"),
     );
     let again = with_secret(&replicated("again", 0), &used, "used");
-    case.lab.create(again);
-    let users = match case.lab.ask(remove(&used, secret)) {
+    case.harness.create(again);
+    let users = match case.harness.execute(remove(&used, secret)) {
         Err(ControlError::InvalidArgument(text)) => text,
         other => panic!("{other:?}"),
     };
-    let begin = "secret 'used' is in use by the following services: ";
-    assert!(users.starts_with(begin) && users.contains("web") && users.contains("again"));
+    let prefix = "secret 'used' is in use by the following services: ";
+    assert!(users.starts_with(prefix) && users.contains("web") && users.contains("again"));
     let text = format!("config {used} not found");
     case.refused(remove(&used, config), &missing(&text));
     case.refused(
         remove(&"none".into(), secret),
         &missing("secret none not found"),
     );
-    let version = case.lab.store.secret_or_config(&used).unwrap().meta.version;
+    let version = case
+        .harness
+        .store
+        .secret_or_config(&used)
+        .unwrap()
+        .meta
+        .version;
     let update = |version, spec: Arc<SecretOrConfigSpec>| Write::UpdateSecretOrConfig {
         id: used.clone(),
         kind: secret,
@@ -327,7 +338,7 @@ fn nodes_and_demotions() {
     case.refused(only, &last);
     // A node is being promoted, but is not a manager yet.
     let promote = case.node_update("a", |spec| spec.role = Role::Manager);
-    case.lab.ask(promote).unwrap();
+    case.harness.execute(promote).unwrap();
     let only = demote(&case, "m");
     case.refused(only, &last);
     let remove = |id: &str, force| Write::RemoveNode {
@@ -353,11 +364,11 @@ fn nodes_and_demotions() {
 }
 
 #[test]
-fn a_demotion_that_would_cost_the_quorum() {
+fn a_demotion_that_would_lose_the_quorum_is_refused() {
     let mut case = case(vec![manager("m", 1), manager("n", 2), manager("o", 3)]);
-    case.lab.agents.get_mut("o").expect("there").silent = true;
-    case.lab.pass(Duration::from_secs(5));
-    assert_eq!(case.lab.state("o"), NodeState::Down);
+    case.harness.agents.get_mut("o").expect("it exists").silent = true;
+    case.harness.advance(Duration::from_secs(5));
+    assert_eq!(case.harness.state("o"), NodeState::Down);
     let one = case.node_update("n", |spec| spec.role = Role::Worker);
     case.refused(
         one,
@@ -365,13 +376,13 @@ fn a_demotion_that_would_cost_the_quorum() {
     );
     // The manager that is down may be demoted.
     let down = case.node_update("o", |spec| spec.role = Role::Worker);
-    case.lab.ask(down).unwrap();
+    case.harness.execute(down).unwrap();
 }
 
 #[test]
 fn the_cluster_and_its_tokens() {
     let mut case = Case::new();
-    let version = case.lab.store.cluster().unwrap().meta.version;
+    let version = case.harness.store.cluster().unwrap().meta.version;
     let update = |version, spec: ClusterSpec| Write::UpdateCluster {
         version,
         spec,
@@ -396,7 +407,7 @@ fn the_cluster_and_its_tokens() {
         labels: BTreeMap::new(),
     };
     for number in 0..MAX_LABELLED_TOKENS {
-        case.lab.ask(token(format!("t{number}"))).unwrap();
+        case.harness.execute(token(format!("t{number}"))).unwrap();
     }
     case.refused(token("t0".into()), &exists("join token t0 already exists"));
     case.refused(
@@ -415,8 +426,8 @@ fn the_cluster_and_its_tokens() {
 #[test]
 fn a_follower_refuses_requests() {
     let mut case = Case::new();
-    case.lab.step(Input::LostLeadership);
-    case.lab.queue.clear();
+    case.harness.step(Input::LostLeadership);
+    case.harness.queue.clear();
     let refusal = ControlError::Unavailable(ControlError::NO_LEADER.into());
     let remove = Write::RemoveService(case.web.clone());
     case.refused(remove, &refusal);

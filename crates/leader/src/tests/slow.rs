@@ -6,173 +6,174 @@ fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-fn set_silent(lab: &mut Lab, id: &str, silent: bool) {
-    lab.agents.get_mut(id).expect("there").silent = silent;
+fn set_silent(harness: &mut Harness, id: &str, silent: bool) {
+    harness.agents.get_mut(id).expect("it exists").silent = silent;
 }
 
-/// The supervisors' ports can be reached.
-fn supervised() -> Lab {
-    let mut lab = Lab::new(&["a", "b"]);
-    (lab.absence_limit, lab.presence_port) = (Some(seconds(60)), Some(7946));
+/// Two nodes whose supervisors' ports are reachable.
+fn supervised() -> Harness {
+    let mut harness = Harness::new(&["a", "b"]);
+    (harness.absence_limit, harness.presence_port) = (Some(seconds(60)), Some(7946));
     for id in ["a", "b"] {
-        lab.supervised.insert(id.into());
-        lab.connect(&id.into());
+        harness.supervised.insert(id.into());
+        harness.connect(&id.into());
     }
-    lab.settle();
-    lab.pass(seconds(1));
-    lab
+    harness.settle();
+    harness.advance(seconds(1));
+    harness
 }
 
 #[test]
-fn an_early_answer_of_the_host_does_not_undo_its_absence_limit() {
-    let lab = supervised();
-    let status = &lab.store.node(&"a".into()).expect("there").status;
+fn an_early_probe_response_keeps_the_absence_limit() {
+    let harness = supervised();
+    let status = &harness.store.node(&"a".into()).expect("it exists").status;
     assert_eq!(status.absence_limit, Some(seconds(60)));
     assert_eq!(status.presence_port, Some(7946));
 }
 
 #[test]
 fn a_silent_node_keeps_its_tasks_while_its_host_answers_but_not_for_ever() {
-    let mut lab = supervised();
-    let web = lab.create(replicated("web", 4));
-    lab.settle();
-    let before = lab.running(&web);
-    set_silent(&mut lab, "a", true);
-    lab.pass(seconds(25));
-    assert_eq!(lab.state("a"), NodeState::Ready);
-    assert_eq!(lab.running(&web), before);
-    assert!(lab.leader.liveness.quiet().is_empty());
-    lab.pass(seconds(6));
-    assert_eq!(lab.state("a"), NodeState::Down);
+    let mut harness = supervised();
+    let web = harness.create(replicated("web", 4));
+    harness.settle();
+    let before = harness.running(&web);
+    set_silent(&mut harness, "a", true);
+    harness.advance(seconds(25));
+    assert_eq!(harness.state("a"), NodeState::Ready);
+    assert_eq!(harness.running(&web), before);
+    assert!(harness.leader.liveness.quiet().is_empty());
+    harness.advance(seconds(6));
+    assert_eq!(harness.state("a"), NodeState::Down);
 }
 
 #[test]
-fn a_host_that_does_not_answer_is_down_as_soon_as_ever() {
+fn an_unresponsive_host_is_down_after_the_normal_timeout() {
     for slow_for in [0, 10] {
-        let mut lab = supervised();
-        set_silent(&mut lab, "a", true);
-        lab.pass(seconds(slow_for));
-        lab.supervised.remove("a");
-        lab.pass(Duration::from_millis(if slow_for == 0 {
+        let mut harness = supervised();
+        set_silent(&mut harness, "a", true);
+        harness.advance(seconds(slow_for));
+        harness.supervised.remove("a");
+        harness.advance(Duration::from_millis(if slow_for == 0 {
             2000
         } else {
             2500
         }));
-        assert_eq!(lab.state("a"), NodeState::Down);
+        assert_eq!(harness.state("a"), NodeState::Down);
     }
 }
 
 #[test]
-fn a_node_that_is_declared_down_again_and_again_gets_more_time_for_a_while() {
-    let mut lab = Lab::new(&["a", "b"]);
-    let is_down_after_5_s = |lab: &mut Lab| {
-        set_silent(lab, "a", true);
-        lab.pass(seconds(5));
-        let is_down = lab.state("a") == NodeState::Down;
-        set_silent(lab, "a", false);
-        lab.connect(&"a".into());
-        lab.pass(seconds(100));
+fn a_flapping_node_temporarily_gets_a_longer_timeout() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let is_down_after_5_s = |harness: &mut Harness| {
+        set_silent(harness, "a", true);
+        harness.advance(seconds(5));
+        let is_down = harness.state("a") == NodeState::Down;
+        set_silent(harness, "a", false);
+        harness.connect(&"a".into());
+        harness.advance(seconds(100));
         is_down
     };
-    let verdicts = [(); 7].map(|()| is_down_after_5_s(&mut lab));
+    let verdicts = [(); 7].map(|()| is_down_after_5_s(&mut harness));
     assert_eq!(verdicts, [true, true, false, false, false, false, false]);
-    lab.pass(seconds(300));
-    assert!(is_down_after_5_s(&mut lab));
+    harness.advance(seconds(300));
+    assert!(is_down_after_5_s(&mut harness));
 }
 
 #[test]
-fn a_leader_that_stood_still_reads_heartbeats_before_it_judges() {
-    let mut lab = Lab::new(&["a", "b"]);
-    set_silent(&mut lab, "b", true);
-    lab.now = lab.now + seconds(10);
-    lab.step(Input::Tick);
-    lab.settle();
-    lab.pass(seconds(1));
-    assert_eq!(lab.state("a"), NodeState::Ready);
-    assert_eq!(lab.agents["a"].session, Some(SessionId(1)));
-    assert_eq!(lab.state("b"), NodeState::Down);
+fn a_stalled_leader_reads_heartbeats_before_marking_nodes_down() {
+    let mut harness = Harness::new(&["a", "b"]);
+    set_silent(&mut harness, "b", true);
+    harness.now = harness.now + seconds(10);
+    harness.step(Input::Tick);
+    harness.settle();
+    harness.advance(seconds(1));
+    assert_eq!(harness.state("a"), NodeState::Ready);
+    assert_eq!(harness.agents["a"].session, Some(SessionId(1)));
+    assert_eq!(harness.state("b"), NodeState::Down);
 }
 
 #[test]
-fn a_leader_that_is_late_again_and_again_asks_a_host_before_it_judges() {
+fn a_repeatedly_stalled_leader_probes_a_host_before_marking_it_down() {
     for has_session in [true, false] {
-        let mut lab = supervised();
-        lab.create(replicated("web", 4));
-        lab.settle();
-        set_silent(&mut lab, "a", true);
+        let mut harness = supervised();
+        harness.create(replicated("web", 4));
+        harness.settle();
+        set_silent(&mut harness, "a", true);
         if !has_session {
-            let session = lab.agents.get_mut("a").and_then(|a| a.session.take());
+            let session = harness.agents.get_mut("a").and_then(|a| a.session.take());
             let (node, session) = ("a".into(), session.expect("it is connected"));
-            lab.step(Input::SessionClosed { node, session });
-            lab.settle();
+            harness.step(Input::SessionClosed { node, session });
+            harness.settle();
         }
-        let stand_still = |lab: &mut Lab| {
-            lab.now = lab.now + seconds(3);
-            lab.step(Input::Tick);
-            lab.settle();
-            lab.state("a") == NodeState::Down
+        let stall = |harness: &mut Harness| {
+            harness.now = harness.now + seconds(3);
+            harness.step(Input::Tick);
+            harness.settle();
+            harness.state("a") == NodeState::Down
         };
-        assert_eq!([(); 4].map(|()| stand_still(&mut lab)), [false; 4]);
+        assert_eq!([(); 4].map(|()| stall(&mut harness)), [false; 4]);
         // The leader still detects dead nodes.
-        lab.supervised.remove("a");
-        assert!((0..10).any(|_| stand_still(&mut lab)));
+        harness.supervised.remove("a");
+        assert!((0..10).any(|_| stall(&mut harness)));
     }
 }
 
 #[test]
-fn steps_on_the_way_to_running_share_an_entry_and_are_not_lost() {
-    let mut lab = Lab::new(&["a"]);
-    set_silent(&mut lab, "a", true);
-    let web = lab.create(replicated("web", 1));
-    lab.settle();
-    let task = |lab: &Lab| Arc::clone(lab.store.tasks_of_service(&web).next().expect("one"));
-    let report = |lab: &mut Lab, state: TaskState| {
-        let status = TaskStatus::new(state, lab.now, state.name());
-        lab.step(Input::Report {
+fn intermediate_task_states_are_batched_into_one_entry() {
+    let mut harness = Harness::new(&["a"]);
+    set_silent(&mut harness, "a", true);
+    let web = harness.create(replicated("web", 1));
+    harness.settle();
+    let task =
+        |harness: &Harness| Arc::clone(harness.store.tasks_of_service(&web).next().expect("one"));
+    let report = |harness: &mut Harness, state: TaskState| {
+        let status = TaskStatus::new(state, harness.now, state.name());
+        harness.step(Input::Report {
             node: "a".into(),
             session: SessionId(1),
             sequence: state as u64,
-            updates: vec![(task(lab).id.clone(), status)],
+            updates: vec![(task(harness).id.clone(), status)],
         });
-        lab.settle();
+        harness.settle();
     };
-    let before = lab.store.index();
+    let before = harness.store.index();
     for state in [TaskState::Accepted, TaskState::Preparing, TaskState::Ready] {
-        report(&mut lab, state);
+        report(&mut harness, state);
     }
-    lab.pass(Duration::from_millis(200));
-    assert_eq!(task(&lab).status.state, TaskState::Ready);
-    assert_eq!(lab.store.index(), before + 1);
-    report(&mut lab, TaskState::Starting);
-    report(&mut lab, TaskState::Running);
-    assert_eq!(task(&lab).status.state, TaskState::Running);
+    harness.advance(Duration::from_millis(200));
+    assert_eq!(task(&harness).status.state, TaskState::Ready);
+    assert_eq!(harness.store.index(), before + 1);
+    report(&mut harness, TaskState::Starting);
+    report(&mut harness, TaskState::Running);
+    assert_eq!(task(&harness).status.state, TaskState::Running);
 }
 
 #[test]
 fn a_host_is_down_only_once_probes_of_it_have_failed() {
-    let mut lab = supervised();
-    set_silent(&mut lab, "a", true);
-    lab.probes_hang = true;
-    lab.pass(seconds(20));
-    assert_eq!(lab.state("a"), NodeState::Ready);
-    lab.supervised.remove("a");
-    lab.probes_hang = false;
-    lab.pass(seconds(2));
-    assert_eq!(lab.state("a"), NodeState::Down);
+    let mut harness = supervised();
+    set_silent(&mut harness, "a", true);
+    harness.probes_hang = true;
+    harness.advance(seconds(20));
+    assert_eq!(harness.state("a"), NodeState::Ready);
+    harness.supervised.remove("a");
+    harness.probes_hang = false;
+    harness.advance(seconds(2));
+    assert_eq!(harness.state("a"), NodeState::Down);
 }
 
 #[test]
 fn a_presence_port_is_probed_again_after_a_failure() {
-    let mut lab = Lab::new(&["a"]);
-    (lab.absence_limit, lab.presence_port) = (Some(seconds(60)), Some(7946));
-    lab.probes_hang = true;
-    lab.connect(&"a".into());
-    lab.settle();
-    lab.probes_hang = false;
-    lab.supervised.insert("a".into());
+    let mut harness = Harness::new(&["a"]);
+    (harness.absence_limit, harness.presence_port) = (Some(seconds(60)), Some(7946));
+    harness.probes_hang = true;
+    harness.connect(&"a".into());
+    harness.settle();
+    harness.probes_hang = false;
+    harness.supervised.insert("a".into());
     let (node, target) = ("a".into(), ProbeTarget::Presence(7946));
-    lab.step(Input::ProbeFailed { node, target });
-    lab.settle();
-    let status = &lab.store.node(&"a".into()).expect("there").status;
+    harness.step(Input::ProbeFailed { node, target });
+    harness.settle();
+    let status = &harness.store.node(&"a".into()).expect("it exists").status;
     assert_eq!(status.presence_port, Some(7946));
 }

@@ -34,8 +34,8 @@ fn exclusive(spec: &ServiceSpec) -> ServiceSpec {
     spec
 }
 
-fn state(lab: &Lab, id: &ServiceId) -> UpdateState {
-    lab.service(id).update_status.as_ref().unwrap().state
+fn state(harness: &Harness, id: &ServiceId) -> UpdateState {
+    harness.service(id).update_status.as_ref().unwrap().state
 }
 
 #[test]
@@ -46,56 +46,59 @@ fn a_failed_pull_leaves_the_old_task_running() {
             (FailureAction::Rollback, UpdateState::RollbackCompleted),
             (FailureAction::Continue, UpdateState::Updating),
         ] {
-            let mut lab = Lab::new(&["a"]);
-            lab.agents.get_mut("a").unwrap().lacks = Some("missing");
+            let mut harness = Harness::new(&["a"]);
+            harness.agents.get_mut("a").unwrap().missing_image = Some("missing");
             let mut spec = exclusive(&spec("db", mode.clone()));
             spec.update = Some(UpdateConfig {
                 failure_action,
                 ..UpdateConfig::default()
             });
-            let id = lab.start(spec.clone());
-            let old = lab.running(&id);
-            lab.update(&id, with_image(&spec, "missing")).unwrap();
-            lab.pass(MONITOR);
-            assert_eq!((lab.running(&id), state(&lab, &id)), (old.clone(), end));
+            let id = harness.start(spec.clone());
+            let old = harness.running(&id);
+            harness.update(&id, with_image(&spec, "missing")).unwrap();
+            harness.advance(MONITOR);
+            assert_eq!(
+                (harness.running(&id), state(&harness, &id)),
+                (old.clone(), end)
+            );
 
-            lab.update(&id, with_image(&spec, "image:2")).unwrap();
-            lab.pass(MONITOR);
-            assert_eq!(state(&lab, &id), UpdateState::Completed);
-            assert_eq!(lab.placements(&id), "a:1");
-            assert_ne!(lab.running(&id), old);
+            harness.update(&id, with_image(&spec, "image:2")).unwrap();
+            harness.advance(MONITOR);
+            assert_eq!(state(&harness, &id), UpdateState::Completed);
+            assert_eq!(harness.placements(&id), "a:1");
+            assert_ne!(harness.running(&id), old);
         }
     }
 }
 
 #[test]
 fn a_successor_without_a_node_stops_nothing() {
-    let mut lab = Lab::new(&["a"]);
+    let mut harness = Harness::new(&["a"]);
     let spec = exclusive(&replicated("db", 1));
-    let id = lab.start(spec.clone());
-    let old = lab.running(&id);
+    let id = harness.start(spec.clone());
+    let old = harness.running(&id);
     let larger = changed(&spec, |task| {
         let resources = task.resources.as_mut().unwrap();
         resources.reservations.as_mut().unwrap().memory_bytes += 1;
     });
-    lab.update(&id, larger).unwrap();
-    lab.pass(MONITOR);
-    assert_eq!(lab.running(&id), old);
-    assert!(lab.reason(&id).contains("insufficient resources"));
+    harness.update(&id, larger).unwrap();
+    harness.advance(MONITOR);
+    assert_eq!(harness.running(&id), old);
+    assert!(harness.reason(&id).contains("insufficient resources"));
 }
 
 #[test]
 fn successors_are_spread_as_if_the_old_tasks_were_gone() {
     for parallelism in [1, 2, 0] {
-        let mut lab = Lab::new(&["a", "b", "c"]);
+        let mut harness = Harness::new(&["a", "b", "c"]);
         let mut spec = replicated("web", 6);
         spec.update = Some(UpdateConfig {
             parallelism,
             ..UpdateConfig::default()
         });
-        let id = lab.start(spec.clone());
-        lab.update(&id, with_image(&spec, "image:2")).unwrap();
-        lab.settle();
-        assert_eq!(lab.placements(&id), "a:2 b:2 c:2", "{parallelism}");
+        let id = harness.start(spec.clone());
+        harness.update(&id, with_image(&spec, "image:2")).unwrap();
+        harness.settle();
+        assert_eq!(harness.placements(&id), "a:2 b:2 c:2", "{parallelism}");
     }
 }
