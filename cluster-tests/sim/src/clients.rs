@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A request that gets no reply within this time is sent again.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a retry when there is no leader.
 const RETRY_MS: (u64, u64) = (200, 1000);
 /// How often a client sends a request twice at once, in percent.
-const TWICE: u64 = 5;
+const DUPLICATE_PERCENT: u64 = 5;
 /// All requests so far.
 #[derive(Default)]
 pub(super) struct Clients {
@@ -61,7 +61,7 @@ impl World {
         };
         for _ in 0..burst {
             if let Some(write) = self.random_write() {
-                self.ask(write);
+                self.send_new_request(write);
             }
         }
         let pause = CALM.as_millis() as u64 / (REQUESTS as u64 + 10);
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// Sends a new request.
-    pub(super) fn ask(&mut self, write: Write) {
+    pub(super) fn send_new_request(&mut self, write: Write) {
         let request = self.clients.count();
         self.trace(|| format!("request {request}: {}", describe(&write)));
         let id = RequestId(u128::from(self.rng.next()) << 64 | u128::from(self.rng.next()));
@@ -84,7 +84,7 @@ impl World {
         });
         self.summary.requests += 1;
         self.try_request(request, 0);
-        if self.rng.chance(TWICE) {
+        if self.rng.chance(DUPLICATE_PERCENT) {
             self.send(request);
         }
     }
@@ -100,7 +100,7 @@ impl World {
         }
         self.send(request);
         let attempt = attempt + 1;
-        self.after(PATIENCE, Event::Try { request, attempt });
+        self.after(REQUEST_TIMEOUT, Event::Try { request, attempt });
     }
 
     /// Sends a request to any manager, which forwards it to the leader that it knows.
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// The operator makes all nodes active again, retrying periodically.
-    pub(super) fn tidy(&mut self) {
+    pub(super) fn reactivate_nodes(&mut self) {
         let nodes: Vec<Arc<Node>> = self.checker.reference.nodes().cloned().collect();
         for node in nodes {
             let asked =
@@ -165,22 +165,22 @@ impl World {
                     availability: Availability::Active,
                     ..node.spec.clone()
                 };
-                self.ask(Write::UpdateNode {
+                self.send_new_request(Write::UpdateNode {
                     id: node.id.clone(),
                     version: node.meta.version,
                     spec,
                 });
             }
         }
-        self.after(Duration::from_secs(2), Event::Tidy);
+        self.after(Duration::from_secs(2), Event::ReactivateNodes);
     }
 }
 
 fn describe(write: &Write) -> String {
     match write {
-        Write::CreateService(spec) => format!("create {} {}", spec.name, sketch(spec)),
+        Write::CreateService(spec) => format!("create {} {}", spec.name, describe_spec(spec)),
         Write::UpdateService { id, version, spec } => {
-            format!("update {id} from {version} {}", sketch(spec))
+            format!("update {id} from {version} {}", describe_spec(spec))
         }
         Write::RemoveService(id) => format!("remove service {id}"),
         Write::UpdateNode { id, version, spec } => {
@@ -200,7 +200,7 @@ fn describe(write: &Write) -> String {
     }
 }
 
-fn sketch(spec: &ServiceSpec) -> String {
+fn describe_spec(spec: &ServiceSpec) -> String {
     let task = &spec.task;
     let config = |config: &UpdateConfig| {
         format!(

@@ -14,7 +14,7 @@ const BACKOFF: Duration = Duration::from_millis(50);
 /// The maximum backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// An agent that is not welcomed for this long tries another manager.
-const WELCOME: Duration = Duration::from_secs(2);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A daemon's process.
 pub(super) struct Daemon {
@@ -25,7 +25,7 @@ pub(super) struct Daemon {
     /// Whether a complete, up-to-date set of assignments has arrived.
     pub(super) synced: bool,
     backoff: Duration,
-    /// It dies at the nth journal write from now, before or after it.
+    /// The daemon crashes just before or after the nth journal write from now.
     dies_at_write: Option<u32>,
 }
 
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    pub(super) fn lives(&self, host: Id, life: u64) -> bool {
+    pub(super) fn daemon_is_alive(&self, host: Id, life: u64) -> bool {
         self.hosts[host].life == life && self.hosts[host].daemon.is_some()
     }
 
@@ -159,7 +159,7 @@ impl World {
             });
         }
         for output in outputs {
-            if self.failed.is_some() || !self.lives(host, life) {
+            if self.failed.is_some() || !self.daemon_is_alive(host, life) {
                 return;
             }
             self.do_for_worker(host, output);
@@ -276,14 +276,14 @@ impl World {
 
     pub(super) fn worker_tick(&mut self, host: Id, life: u64, number: u64) {
         let current = self.hosts[host].daemon.as_ref().map(|d| d.alarms);
-        if self.lives(host, life) && current == Some(number) {
+        if self.daemon_is_alive(host, life) && current == Some(number) {
             self.step_worker(host, Input::Tick);
         }
     }
 
     /// Tries to connect to the leader if it is known, otherwise to any manager.
     pub(super) fn connect(&mut self, host: Id, life: u64) {
-        if !self.lives(host, life) || self.open_session_of(host).is_some() {
+        if !self.daemon_is_alive(host, life) || self.open_session_of(host).is_some() {
             return;
         }
         let known = self.log.leader.filter(|_| self.rng.chance(70));
@@ -298,7 +298,7 @@ impl World {
             daemon.welcomed = false;
         }
         self.after(
-            WELCOME,
+            WELCOME_TIMEOUT,
             Event::ConnectTimeout {
                 host,
                 life,
@@ -318,8 +318,8 @@ impl World {
 
     pub(super) fn connect_timeout(&mut self, host: Id, life: u64, session: usize) {
         let waits = |d: &Daemon| d.session == Some(session) && !d.welcomed;
-        if self.lives(host, life) && self.hosts[host].daemon.as_ref().is_some_and(waits) {
-            self.agent_loses(session);
+        if self.daemon_is_alive(host, life) && self.hosts[host].daemon.as_ref().is_some_and(waits) {
+            self.agent_disconnects(session);
         }
     }
 
@@ -329,7 +329,7 @@ impl World {
             self.sessions[session].host,
             self.sessions[session].host_life,
         );
-        if !self.lives(host, life) {
+        if !self.daemon_is_alive(host, life) {
             return;
         }
         let node = self.hosts[host].node.clone();
@@ -397,7 +397,7 @@ impl World {
     }
 
     pub(super) fn session_lost(&mut self, host: Id, life: u64, session: usize) {
-        if !self.lives(host, life) {
+        if !self.daemon_is_alive(host, life) {
             return;
         }
         let Some(daemon) = &mut self.hosts[host].daemon else {

@@ -85,14 +85,14 @@ pub(super) enum Event {
     /// A partition heals, or a slow network is fast again.
     Heal { number: u64 },
     /// A host moves to the other side of a partition.
-    Wander { host: Id, number: u64 },
+    SwitchPartition { host: Id, number: u64 },
     /// The leader resigns.
     Resign,
     /// From now on the leadership changes after each entry, for this long.
     Hops { time: Duration },
     /// From now on each action of a host keeps its daemon busy for this long.
     Slow { host: Id, cost: Duration },
-    /// A host's answer arrives at the manager that asked.
+    /// The result of a host probe arrives at the manager that sent it.
     HostAnswers { manager: Id, input: Box<Input> },
     /// A daemon is started, if its host is up.
     StartDaemon { host: Id },
@@ -107,7 +107,7 @@ pub(super) enum Event {
     /// Faults stop.
     Calm,
     /// The operator makes all nodes active again.
-    Tidy,
+    ReactivateNodes,
     /// The run is over.
     End,
 }
@@ -177,24 +177,24 @@ pub(super) fn session_id(session: usize) -> SessionId {
 }
 
 /// An event in the queue. Events with the same time are ordered by when they were scheduled.
-pub(super) struct Planned {
+pub(super) struct ScheduledEvent {
     pub(super) at: Timestamp,
     pub(super) number: u64,
     pub(super) event: Event,
 }
 
-impl PartialEq for Planned {
+impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
-impl Eq for Planned {}
-impl PartialOrd for Planned {
+impl Eq for ScheduledEvent {}
+impl PartialOrd for ScheduledEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
-impl Ord for Planned {
+impl Ord for ScheduledEvent {
     /// The earliest is the greatest, for a max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))

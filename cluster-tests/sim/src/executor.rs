@@ -92,7 +92,9 @@ impl World {
             return;
         }
         // A dead daemon's action completes or is lost before the next daemon inspects the containers.
-        if !self.lives(host, life) && (self.hosts[host].daemon.is_some() || self.rng.chance(50)) {
+        if !self.daemon_is_alive(host, life)
+            && (self.hosts[host].daemon.is_some() || self.rng.chance(50))
+        {
             return;
         }
         let outcomes = match what {
@@ -102,7 +104,7 @@ impl World {
             Work::Remove => self.removed(host, &task),
         };
         for outcome in outcomes {
-            if self.lives(host, life) {
+            if self.daemon_is_alive(host, life) {
                 self.step_worker(host, Input::Did(task.clone(), outcome));
             }
         }

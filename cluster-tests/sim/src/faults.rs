@@ -17,7 +17,7 @@ pub(super) struct Faults {
 
 /// One seed in so many has a long stretch in which the leadership changes after each entry.
 const HOPPING_SEEDS: u64 = 4;
-/// How long such a stretch takes, and a short one, which is a fault like others.
+/// The duration of such a period, and of a short one that is injected as an ordinary fault.
 const LONG_HOPS_MS: (u64, u64) = (40_000, 90_000);
 const SHORT_HOPS_MS: (u64, u64) = (3000, 12_000);
 
@@ -158,11 +158,11 @@ impl World {
         let mut at = Duration::ZERO;
         for _ in 0..self.rng.below(5) {
             at += self.rng.millis(400, 4000);
-            self.after(at, Event::Wander { host, number });
+            self.after(at, Event::SwitchPartition { host, number });
         }
     }
 
-    pub(super) fn wander(&mut self, host: usize, number: u64) {
+    pub(super) fn switch_partition(&mut self, host: usize, number: u64) {
         if number == self.faults.network && !self.calm {
             self.trace(|| format!("host {host} changes sides"));
             self.net.change_side(host);
@@ -206,7 +206,7 @@ impl World {
     }
 
     /// Stops the faults, heals the network and starts everything.
-    pub(super) fn calm_down(&mut self) {
+    pub(super) fn stop_faults(&mut self) {
         self.trace(|| "calm".into());
         self.calm = true;
         self.faults.network += 1;
@@ -217,6 +217,6 @@ impl World {
             self.after(Duration::from_millis(10), Event::Boot { host });
             self.after(Duration::from_millis(3000), Event::StartDaemon { host });
         }
-        self.after(Duration::from_secs(1), Event::Tidy);
+        self.after(Duration::from_secs(1), Event::ReactivateNodes);
     }
 }

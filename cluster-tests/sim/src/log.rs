@@ -22,7 +22,7 @@ pub(super) struct Author {
     pub(super) tokens: Vec<Option<leader::ProposalToken>>,
 }
 
-struct UnderWay {
+struct InFlightEntry {
     number: u64,
     entry: Entry,
 }
@@ -35,7 +35,7 @@ pub(super) struct Log {
     pub(super) term: u64,
     /// The only manager whose proposals are committed.
     pub(super) leader: Option<Id>,
-    under_way: Option<UnderWay>,
+    under_way: Option<InFlightEntry>,
     numbers: u64,
     epoch: u64,
 }
@@ -61,7 +61,7 @@ const STEP_DOWN_MS: (u64, u64) = (100, 3000);
 const LATE_STEP_DOWNS: u64 = 25;
 const LATE_STEP_DOWN_MS: (u64, u64) = (4000, 15_000);
 /// How soon something that could not be done is tried again.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl World {
     /// Starts replicating an entry, if the manager is the leader and no other entry is in flight.
@@ -84,7 +84,7 @@ impl World {
             proposals,
             from,
         };
-        self.log.under_way = Some(UnderWay { number, entry });
+        self.log.under_way = Some(InFlightEntry { number, entry });
         let delay = self.net.commit_time(&mut self.rng);
         self.after(delay, Event::Commit { number });
     }
@@ -102,7 +102,7 @@ impl World {
             return;
         };
         if !self.has_majority(leader) {
-            self.after(AGAIN, Event::Commit { number });
+            self.after(RETRY_DELAY, Event::Commit { number });
             return;
         }
         if let Some(under_way) = self.log.under_way.take() {
@@ -161,7 +161,7 @@ impl World {
             return;
         }
         if !self.has_majority(manager) {
-            self.after(AGAIN * 2, Event::Follow { manager, life });
+            self.after(RETRY_DELAY * 2, Event::Follow { manager, life });
             return;
         }
         if self.managers[manager].leading.is_some() {

@@ -154,7 +154,7 @@ impl World {
             let entry = self.log.entries[next as usize - 1].clone();
             let applied = self.managers[manager].store.apply(next, &entry.proposals);
             self.check_equal(manager, next, &applied);
-            self.tell_committed(manager, next, &entry, applied);
+            self.notify_committed(manager, next, &entry, applied);
             if next.is_multiple_of(CHECKPOINT_EVERY) {
                 self.managers[manager].checkpoint = self.managers[manager].store.snapshot();
                 self.check_snapshot(manager);
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    fn tell_committed(&mut self, manager: Id, index: u64, entry: &Entry, applied: Applied) {
+    fn notify_committed(&mut self, manager: Id, index: u64, entry: &Entry, applied: Applied) {
         let state = &self.managers[manager];
         let own = entry.from.manager == manager
             && entry.from.life == state.life

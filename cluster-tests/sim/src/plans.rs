@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// A plan, and the wanted task of each slot when it was made.
-pub(super) struct Foreseen {
+pub(super) struct DryRun {
     plan: WritePlan,
     before: Slots,
 }
@@ -36,13 +36,13 @@ impl World {
         let before = slots(&view);
         let plan = plan(view, self.now, &Limits::default(), write).map_err(|e| e.to_string())?;
         self.trace(|| format!("planned: {plan:?}"));
-        self.foreseen = Some(Foreseen { plan, before });
+        self.dry_run = Some(DryRun { plan, before });
         Ok(())
     }
 
     /// Checks that everything happened as planned.
-    pub(super) fn came_as_planned(&self) -> Result<(), String> {
-        let Foreseen { plan, before } = self.foreseen.as_ref().ok_or("nothing is planned")?;
+    pub(super) fn check_matches_dry_run(&self) -> Result<(), String> {
+        let DryRun { plan, before } = self.dry_run.as_ref().ok_or("nothing is planned")?;
         let view = &self.checker.reference;
         let after = slots(view);
         let is_placed = |id: &TaskId| view.task(id).is_some_and(|t| t.placed_on().is_some());

@@ -37,7 +37,7 @@ pub(super) struct Line {
 }
 
 /// What is wrong with a line.
-type Wrong = Result<(), String>;
+type CommandResult = Result<(), String>;
 
 /// Runs a script to its end.
 pub fn run_script(text: &str) -> Result<(), Box<Failure>> {
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    fn command(&mut self, words: &[&str]) -> Wrong {
+    fn command(&mut self, words: &[&str]) -> CommandResult {
         match words {
             ["end"] => self.end(),
             ["calm"] => self.calm = true,
@@ -115,7 +115,7 @@ impl World {
             ["join", host] => self.join(number(host)?),
             ["remove", name] => {
                 let id = self.named(name)?.id.clone();
-                self.ask(Write::RemoveService(id));
+                self.send_new_request(Write::RemoveService(id));
             }
             ["restart", name, slot] => {
                 let slot = SlotKey::Replica(number(slot)?);
@@ -123,7 +123,7 @@ impl World {
                 let tasks = self.checker.reference.tasks_in_slot(&id, &slot);
                 let wanted = tasks.iter().filter(|t| t.is_wanted());
                 let ids = wanted.map(|t| t.id.clone()).collect();
-                self.ask(Write::RestartTasks(ids));
+                self.send_new_request(Write::RestartTasks(ids));
             }
             ["secret", name] => {
                 let spec = SecretOrConfigSpec {
@@ -131,7 +131,7 @@ impl World {
                     data: SecretOrConfigData(name.as_bytes().into()),
                     ..Default::default()
                 };
-                self.ask(Write::CreateSecretOrConfig {
+                self.send_new_request(Write::CreateSecretOrConfig {
                     kind: SecretOrConfigKind::Secret,
                     spec: Arc::new(spec),
                 });
@@ -140,14 +140,14 @@ impl World {
                 let kind = SecretOrConfigKind::Secret;
                 let secret_or_config = self.checker.reference.secret_or_config_by_name(kind, name);
                 let id = secret_or_config.ok_or("no such secret")?.id.clone();
-                self.ask(Write::RemoveSecretOrConfig { id, kind });
+                self.send_new_request(Write::RemoveSecretOrConfig { id, kind });
             }
             ["plan", write @ ..] => {
                 let write = self.write(write)?.ok_or("no write to plan")?;
                 self.plan(write.clone())?;
-                self.ask(write);
+                self.send_new_request(write);
             }
-            ["as-planned"] => self.came_as_planned()?,
+            ["as-planned"] => self.check_matches_dry_run()?,
             ["expect", name, expectations @ ..] => {
                 let service = self.named(name)?;
                 expectations
@@ -156,7 +156,7 @@ impl World {
             }
             _ => {
                 let write = self.write(words)?.ok_or("no such command")?;
-                self.ask(write);
+                self.send_new_request(write);
             }
         }
         Ok(())
@@ -235,7 +235,7 @@ impl World {
         })
     }
 
-    fn expect(&self, service: &Service, expectation: &str) -> Wrong {
+    fn expect(&self, service: &Service, expectation: &str) -> CommandResult {
         let (key, value) = expectation.split_once('=').ok_or("KEY=VALUE is wanted")?;
         let tasks = || self.checker.reference.tasks_of_service(&service.id);
         let is = match key {
@@ -276,7 +276,7 @@ impl World {
         }
     }
 
-    fn set(&self, spec: &mut ServiceSpec, options: &[&str]) -> Wrong {
+    fn set(&self, spec: &mut ServiceSpec, options: &[&str]) -> CommandResult {
         for option in options {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
             let task = Arc::make_mut(&mut spec.task);
@@ -388,7 +388,7 @@ fn set_task(task: &mut TaskSpec, key: &str, value: &str) -> Result<bool, String>
     Ok(true)
 }
 
-fn configure(config: &mut UpdateConfig, key: &str, value: &str) -> Wrong {
+fn configure(config: &mut UpdateConfig, key: &str, value: &str) -> CommandResult {
     match (key, value) {
         ("order", "start-first") => config.order = UpdateOrder::StartFirst,
         ("order", "stop-first") => config.order = UpdateOrder::StopFirst,

@@ -72,7 +72,7 @@ impl World {
     pub(super) fn send_up(&mut self, session: usize, message: UpMessage) {
         let twice = matches!(message, UpMessage::Report { .. }) && self.rng.chance(DUPLICATES);
         let rng = match message {
-            UpMessage::Follows { .. } => &mut self.of_networks,
+            UpMessage::Follows { .. } => &mut self.network_rng,
             _ => &mut self.rng,
         };
         let earliest = self.now + self.net.latency(rng);
@@ -101,7 +101,7 @@ impl World {
             return;
         }
         let rng = match message {
-            DownMessage::Facts(_) => &mut self.of_networks,
+            DownMessage::Facts(_) => &mut self.network_rng,
             _ => &mut self.rng,
         };
         let earliest = self.now + self.net.latency(rng);
@@ -201,14 +201,14 @@ impl World {
         if !self.is_connected(session) {
             self.sessions[session].missed += 1;
             if self.sessions[session].missed >= MISSED {
-                self.agent_loses(session);
+                self.agent_disconnects(session);
                 return;
             }
         } else if !self.manager_lives(session)
             || self.sessions[session].leader == LeaderSide::Closed
         {
             // The first packet that gets through is answered with a reset.
-            self.agent_loses(session);
+            self.agent_disconnects(session);
             return;
         } else {
             self.sessions[session].missed = 0;
@@ -254,7 +254,7 @@ impl World {
             return;
         }
         match side {
-            Side::Agent => self.agent_loses(session),
+            Side::Agent => self.agent_disconnects(session),
             Side::Leader => {
                 if self.manager_lives(session) && self.sessions[session].leader == LeaderSide::Open
                 {
@@ -271,7 +271,7 @@ impl World {
     }
 
     /// An agent gives its connection up.
-    pub(super) fn agent_loses(&mut self, session: usize) {
+    pub(super) fn agent_disconnects(&mut self, session: usize) {
         if !self.sessions[session].agent_open {
             return;
         }

@@ -1,4 +1,4 @@
-//! Slow hosts, and the rule that overload does not feed itself.
+//! Slow hosts, and the rule that overload does not cascade.
 //!
 //! Each action of a slow host blocks its daemon's session for a while. A leader that mistakes this for a lost host
 //! moves the tasks, which loads the next host, and this one again when it is back.
@@ -32,7 +32,7 @@ pub(super) struct Load {
     stalled_until: Timestamp,
     /// Leaders reach the port of its supervisor.
     is_supervised: bool,
-    /// When it was declared down though it was only slow, in which term, and as which node: a host that joins again is a new one.
+    /// The time, term and node ID of each time that the slow host was declared down. A host that rejoins is a new node.
     mistakes: Vec<(Timestamp, u64, NodeId)>,
 }
 
@@ -45,7 +45,7 @@ impl Load {
 }
 
 impl World {
-    /// In some seeds two hosts get slow, until the calm.
+    /// For some seeds, makes two hosts slow until the faults stop.
     pub(super) fn plan_slow_hosts(&mut self, seed: u64) {
         if seed % SLOW_SEEDS != 1 {
             return;
@@ -67,7 +67,7 @@ impl World {
         self.hosts[host].load.is_supervised = true;
     }
 
-    /// A host begins an action.
+    /// Stalls the daemon for the cost of one action.
     pub(super) fn add_load(&mut self, host: Id) {
         let load = &mut self.hosts[host].load;
         if !self.calm {
@@ -110,9 +110,9 @@ impl World {
             return;
         };
         let (now, term) = (self.now, self.log.term);
-        let is_there = self.hosts[host].daemon.is_some() && self.net.reaches(leader, host);
+        let is_reachable = self.hosts[host].daemon.is_some() && self.net.reaches(leader, host);
         let load = &mut self.hosts[host].load;
-        if !is_there || load.stalled_until <= now {
+        if !is_reachable || load.stalled_until <= now {
             return;
         }
         self.summary.mistaken += 1;
@@ -123,7 +123,7 @@ impl World {
         load.mistakes.push((now, term, new.id.clone()));
         let count = load.mistakes.len();
         if load.is_supervised || count > MOST_MISTAKES {
-            self.fail(|| format!("overload feeds itself: host {host} is only slow, and was declared down {count} times"));
+            self.fail(|| format!("overload cascades: host {host} is only slow, and was declared down {count} times"));
         }
     }
 }

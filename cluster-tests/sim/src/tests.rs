@@ -5,16 +5,16 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-/// Seeds of the gate; `scripts/soak` runs more.
+/// The default number of seeds. `scripts/soak` runs more.
 const SEEDS: u64 = 200;
-/// Seeds beyond those that once found a fault.
+/// Additional seeds that once found a bug.
 const REGRESSION_SEEDS: [u64; 5] = [343, 664, 1722, 1741, 5126];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 100;
-/// Failures that are gathered before the rest is given up; `STARLING_FAILURES=n` for more.
+/// The run stops after this many failures. `STARLING_FAILURES=n` overrides it.
 const ENOUGH_FAILURES: u64 = 5;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(
         text.parse()
@@ -23,7 +23,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 /// Runs one seed with its trace, to investigate a failure.
-fn one(seed: u64) {
+fn run_one_seed(seed: u64) {
     match sim::run_traced(seed, usize::MAX) {
         Ok(summary) => println!("seed {seed}: {summary:?}"),
         Err(failure) => panic!("{failure}"),
@@ -31,7 +31,7 @@ fn one(seed: u64) {
 }
 
 /// Checks that the runs still exercise every rule, which they would not if requests were refused.
-fn is_varied(total: &Summary) {
+fn assert_all_events_occurred(total: &Summary) {
     let counts = [
         total.completed,
         total.paused,
@@ -57,13 +57,13 @@ fn is_varied(total: &Summary) {
 
 #[test]
 fn the_rules_hold_on_every_seed() {
-    if let Some(seed) = number("STARLING_SEED") {
-        return one(seed);
+    if let Some(seed) = env_number("STARLING_SEED") {
+        return run_one_seed(seed);
     }
-    let seeds = number("STARLING_SEEDS").unwrap_or(SEEDS);
-    let first = number("STARLING_FIRST_SEED").unwrap_or(0);
-    let enough = number("STARLING_FAILURES").unwrap_or(ENOUGH_FAILURES);
-    let begun = Instant::now();
+    let seeds = env_number("STARLING_SEEDS").unwrap_or(SEEDS);
+    let first = env_number("STARLING_FIRST_SEED").unwrap_or(0);
+    let enough = env_number("STARLING_FAILURES").unwrap_or(ENOUGH_FAILURES);
+    let started = Instant::now();
     let next = AtomicU64::new(first);
     let stop = AtomicBool::new(false);
     let total = Mutex::new(Summary::default());
@@ -96,11 +96,11 @@ fn the_rules_hold_on_every_seed() {
     let total = total.into_inner().expect("no panic");
     println!(
         "{seeds} seeds in {:.1} s: {total:?}",
-        begun.elapsed().as_secs_f64()
+        started.elapsed().as_secs_f64()
     );
     let failures = failures.into_inner().expect("no panic");
     if failures.is_empty() && seeds >= ENOUGH_SEEDS {
-        is_varied(&total);
+        assert_all_events_occurred(&total);
     }
     for failure in failures.iter().skip(1) {
         println!("seed {}: {}", failure.seed, failure.what);
@@ -143,7 +143,7 @@ fn the_scripts_have_their_expected_results() {
 }
 
 #[test]
-fn a_seed_is_the_same_twice() {
+fn a_seed_is_deterministic() {
     for seed in [1, 77] {
         let [a, b] = [sim::run(seed), sim::run(seed)].map(|r| r.map(|s| format!("{s:?}")));
         assert_eq!(a.map_err(|e| e.what), b.map_err(|e| e.what));

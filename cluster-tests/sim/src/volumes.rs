@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Adds volumes based on the service's name, so that a recreated service finds its old claims.
-pub(super) fn keep_data(spec: &mut ServiceSpec) {
+pub(super) fn add_volumes(spec: &mut ServiceSpec) {
     spec.host_wait = match spec.name.as_str() {
         "api" => Some(HostWait::For(Duration::from_secs(8))),
         "agent" => Some(HostWait::Forever),

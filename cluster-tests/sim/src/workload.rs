@@ -21,13 +21,13 @@ use model::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Services that clients keep.
+/// The maximum number of services.
 const MAX_SERVICES: usize = 7;
-/// Secrets and configs that clients keep.
+/// The maximum number of secrets and configs.
 const MAX_SECRETS_AND_CONFIGS: usize = 6;
-/// Labelled join tokens that clients keep.
+/// The maximum number of labelled join tokens.
 const MAX_TOKENS: usize = 2;
-/// Names that clients give: few, so that they clash.
+/// Service names. There are few, so that they collide.
 const NAMES: [&str; 9] = [
     "web", "db", "api", "job", "Web", "cache", "mail", "queue", "agent",
 ];
@@ -346,7 +346,7 @@ impl World {
         };
         fit_to_mode(&mut spec);
         connect(&mut spec);
-        super::volumes::keep_data(&mut spec);
+        super::volumes::add_volumes(&mut spec);
         spec
     }
 
@@ -363,7 +363,7 @@ impl World {
         self.resized(&mode)
     }
 
-    /// The same kind with other numbers.
+    /// Returns the same mode with new random counts.
     fn resized(&mut self, mode: &Mode) -> Mode {
         match mode {
             Mode::Replicated { .. } => Mode::Replicated {

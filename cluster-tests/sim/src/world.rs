@@ -2,13 +2,13 @@
 
 use super::checks::Checker;
 use super::clients::Clients;
-use super::events::{Event, Planned};
+use super::events::{Event, ScheduledEvent};
 use super::faults::Faults;
 use super::host::Host;
 use super::log::Log;
 use super::manager::Manager;
 use super::network::Network;
-use super::plans::Foreseen;
+use super::plans::DryRun;
 use super::rng::Rng;
 use super::script::Line;
 use super::session::Session;
@@ -32,12 +32,12 @@ const MAX_EVENTS: u64 = 3_000_000;
 pub(super) struct World {
     seed: u64,
     pub(super) now: Timestamp,
-    queue: BinaryHeap<Planned>,
+    queue: BinaryHeap<ScheduledEvent>,
     planned: u64,
     pub(super) rng: Rng,
     pub(super) ids: Rng,
     /// A separate generator for messages about networks, so that they do not affect the rest of the run.
-    pub(super) of_networks: Rng,
+    pub(super) network_rng: Rng,
     pub(super) net: Network,
     pub(super) log: Log,
     pub(super) managers: Vec<Manager>,
@@ -55,7 +55,7 @@ pub(super) struct World {
     /// What happens instead of random requests and faults.
     script: Option<Vec<Line>>,
     /// The dry run that a script requested.
-    pub(super) foreseen: Option<Foreseen>,
+    pub(super) dry_run: Option<DryRun>,
 }
 
 impl World {
@@ -87,10 +87,10 @@ impl World {
             trace_lines,
             ended: false,
             script: None,
-            foreseen: None,
+            dry_run: None,
             rng,
             ids,
-            of_networks: Rng::new(seed ^ 0x4e7),
+            network_rng: Rng::new(seed ^ 0x4e7),
         }
     }
 
@@ -102,20 +102,20 @@ impl World {
         }
     }
 
-    /// From the first entry to the end of the calm.
+    /// Runs the simulation until it ends or a rule is broken.
     pub(super) fn run(mut self) -> Result<Summary, Box<Failure>> {
         self.begin();
         let mut events = 0;
         while self.failed.is_none() && !self.ended {
             let Some(next) = self.queue.pop() else {
-                self.fail(|| "nothing is left to happen".into());
+                self.fail(|| "the event queue is empty".into());
                 break;
             };
             self.now = next.at;
-            self.happen(next.event);
+            self.handle_event(next.event);
             events += 1;
             if events > MAX_EVENTS {
-                self.fail(|| "something spins".into());
+                self.fail(|| "too many events, probably a busy loop".into());
             }
         }
         match self.failed.take() {
@@ -231,7 +231,7 @@ impl World {
     /// Schedules an event, no earlier than now.
     pub(super) fn at(&mut self, at: Timestamp, event: Event) {
         self.planned += 1;
-        self.queue.push(Planned {
+        self.queue.push(ScheduledEvent {
             at: at.max(self.now),
             number: self.planned,
             event,
@@ -256,7 +256,7 @@ impl World {
         self.trace.push_back(format!("{time:10.3} {}", line()));
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         if let Some(at) = self.held_until(&event) {
             return self.at(at, event);
         }
@@ -319,7 +319,7 @@ impl World {
             Event::FollowRole { host } => self.follow_role(host),
             Event::Fault => self.fault(),
             Event::Heal { number } => self.heal(number),
-            Event::Wander { host, number } => self.wander(host, number),
+            Event::SwitchPartition { host, number } => self.switch_partition(host, number),
             Event::Resign => self.resign(),
             Event::Hops { time } => self.begin_hops(time),
             Event::Slow { host, cost } => self.set_slow(host, cost),
@@ -329,8 +329,8 @@ impl World {
             Event::Rejoin { host } => self.rejoin(host),
             Event::Join { host } => self.join(host),
             Event::Line { line } => self.perform(&line),
-            Event::Calm => self.calm_down(),
-            Event::Tidy => self.tidy(),
+            Event::Calm => self.stop_faults(),
+            Event::ReactivateNodes => self.reactivate_nodes(),
             Event::End => self.end(),
         }
     }

@@ -1,4 +1,4 @@
-//! Our own command line does each command of one host, as people type it into a shell. Needs root.
+//! Starling's CLI runs each single-host command from a shell. Needs root.
 
 mod terminal;
 
@@ -51,7 +51,7 @@ fn run_passes_streams_signals_and_exit_codes() -> Result<()> {
 }
 
 #[test]
-fn a_containers_life() -> Result<()> {
+fn container_lifecycle_commands() -> Result<()> {
     let shell = Shell::new()?;
     shell.says(
         "$S run -d --name a -m 64m $I sh -c 'echo 1; echo 2; echo 3 >&2; exec sleep 1d' | wc -c",
@@ -99,7 +99,7 @@ fn a_containers_life() -> Result<()> {
 }
 
 #[test]
-fn files_go_both_ways() -> Result<()> {
+fn cp_export_and_commit_transfer_files() -> Result<()> {
     let shell = Shell::new()?;
     shell.says("$S run -d --name a $I sleep 1d >/dev/null
         mkdir -p d/sub; echo text >d/f; ln d/f d/sub/hard; ln -s ./f d/soft; ln -s /etc d/far; mkfifo d/pipe
@@ -134,7 +134,7 @@ fn files_go_both_ways() -> Result<()> {
 }
 
 #[test]
-fn ports_disk_and_cleaning_up() -> Result<()> {
+fn port_system_df_and_prune() -> Result<()> {
     let shell = Shell::new()?;
     shell.says("$S run -d --name a -p 127.0.0.1:8080:80 $I sleep 1d >/dev/null; $S port a; $S port a 80; $S port a 81 || echo $?", "80/tcp -> 127.0.0.1:8080 127.0.0.1:8080 1")?;
     shell.says("$S run -l old -v /anonymous $I true; $S run --name b -v named:/v $I dd if=/dev/zero of=/v/f bs=1000 count=2", "")?;

@@ -1,4 +1,4 @@
-//! Libraries that others wrote for Docker make their common calls.
+//! Common calls of third-party Docker client libraries.
 
 use anyhow::{Context, Result, ensure};
 use bollard::Docker;
@@ -16,7 +16,7 @@ use tokio::io::AsyncWriteExt;
 #[test]
 fn docker_py() -> Result<()> {
     let Ok(python) = std::env::var("STARLING_PYTHON") else {
-        test_support::not_checked("STARLING_PYTHON names no Python with the package docker");
+        test_support::not_checked("STARLING_PYTHON is not set to a Python with the docker package");
         return Ok(());
     };
     let cluster = Cluster::builder().without_swarm().start()?;
@@ -24,19 +24,19 @@ fn docker_py() -> Result<()> {
         DEADLINE.as_secs().to_string(),
         include_str!("../../clients/docker_py.py"),
     );
-    let said = cluster
+    let output = cluster
         .host("m1")
         .exec(&["timeout", &limit, &python, "-c", script, IMAGE])?;
     ensure!(
-        said.stdout == b"all is well\n",
+        output.stdout == b"all is well\n",
         "{}: {}",
-        said.status,
-        String::from_utf8_lossy(&said.stderr)
+        output.status,
+        String::from_utf8_lossy(&output.stderr)
     );
     cluster.take_down()
 }
 
-/// It refuses a whole answer for one word or date that it does not know.
+/// Bollard rejects a whole response if it cannot parse one enum value or date.
 #[test]
 fn bollard() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
@@ -46,8 +46,8 @@ fn bollard() -> Result<()> {
             Docker::connect_with_unix(&socket, DEADLINE.as_secs(), bollard::API_DEFAULT_VERSION)?;
         let docker = docker.negotiate_version().await?;
         let id = start(&docker).await?;
-        look(&docker, &id).await?;
-        talk(&docker, &id).await
+        check_inspection(&docker, &id).await?;
+        check_streams(&docker, &id).await
     };
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async { tokio::time::timeout(DEADLINE, calls).await })??;
@@ -79,7 +79,7 @@ async fn start(docker: &Docker) -> Result<String> {
     Ok(id)
 }
 
-async fn look(docker: &Docker, id: &str) -> Result<()> {
+async fn check_inspection(docker: &Docker, id: &str) -> Result<()> {
     assert_eq!(docker.info().await?.containers_running, Some(1));
     let container = docker.inspect_container(id, None).await?;
     let status = container.state.and_then(|state| state.status);
@@ -112,7 +112,7 @@ async fn look(docker: &Docker, id: &str) -> Result<()> {
     Ok(())
 }
 
-async fn talk(docker: &Docker, id: &str) -> Result<()> {
+async fn check_streams(docker: &Docker, id: &str) -> Result<()> {
     let exec = ExecConfig {
         cmd: Some(["sh", "-c", "echo inside; exit 3"].map(String::from).into()),
         attach_stdout: Some(true),
@@ -134,7 +134,7 @@ async fn talk(docker: &Docker, id: &str) -> Result<()> {
     attached.input.shutdown().await?;
     assert_eq!(text(attached.output).await?, "echo\n");
     let end = docker.wait_container(id, None).try_next().await?;
-    assert_eq!(end.context("no end")?.status_code, 0);
+    assert_eq!(end.context("no wait response")?.status_code, 0);
     let logs = query::LogsOptionsBuilder::new().stdout(true).build();
     assert_eq!(text(docker.logs(id, Some(logs))).await?, "echo\n");
     docker.remove_container(id, None).await?;

@@ -1,4 +1,4 @@
-//! Looking into containers with Docker's command line: their files, processes, counters and logs.
+//! Inspecting containers with Docker's CLI: their files, processes, statistics and logs.
 
 mod changes;
 mod copying;
@@ -18,7 +18,7 @@ fn exec(host: &Host, container: &str, script: &str) -> Result<String> {
     host.docker_words(&format!("exec {container} sh -ec"), &[script])
 }
 
-/// A script on the host, in its directory, where `docker` speaks to its daemon.
+/// Runs a script in the host's directory, with `docker` connected to the host's daemon.
 fn shell(host: &Host, script: &str) -> Result<String> {
     let output = host.exec(&[
         "sh",
@@ -33,8 +33,8 @@ fn shell(host: &Host, script: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?.trim_end().into())
 }
 
-fn refused(host: &Host, line: &str, words: &str) -> Result<()> {
-    let said = host.docker_refuses(line, &[])?;
-    ensure!(said.contains(words), "{line}: {said}");
+fn ensure_refused(host: &Host, line: &str, expected: &str) -> Result<()> {
+    let error = host.docker_refuses(line, &[])?;
+    ensure!(error.contains(expected), "{line}: {error}");
     Ok(())
 }

@@ -25,8 +25,8 @@ fn run(host: &Host, options: &str, script: &str) -> Result<String> {
     Ok(host.docker_words(&line, &[script])?.trim().to_owned())
 }
 
-/// Waits until a command prints these words.
-fn prints(host: &Host, line: &str, expected: &str) -> Result<()> {
+/// Waits until a command prints `expected`, ignoring differences in whitespace.
+fn wait_for_output(host: &Host, line: &str, expected: &str) -> Result<()> {
     eventually(&format!("{line}: {expected}"), DEADLINE, || {
         let seen = docker(host, line)?;
         ensure!(
@@ -37,14 +37,14 @@ fn prints(host: &Host, line: &str, expected: &str) -> Result<()> {
     })
 }
 
-fn refuses(host: &Host, line: &str, words: &str) -> Result<()> {
-    let said = host.docker_refuses(line, &[])?;
-    ensure!(said.contains(words), "{line}: {said}");
+fn ensure_refused(host: &Host, line: &str, expected: &str) -> Result<()> {
+    let error = host.docker_refuses(line, &[])?;
+    ensure!(error.contains(expected), "{line}: {error}");
     Ok(())
 }
 
-fn states(host: &Host, names: &str, expected: &str) -> Result<()> {
-    prints(
+fn wait_for_states(host: &Host, names: &str, expected: &str) -> Result<()> {
+    wait_for_output(
         host,
         &format!("inspect -f {{{{.State.Status}}}} {names}"),
         expected,

@@ -12,8 +12,8 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use test_support::DEADLINE;
 
-/// After so long a connection counts as dropped.
-const SILENCE: Duration = Duration::from_millis(500);
+/// After this time, a connection attempt counts as dropped.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Hosts without a swarm: `m1` and its neighbours. Their upstream DNS address has no server.
 fn hosts(neighbours: u8, args: &[&str]) -> Result<Cluster> {
@@ -38,7 +38,7 @@ fn serve(host: &Host, name: &str, flags: &str) -> Result<()> {
     .map(drop)
 }
 
-fn inside(host: &Host, container: &str, script: &str) -> Result<String> {
+fn exec_in(host: &Host, container: &str, script: &str) -> Result<String> {
     host.docker_words(&format!("exec {container} sh -c"), &[script])
 }
 
@@ -48,44 +48,45 @@ fn on_host(host: &Host, script: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn has(text: String, parts: &[&str]) -> Result<()> {
+fn ensure_contains(text: String, parts: &[&str]) -> Result<()> {
     for part in parts {
         ensure!(text.contains(part), "no {part:?} in {text}");
     }
     Ok(())
 }
 
-fn refused(host: &Host, line: &str, why: &str) -> Result<()> {
-    has(host.docker_refuses(line, &[])?, &[why])
+fn ensure_refused(host: &Host, line: &str, expected: &str) -> Result<()> {
+    ensure_contains(host.docker_refuses(line, &[])?, &[expected])
 }
 
-fn run_refused(host: &Host, flags: &str, why: &str) -> Result<()> {
-    refused(host, &format!("run -d {flags} {IMAGE} true"), why)
+fn ensure_run_refused(host: &Host, flags: &str, expected: &str) -> Result<()> {
+    ensure_refused(host, &format!("run -d {flags} {IMAGE} true"), expected)
 }
 
-/// A container finds the server of this name at a place.
-fn reaches(host: &Host, container: &str, place: &str, server: &str) -> Result<()> {
-    let script = format!("timeout 5 wget -qO- http://{place}/hostname");
-    eventually(&format!("{container} reaches {place}"), DEADLINE, || {
-        has(
-            inside(host, container, &script)?,
+/// Waits until `container` gets a response from `server` at `address`.
+fn wait_reachable(host: &Host, container: &str, address: &str, server: &str) -> Result<()> {
+    let script = format!("timeout 5 wget -qO- http://{address}/hostname");
+    eventually(&format!("{container} reaches {address}"), DEADLINE, || {
+        ensure_contains(
+            exec_in(host, container, &script)?,
             &[&format!("{server}-here")],
         )
     })
 }
 
-/// A container gets no answer from any of them.
-fn misses(host: &Host, container: &str, places: &str) -> Result<()> {
-    let script =
-        format!("for p in {places}; do (ping -c1 -W1 $p >/dev/null 2>&1 && echo $p) & done; wait");
-    let reached = inside(host, container, &script)?;
+/// Checks that `container` cannot ping any of the space-separated `addresses`.
+fn ensure_unreachable(host: &Host, container: &str, addresses: &str) -> Result<()> {
+    let script = format!(
+        "for p in {addresses}; do (ping -c1 -W1 $p >/dev/null 2>&1 && echo $p) & done; wait"
+    );
+    let reached = exec_in(host, container, &script)?;
     ensure!(reached.trim().is_empty(), "{container} reaches {reached}");
     Ok(())
 }
 
-fn ask(from: &Host, place: &str) -> Result<String> {
+fn get_hostname(from: &Host, address: &str) -> Result<String> {
     from.in_network(|| {
-        let mut stream = TcpStream::connect_timeout(&place.parse()?, SILENCE)?;
+        let mut stream = TcpStream::connect_timeout(&address.parse()?, CONNECT_TIMEOUT)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n")?;
         let mut page = String::new();
@@ -94,9 +95,9 @@ fn ask(from: &Host, place: &str) -> Result<String> {
     })
 }
 
-/// A host finds the server of this name at a place.
-fn answers(from: &Host, place: &str, server: &str) -> Result<()> {
-    eventually(&format!("{place} answers"), DEADLINE, || {
-        has(ask(from, place)?, &[&format!("{server}-here")])
+/// Waits until the host `from` gets a response from `server` at `address`.
+fn wait_reachable_from_host(from: &Host, address: &str, server: &str) -> Result<()> {
+    eventually(&format!("{address} answers"), DEADLINE, || {
+        ensure_contains(get_hostname(from, address)?, &[&format!("{server}-here")])
     })
 }

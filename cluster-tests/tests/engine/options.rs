@@ -14,24 +14,24 @@ fn on_a_host(test: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
     test(cluster.hosts().next().context("no host")?)
 }
 
-/// Its output as words with one blank between them.
-fn words(host: &Host, line: &str, more: &[&str]) -> Result<String> {
+/// Runs `docker` and returns its output with whitespace collapsed to single spaces.
+fn docker_normalized(host: &Host, line: &str, more: &[&str]) -> Result<String> {
     let output = host.docker_words(line, more)?;
     Ok(Vec::from_iter(output.split_whitespace()).join(" "))
 }
 
 fn docker(host: &Host, line: &str) -> Result<String> {
-    words(host, line, &[])
+    docker_normalized(host, line, &[])
 }
 
-/// What a script says, on both streams, in a new container.
-fn inside(host: &Host, options: &str, script: &str) -> Result<String> {
+/// Runs a script in a new container and returns its stdout and stderr.
+fn run_script(host: &Host, options: &str, script: &str) -> Result<String> {
     let line = format!("run --rm --network none {options} {IMAGE} sh -c");
-    words(host, &line, &[&format!("exec 2>&1; {script}; true")])
+    docker_normalized(host, &line, &[&format!("exec 2>&1; {script}; true")])
 }
 
 fn exec(host: &Host, name: &str, script: &str) -> Result<String> {
-    words(
+    docker_normalized(
         host,
         &format!("exec {name} sh -c"),
         &[&format!("exec 2>&1; {script}; true")],
@@ -39,21 +39,21 @@ fn exec(host: &Host, name: &str, script: &str) -> Result<String> {
 }
 
 /// Starts a long-running container and returns its ID.
-fn idle(host: &Host, name: &str, options: &str) -> Result<String> {
+fn start_idle(host: &Host, name: &str, options: &str) -> Result<String> {
     docker(
         host,
         &format!("run -d --network none --name {name} {options} {IMAGE} sleep 1000000"),
     )
 }
 
-fn refuses(host: &Host, line: &str, words: &str) -> Result<()> {
-    let said = host.docker_refuses(line, &[])?;
-    ensure!(said.contains(words), "{line}: {said}");
+fn ensure_refused(host: &Host, line: &str, expected: &str) -> Result<()> {
+    let error = host.docker_refuses(line, &[])?;
+    ensure!(error.contains(expected), "{line}: {error}");
     Ok(())
 }
 
 #[track_caller]
-fn has(seen: &str, part: &str) {
+fn assert_contains(seen: &str, part: &str) {
     assert!(seen.contains(part), "no {part:?} in {seen:?}");
 }
 

@@ -1,4 +1,5 @@
-//! Reaching over hosts: tasks from any manager, daemons by TCP and ssh, containers by overlay networks. Needs root.
+//! Access across hosts: to tasks from any manager, to daemons over TCP and ssh, and to containers over overlay
+//! networks. Needs root.
 
 mod overlays;
 mod sockets;
@@ -8,7 +9,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::Host;
 use test_support::DEADLINE;
 
-/// Runs a script inside of a host, in its directory, with our command line as `starling`. Returns both of its streams.
+/// Runs a script in the host's directory, with our CLI on the path as `starling`. Returns stdout and stderr.
 fn shell(host: &Host, script: &str) -> Result<String> {
     let bin = host.dir().join("bin");
     if !bin.exists() {
@@ -16,7 +17,7 @@ fn shell(host: &Host, script: &str) -> Result<String> {
         std::os::unix::fs::symlink(host.binary()?, bin.join("starling"))?;
     }
     let dir = host.dir().display();
-    let whole = format!(
+    let full_script = format!(
         "exec 2>&1; cd '{dir}'; export PATH=\"$PWD/bin:$PATH\" DOCKER_CONFIG=\"$PWD/client\"; {script}"
     );
     let ran = host.exec(&[
@@ -24,16 +25,19 @@ fn shell(host: &Host, script: &str) -> Result<String> {
         &DEADLINE.as_secs().to_string(),
         "sh",
         "-ec",
-        &whole,
+        &full_script,
     ])?;
-    let said = String::from_utf8_lossy(&ran.stdout).trim().to_owned();
-    ensure!(ran.status.success(), "{script}: {}: {said}", ran.status);
-    Ok(said)
+    let output = String::from_utf8_lossy(&ran.stdout).trim().to_owned();
+    ensure!(ran.status.success(), "{script}: {}: {output}", ran.status);
+    Ok(output)
 }
 
-/// A script succeeds, and says this among other things.
-fn says(host: &Host, script: &str, words: &str) -> Result<()> {
-    let said = shell(host, script)?;
-    ensure!(said.contains(words), "{script}: no {words:?} in: {said}");
+/// Checks that a script succeeds and that its output contains the given text.
+fn ensure_output(host: &Host, script: &str, expected: &str) -> Result<()> {
+    let output = shell(host, script)?;
+    ensure!(
+        output.contains(expected),
+        "{script}: no {expected:?} in: {output}"
+    );
     Ok(())
 }

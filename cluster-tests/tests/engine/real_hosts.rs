@@ -1,5 +1,5 @@
-//! What real hosts have: shares that fail, Docker's directories, a service manager, kernels without a controller. All mounts are
-//! made in the mount namespace of the test's host. Needs root.
+//! Conditions on real hosts: failing network shares, Docker's directories, a service manager, missing cgroup
+//! controllers. All mounts are created in the test host's mount namespace. Needs root.
 
 mod kernel;
 mod service;
@@ -14,34 +14,37 @@ fn on_a_host(test: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
     test(cluster.host("m1"))
 }
 
-/// Runs a script inside of the host, in its directory, and returns both streams. `$S` is our binary, and `$RUN` the beginning
-/// of a `run` without a network.
+/// Runs a script in the host's directory and returns stdout and stderr. `$S` is our binary, and `$RUN` is
+/// `$S run --network none`.
 fn shell(host: &Host, script: &str) -> Result<String> {
     let (dir, binary) = (host.dir().display(), host.binary()?.display());
-    let whole = format!(
+    let full_script = format!(
         "exec 2>&1; cd '{dir}'; export S='{binary}' IMAGE={IMAGE}; export RUN=\"$S run --network none\"\n{script}"
     );
     let limit = DEADLINE.as_secs().to_string();
-    let ran = host.exec(&["timeout", &limit, "sh", "-ec", &whole])?;
-    let said = String::from_utf8_lossy(&ran.stdout).trim().to_owned();
-    ensure!(ran.status.success(), "{script}: {}: {said}", ran.status);
-    Ok(said)
+    let ran = host.exec(&["timeout", &limit, "sh", "-ec", &full_script])?;
+    let output = String::from_utf8_lossy(&ran.stdout).trim().to_owned();
+    ensure!(ran.status.success(), "{script}: {}: {output}", ran.status);
+    Ok(output)
 }
 
-/// A script succeeds, and says this among other things.
-fn says(host: &Host, script: &str, words: &str) -> Result<()> {
-    let said = shell(host, script)?;
-    ensure!(said.contains(words), "{script}: no {words:?} in: {said}");
+/// Checks that a script succeeds and that its output contains the given text.
+fn ensure_output(host: &Host, script: &str, expected: &str) -> Result<()> {
+    let output = shell(host, script)?;
+    ensure!(
+        output.contains(expected),
+        "{script}: no {expected:?} in: {output}"
+    );
     Ok(())
 }
 
 /// Waits until a script succeeds.
-fn until(host: &Host, script: &str) -> Result<()> {
+fn wait_for_success(host: &Host, script: &str) -> Result<()> {
     eventually(script, DEADLINE, || shell(host, script)).map(drop)
 }
 
 #[test]
-fn clients_see_a_version_of_docker_and_users_our_own() -> Result<()> {
+fn version_reports_both_dockers_and_starlings() -> Result<()> {
     on_a_host(|host| {
         let own = env!("CARGO_PKG_VERSION");
         let version = host.api().get("/version")?;

@@ -10,7 +10,7 @@ use test_support::DEADLINE;
 
 #[test]
 fn root_inside_is_not_root_outside() -> Result<()> {
-    let story = Story::begin("users of their own");
+    let story = Story::begin("user namespace remapping");
     let args = ["--userns-remap", "default"];
     let cluster = Cluster::builder().daemon_args(&args).start()?;
     let host = cluster.host("m1");
@@ -20,7 +20,7 @@ fn root_inside_is_not_root_outside() -> Result<()> {
     let exec =
         |flags: &str, script: &str| host.docker_words(&format!("exec {flags} sh -ec"), &[script]);
 
-    story.step("no process is the host's root, nor one that joins", || {
+    story.step("no container or exec process is host root", || {
         let line =
             format!("run -d --init --name c -v data:/data --tmpfs /t:uid=7 {IMAGE} sleep 1000");
         host.docker_words(&line, &[])?;
@@ -44,7 +44,7 @@ fn root_inside_is_not_root_outside() -> Result<()> {
         ensure!(options.contains("name=userns"), "{options}");
         Ok(())
     })?;
-    story.step("image, volume, streams and terminals are its own", || {
+    story.step("the container owns its files and terminals", || {
         let script = "id -u; echo a >>/etc/passwd; echo b >>/etc/hosts; rm /bin/vi; touch /data/f /new; chown 5:6 /data/f /new
             stat -c %u:%g / /bin/busybox /dev/null /dev/shm /t /new >/dev/stdout";
         assert_eq!(exec("c", script)?, "0\n0:0\n0:0\n0:0\n0:0\n7:0\n5:6");
@@ -55,7 +55,7 @@ fn root_inside_is_not_root_outside() -> Result<()> {
         assert_eq!(run("", "httpd -p 80; echo listens")?, "listens");
         Ok(())
     })?;
-    story.step("volumes and commits have the ids that it sees", || {
+    story.step("volumes and commits have the container's IDs", || {
         let file = fs::metadata(host.dir().join("data/volumes/data/_data/f"))?;
         assert_eq!((file.uid(), file.gid()), (5, 6));
         let above = fs::metadata(host.dir().join("data/volumes/data"))?;
@@ -69,7 +69,7 @@ fn root_inside_is_not_root_outside() -> Result<()> {
         assert_eq!(owner, "5:6");
         Ok(())
     })?;
-    story.step("the host's files are not", || {
+    story.step("the host's files are not writable", || {
         let dir = host.dir().join("of-root");
         fs::create_dir(&dir)?;
         let dir = dir.display();
@@ -79,8 +79,8 @@ fn root_inside_is_not_root_outside() -> Result<()> {
         )?;
         let write = "touch /h/f 2>&1 && echo written || true";
         for source in [dir.to_string(), "bound".into()] {
-            let said = run(&format!("-v {source}:/h"), write)?;
-            ensure!(said.contains("Permission denied"), "{source}: {said}");
+            let output = run(&format!("-v {source}:/h"), write)?;
+            ensure!(output.contains("Permission denied"), "{source}: {output}");
         }
         assert_eq!(
             run(&format!("--userns host -v {dir}:/h"), write)?,
@@ -88,13 +88,13 @@ fn root_inside_is_not_root_outside() -> Result<()> {
         );
         Ok(())
     })?;
-    story.step("what cannot work is refused", || {
+    story.step("incompatible options are refused", || {
         for flags in ["--privileged", "--cap-add net_admin"] {
-            let said = host.docker_refuses(&format!("create {flags} {IMAGE} true"), &[])?;
-            ensure!(said.contains("--userns host"), "{said}");
+            let output = host.docker_refuses(&format!("create {flags} {IMAGE} true"), &[])?;
+            ensure!(output.contains("--userns host"), "{output}");
         }
-        let said = host.docker_refuses(&format!("run --rm -u 2000000000 {IMAGE} true"), &[])?;
-        ensure!(said.contains("/etc/subuid"), "{said}");
+        let output = host.docker_refuses(&format!("run --rm -u 2000000000 {IMAGE} true"), &[])?;
+        ensure!(output.contains("/etc/subuid"), "{output}");
         Ok(())
     })?;
     story.step("a task reads its secret", || {

@@ -10,11 +10,11 @@ use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
-/// The query of an attach to everything from now on.
+/// The query string that attaches to all streams, without past logs.
 const ALL: &str = "stream=1&stdin=1&stdout=1&stderr=1";
 
-/// With a container `box` that sleeps.
-fn on_a_host(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
+/// Runs a test on a host with a sleeping container named `box`.
+fn on_a_host(test: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     script(
@@ -22,27 +22,27 @@ fn on_a_host(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
         "run -d --name box -e A=1 -e B=2",
         "exec sleep 1000000",
     )?;
-    story(host)
+    test(host)
 }
 
-/// The words for a container that runs the script which follows them.
-fn shell(verb: &str) -> String {
+/// Returns the arguments that run a shell in a container. The script must follow them.
+fn shell_args(verb: &str) -> String {
     format!("{verb} --network none {IMAGE} sh -c")
 }
 
 fn script(host: &Host, verb: &str, script: &str) -> Result<String> {
-    host.docker_words(&shell(verb), &[script])
+    host.docker_words(&shell_args(verb), &[script])
 }
 
-/// Makes an exec in `box` with all streams; returns its path.
+/// Creates an exec in `box` with all streams attached, and returns its API path.
 fn exec(host: &Host, tty: bool, script: &str) -> Result<String> {
     let config = json!({"Cmd": ["sh", "-c", script], "Tty": tty, "AttachStdin": true, "AttachStdout": true, "AttachStderr": true});
     let made = host.api().post("/containers/box/exec", &config)?;
     Ok(format!("/exec/{}", made["Id"].as_str().context("no id")?))
 }
 
-/// Waits until the JSON of the container or exec with this path has a value.
-fn shows(host: &Host, path: &str, pointer: &str, expected: Value) -> Result<()> {
+/// Waits until the container or exec at `path` has the expected value at `pointer`.
+fn wait_for_field(host: &Host, path: &str, pointer: &str, expected: Value) -> Result<()> {
     eventually(
         &format!("{path}: {pointer} is {expected}"),
         DEADLINE,

@@ -3,7 +3,7 @@
 use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
 use super::balance;
-use super::placement::{copies, most_per_node, satisfies, takes};
+use super::placement::{can_accept, copies, most_per_node, satisfies};
 use super::secrets_and_configs::needed;
 use super::updates::{config_of, is_dirty};
 use leader::{Input, Leader, Limits, Output, SessionId};
@@ -25,7 +25,7 @@ const BETWEEN_MOVES: Duration = Duration::from_secs(45);
 
 /// How a slot ended up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rest {
+enum SlotOutcome {
     /// Its task runs.
     Runs,
     /// Its last task exited and the restart policy does not restart it, or a job's task is complete.
@@ -43,7 +43,7 @@ impl World {
         }
         let outcome = self.managers_agree().and_then(|()| {
             self.requests_are_answered()?;
-            self.services_are_as_asked()?;
+            self.services_match_their_specs()?;
             self.hosts_run_what_they_should()?;
             self.hosts_know_their_networks()
         });
@@ -91,26 +91,26 @@ impl World {
                 presence_port: None,
                 held: None,
             };
-            let told = leader.step(self.now, opened, view, &mut self.ids);
-            let told = told.into_iter().find_map(|output| match output {
+            let sent = leader.step(self.now, opened, view, &mut self.ids);
+            let sent = sent.into_iter().find_map(|output| match output {
                 Output::Inform { node, facts, .. } if node == host.node => Some(facts),
                 _ => None,
             });
-            let told = told.ok_or_else(|| format!("host {number} was sent no network facts"))?;
-            let told = told.put.into_iter().map(|fact| (fact.key(), fact));
-            let told: BTreeMap<FactKey, Fact> = told.collect();
-            if told != host.facts {
+            let sent = sent.ok_or_else(|| format!("host {number} was sent no network facts"))?;
+            let sent = sent.put.into_iter().map(|fact| (fact.key(), fact));
+            let sent: BTreeMap<FactKey, Fact> = sent.collect();
+            if sent != host.facts {
                 let known = &host.facts;
                 return Err(format!(
-                    "host {number} knows {known:#?} instead of {told:#?}"
+                    "host {number} knows {known:#?} instead of {sent:#?}"
                 ));
             }
             let mut owners = BTreeSet::new();
-            for fact in told.values() {
+            for fact in sent.values() {
                 let Fact::Member(member) = fact else { continue };
                 for address in &member.addresses {
                     if !owners.insert((&member.network, *address)) {
-                        return Err(format!("{address} has two owners in {told:#?}"));
+                        return Err(format!("{address} has two owners in {sent:#?}"));
                     }
                 }
             }
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    fn services_are_as_asked(&self) -> Result<(), String> {
+    fn services_match_their_specs(&self) -> Result<(), String> {
         let view = &self.checker.reference;
         for service in view.services() {
             let rest = AtRest {
@@ -141,7 +141,7 @@ impl World {
             .services_with_tasks()
             .find(|id| view.service(id).is_none())
         {
-            Some(id) => Err(format!("service {id} is gone, and its tasks are not")),
+            Some(id) => Err(format!("service {id} was removed but still has tasks")),
             None => Ok(()),
         }
     }
@@ -180,7 +180,7 @@ impl World {
             let known = |id: &&model::TaskId| view.task(id).is_some();
             if let Some(id) = state.containers.keys().find(|id| !known(id)) {
                 return Err(format!(
-                    "host {host} keeps the container of {id}, which is forgotten"
+                    "host {host} keeps the container of {id}, which was deleted"
                 ));
             }
         }
@@ -207,7 +207,7 @@ impl AtRest<'_> {
     fn check(&self) -> Result<(), String> {
         let view = self.view;
         let limit = view.cluster().map_or(5, |c| c.spec.task_history_limit);
-        let mut rests = Vec::new();
+        let mut outcomes = Vec::new();
         for (slot, tasks) in view.slots_of_service(&self.service.id) {
             self.history_is_bounded(&slot, tasks, limit)?;
             let stopping = tasks
@@ -215,7 +215,7 @@ impl AtRest<'_> {
                 .find(|t| !t.is_wanted() && !t.status.state.is_terminal());
             if let Some(task) = stopping {
                 return Err(format!(
-                    "task {} should be over and is {}",
+                    "task {} should have stopped but is {}",
                     task.id, task.status.state
                 ));
             }
@@ -227,17 +227,17 @@ impl AtRest<'_> {
                 continue;
             }
             if self.should_have(&slot) {
-                rests.push((slot.clone(), self.rest_of(&slot, tasks)?));
+                outcomes.push((slot.clone(), self.slot_outcome(&slot, tasks)?));
             } else if let Some(task) = tasks.iter().find(|t| t.is_wanted() && !is_complete(t)) {
                 return Err(format!(
-                    "task {} {:?} is where none should be",
+                    "task {} {:?} is in a slot that should be empty",
                     task.id, task.status
                 ));
             }
         }
-        self.are_enough(&rests)?;
-        self.nothing_hangs(&rests)?;
-        self.is_even(&rests)
+        self.check_slot_count(&outcomes)?;
+        self.nothing_hangs(&outcomes)?;
+        self.is_even(&outcomes)
     }
 
     fn history_is_bounded(
@@ -291,20 +291,20 @@ impl AtRest<'_> {
         }
     }
 
-    fn are_enough(&self, rests: &[(SlotKey, Rest)]) -> Result<(), String> {
+    fn check_slot_count(&self, outcomes: &[(SlotKey, SlotOutcome)]) -> Result<(), String> {
         if self.service.spec.stopped.is_some() {
             return Ok(());
         }
         match self.service.spec.mode {
             Mode::Replicated { .. } => {
                 let asked = self.service.spec.replicas();
-                if rests.len() as u64 != asked {
-                    return Err(format!("{} slots instead of {asked}", rests.len()));
+                if outcomes.len() as u64 != asked {
+                    return Err(format!("{} slots instead of {asked}", outcomes.len()));
                 }
             }
             Mode::Global | Mode::GlobalJob => {
                 let has = |node: &Node| {
-                    rests
+                    outcomes
                         .iter()
                         .any(|(slot, _)| *slot == SlotKey::Node(node.id.clone()))
                 };
@@ -318,10 +318,13 @@ impl AtRest<'_> {
             }
             Mode::ReplicatedJob { .. } => {
                 let (concurrent, total) = self.service.spec.completions().unwrap_or((1, 1));
-                let live = rests.iter().filter(|(_, r)| *r != Rest::Over).count() as u64;
-                if live < concurrent && (rests.len() as u64) < total {
+                let live = outcomes
+                    .iter()
+                    .filter(|(_, r)| *r != SlotOutcome::Over)
+                    .count() as u64;
+                if live < concurrent && (outcomes.len() as u64) < total {
                     return Err(format!(
-                        "{rests:?} of {total} completions, {concurrent} at once"
+                        "{outcomes:?} of {total} completions, {concurrent} at once"
                     ));
                 }
             }
@@ -329,10 +332,12 @@ impl AtRest<'_> {
         Ok(())
     }
 
-    fn nothing_hangs(&self, rests: &[(SlotKey, Rest)]) -> Result<(), String> {
-        let held_up = |(_, rest): &(SlotKey, Rest)| matches!(rest, Rest::Blocked | Rest::Waits);
+    fn nothing_hangs(&self, outcomes: &[(SlotKey, SlotOutcome)]) -> Result<(), String> {
+        let held_up = |(_, rest): &(SlotKey, SlotOutcome)| {
+            matches!(rest, SlotOutcome::Blocked | SlotOutcome::Waits)
+        };
         let under_way = self.state().is_some_and(|state| state.is_under_way());
-        if under_way && !rests.iter().any(held_up) {
+        if under_way && !outcomes.iter().any(held_up) {
             let status = &self.service.update_status;
             return Err(format!("its update hangs: {status:?}"));
         }
@@ -341,7 +346,7 @@ impl AtRest<'_> {
             .into_iter()
             .find(|t| t.is_wanted() && t.may_run() && t.replace.is_some());
         match marked {
-            Some(task) if !rests.iter().any(held_up) && !self.service.spec.auto_rebalance => {
+            Some(task) if !outcomes.iter().any(held_up) && !self.service.spec.auto_rebalance => {
                 Err(format!("task {} was to be replaced, and is not", task.id))
             }
             _ => Ok(()),
@@ -349,9 +354,10 @@ impl AtRest<'_> {
     }
 
     /// Checks that the service is balanced once no task is moving.
-    fn is_even(&self, rests: &[(SlotKey, Rest)]) -> Result<(), String> {
+    fn is_even(&self, outcomes: &[(SlotKey, SlotOutcome)]) -> Result<(), String> {
         let view = self.view;
-        let settled = rests.iter().all(|(_, rest)| *rest == Rest::Runs) && !self.is_paused();
+        let settled =
+            outcomes.iter().all(|(_, rest)| *rest == SlotOutcome::Runs) && !self.is_paused();
         let mut tasks = view.tasks_of_service(&self.service.id);
         let quiet = tasks.all(|t| t.meta.created_at + BETWEEN_MOVES < self.now);
         match settled && quiet {
@@ -360,25 +366,26 @@ impl AtRest<'_> {
         }
     }
 
-    fn rest_of(&self, slot: &SlotKey, tasks: &[Arc<Task>]) -> Result<Rest, String> {
+    fn slot_outcome(&self, slot: &SlotKey, tasks: &[Arc<Task>]) -> Result<SlotOutcome, String> {
         let iteration = self.service.job.map(|job| job.iteration);
         if tasks
             .iter()
             .any(|t| iteration.is_some() && t.job_iteration == iteration && is_complete(t))
         {
-            return Ok(Rest::Over);
+            return Ok(SlotOutcome::Over);
         }
         let mut wanted = tasks.iter().filter(|t| t.is_wanted());
         let Some(task) = wanted.next() else {
             return match tasks.last() {
                 Some(last)
-                    if stays_over(last) && (self.is_paused() || self.is_up_to_date(last)) =>
+                    if is_finished_permanently(last)
+                        && (self.is_paused() || self.is_up_to_date(last)) =>
                 {
-                    Ok(Rest::Over)
+                    Ok(SlotOutcome::Over)
                 }
                 // The updater replaces it when its turn comes.
-                Some(last) if stays_over(last) && self.another_is_held_up(slot) => {
-                    Ok(Rest::Blocked)
+                Some(last) if is_finished_permanently(last) && self.another_is_held_up(slot) => {
+                    Ok(SlotOutcome::Blocked)
                 }
                 Some(last) => Err(format!(
                     "slot {slot} is empty; its last task {} is {}, policy {:?}, restarts {}, up to date {}",
@@ -392,12 +399,12 @@ impl AtRest<'_> {
             };
         };
         let Some(other) = wanted.next() else {
-            return self.rest_of_one(slot, task, tasks);
+            return self.task_outcome(slot, task, tasks);
         };
         let moves = self.service.spec.auto_rebalance && task.replace.is_some();
-        match self.rest_of_one(slot, other, tasks) {
-            Ok(rest @ (Rest::Blocked | Rest::Waits)) => Ok(rest),
-            _ if self.is_paused() || moves => Ok(Rest::Blocked),
+        match self.task_outcome(slot, other, tasks) {
+            Ok(rest @ (SlotOutcome::Blocked | SlotOutcome::Waits)) => Ok(rest),
+            _ if self.is_paused() || moves => Ok(SlotOutcome::Blocked),
             _ => Err(format!(
                 "slot {slot} has two tasks: {} {:?} {:?} and {} {:?} {:?}",
                 task.id, task.desired, task.status, other.id, other.desired, other.status
@@ -405,41 +412,45 @@ impl AtRest<'_> {
         }
     }
 
-    fn rest_of_one(
+    fn task_outcome(
         &self,
         slot: &SlotKey,
         task: &Arc<Task>,
         tasks: &[Arc<Task>],
-    ) -> Result<Rest, String> {
+    ) -> Result<SlotOutcome, String> {
         let view = self.view;
         let waits = task.start_after.is_some_and(|at| at + SKEW > self.now);
         let lacks = secret_or_config::used_by(&task.spec.container)
             .iter()
             .any(|id| view.secret_or_config(id).is_none());
         match task.status.state {
-            TaskState::Running if self.is_up_to_date(task) || self.is_paused() => Ok(Rest::Runs),
+            TaskState::Running if self.is_up_to_date(task) || self.is_paused() => {
+                Ok(SlotOutcome::Runs)
+            }
             // Its successor has exited permanently.
             TaskState::Running
                 if config_of(self.service).order == UpdateOrder::StartFirst
-                    && tasks.iter().any(|t| stays_over(t) && self.is_of_present(t)) =>
+                    && tasks
+                        .iter()
+                        .any(|t| is_finished_permanently(t) && self.has_current_spec(t)) =>
             {
-                Ok(Rest::Runs)
+                Ok(SlotOutcome::Runs)
             }
-            TaskState::Running if self.another_is_held_up(slot) => Ok(Rest::Blocked),
+            TaskState::Running if self.another_is_held_up(slot) => Ok(SlotOutcome::Blocked),
             TaskState::Running => Err(format!("slot {slot} runs an old task: {}", task.id)),
             TaskState::Pending if self.has_no_node(task) => {
                 if task.status.error.contains("node") {
-                    Ok(Rest::Blocked)
+                    Ok(SlotOutcome::Blocked)
                 } else {
                     Err(format!(
-                        "task {} waits and does not say why: {:?}",
+                        "task {} is pending without a reason: {:?}",
                         task.id, task.status
                     ))
                 }
             }
-            _ if task.desired == DesiredState::Ready && waits => Ok(Rest::Waits),
+            _ if task.desired == DesiredState::Ready && waits => Ok(SlotOutcome::Waits),
             TaskState::Accepted if lacks && task.status.message.starts_with("waiting for") => {
-                Ok(Rest::Blocked)
+                Ok(SlotOutcome::Blocked)
             }
             _ => Err(format!(
                 "slot {slot} has task {} {:?} {:?} {:?}",
@@ -458,7 +469,7 @@ impl AtRest<'_> {
         })
     }
 
-    fn is_of_present(&self, task: &Task) -> bool {
+    fn has_current_spec(&self, task: &Task) -> bool {
         task.spec_version == self.service.spec_version
     }
 
@@ -479,9 +490,9 @@ impl AtRest<'_> {
         let view = self.view;
         let most = most_per_node(&task.spec);
         !view.nodes().any(|node| {
-            takes(view, &task.spec, node)
+            can_accept(view, &task.spec, node)
                 && task.node.as_ref().is_none_or(|own| *own == node.id)
-                && super::claims::home(view, task).is_none_or(|home| *home == node.id)
+                && super::claims::claimed_node(view, task).is_none_or(|home| *home == node.id)
                 && (most == 0 || copies(view, task, &node.id, |_| true) < most)
         })
     }
@@ -492,7 +503,7 @@ fn is_complete(task: &Task) -> bool {
 }
 
 /// Whether the task has exited and its restart policy does not restart it.
-fn stays_over(task: &Task) -> bool {
+fn is_finished_permanently(task: &Task) -> bool {
     let policy = task.spec.restart_policy();
     let done = match policy.condition {
         RestartCondition::None => true,

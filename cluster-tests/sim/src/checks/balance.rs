@@ -1,7 +1,7 @@
 //! Rebalancing moves only as many tasks as an even spread requires.
 
-use super::placement::{most_per_node, satisfies, takes};
-use super::{Rule, Step};
+use super::placement::{can_accept, most_per_node, satisfies};
+use super::{CheckResult, Step};
 use model::service::{Mode, Service};
 use model::task::ReplaceReason;
 use model::{Change, Node, NodeId, ServiceId, Task};
@@ -71,7 +71,7 @@ impl<'a> Spread<'a> {
             let copies = self.counts.get(&node.id).copied().unwrap_or(0);
             node.id != *from
                 && !self.avoided.contains(&node.id)
-                && takes(self.view, spec, node)
+                && can_accept(self.view, spec, node)
                 && (most == 0 || copies < most)
         };
         let others = self.view.nodes().filter(can_take).map(|node| &node.id);
@@ -107,7 +107,7 @@ pub(super) struct Balance {
 }
 
 impl Balance {
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
         let mut events = step.events.iter();
         if events.any(|event| matches!(event, Event::Node(Changed { new: None, .. }))) {
             self.removal = step.index;
@@ -120,7 +120,7 @@ impl Balance {
 }
 
 /// Checks that each task marked for a move has a destination with fewer tasks.
-fn check(step: &Step<'_>) -> Rule {
+fn check(step: &Step<'_>) -> CheckResult {
     let mut moved: BTreeMap<&ServiceId, Vec<&Arc<Task>>> = BTreeMap::new();
     for change in step.changes {
         let Change::SetReplace {
@@ -135,18 +135,25 @@ fn check(step: &Step<'_>) -> Rule {
         }
     }
     for (id, tasks) in moved {
-        let Some(service) = step.view.service(id).filter(|s| is_as_it_was(step, s)) else {
+        let Some(service) = step
+            .view
+            .service(id)
+            .filter(|s| is_decided_on_current_state(step, s))
+        else {
             continue;
         };
         let mut spread = Spread::of(step.view, service);
         for task in tasks {
             let Some(from) = task.placed_on() else {
-                return Err(format!("task {} is to move from nowhere", task.id));
+                return Err(format!(
+                    "task {} is marked for a move but has no node",
+                    task.id
+                ));
             };
             let Some(to) = spread.better_than(from) else {
                 let counts = &spread.counts;
                 return Err(format!(
-                    "task {} is to leave {from} though that is not more even: {counts:?}",
+                    "task {} is moved off {from} without improving the spread: {counts:?}",
                     task.id
                 ));
             };
@@ -157,7 +164,7 @@ fn check(step: &Step<'_>) -> Rule {
 }
 
 /// Whether the leader decided on the current state, with no other move in progress.
-fn is_as_it_was(step: &Step<'_>, service: &Service) -> bool {
+fn is_decided_on_current_state(step: &Step<'_>, service: &Service) -> bool {
     let marked_now = |task: &Task| {
         let marks =
             |change: &Change| matches!(change, Change::SetReplace { id, .. } if *id == task.id);
@@ -174,7 +181,7 @@ fn is_as_it_was(step: &Step<'_>, service: &Service) -> bool {
 }
 
 /// Checks that an auto-rebalanced service is evenly spread, or cannot be improved.
-pub(super) fn is_even(view: &Store, service: &Service) -> Rule {
+pub(super) fn is_even(view: &Store, service: &Service) -> CheckResult {
     if !service.spec.auto_rebalance || !matches!(service.spec.mode, Mode::Replicated { .. }) {
         return Ok(());
     }
@@ -189,7 +196,7 @@ pub(super) fn is_even(view: &Store, service: &Service) -> Rule {
             continue;
         };
         if satisfies(&service.spec.task, node)
-            && super::claims::home(view, task).is_none()
+            && super::claims::claimed_node(view, task).is_none()
             && let Some(to) = spread.better_than(&node.id)
         {
             let counts = &spread.counts;

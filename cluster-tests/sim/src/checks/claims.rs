@@ -1,11 +1,11 @@
 //! A task is only ever assigned to the node that has its volume.
 
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::service::HostWait;
 use model::{Change, DesiredState, Mode, NodeId, NodeState, Task, TaskState};
 use store::{Changed, Event, Store};
 
-pub(super) fn check(step: &Step<'_>) -> Rule {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     let by_operator = |change: &Change| {
         matches!(
             change,
@@ -31,10 +31,10 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
                 ..
             }) => {
                 if old.placed_on().is_none() && new.status.state == TaskState::Assigned {
-                    is_with_its_data(step, new)?;
+                    check_assigned_to_claim(step, new)?;
                 }
                 if old.is_wanted() && new.desired == DesiredState::Shutdown {
-                    is_not_given_up_for_silence(step, old)?;
+                    check_waits_for_down_node(step, old)?;
                 }
             }
             _ => {}
@@ -59,11 +59,11 @@ fn volume(task: &Task) -> Option<String> {
 }
 
 /// The node that has a task's claimed volume.
-pub(super) fn home<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeId> {
+pub(super) fn claimed_node<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeId> {
     Some(&view.claim(&volume(task)?)?.node)
 }
 
-fn is_with_its_data(step: &Step<'_>, task: &Task) -> Rule {
+fn check_assigned_to_claim(step: &Step<'_>, task: &Task) -> CheckResult {
     let (view, id) = (step.view, &task.id);
     let (Some(name), Some(service), Some(cluster)) =
         (volume(task), view.service(&task.service), view.cluster())
@@ -89,7 +89,7 @@ fn is_with_its_data(step: &Step<'_>, task: &Task) -> Rule {
 }
 
 /// Checks that a task which must wait for its down node is not shut down unless a replacement was requested.
-fn is_not_given_up_for_silence(step: &Step<'_>, task: &Task) -> Rule {
+fn check_waits_for_down_node(step: &Step<'_>, task: &Task) -> CheckResult {
     let view = step.view;
     let node = task.placed_on().and_then(|id| view.node(id));
     let (Some(node), Some(service)) = (node, view.service(&task.service)) else {

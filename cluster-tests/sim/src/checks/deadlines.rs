@@ -1,7 +1,7 @@
 //! An update with a progress deadline does not wait for ever.
 
 use super::updates::config_of;
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::service::Service;
 use model::{ServiceId, SlotKey, Task, TaskState, Timestamp};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ impl Deadlines {
         self.disturbed = now;
     }
 
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
         for event in step.events {
             match event {
                 Event::Node(_) => self.disturbed = step.now,
@@ -87,7 +87,7 @@ impl Deadlines {
         }
     }
 
-    pub(super) fn overdue(&self, view: &Store, now: Timestamp) -> Rule {
+    pub(super) fn overdue(&self, view: &Store, now: Timestamp) -> CheckResult {
         for (id, progress) in &self.services {
             let Some(service) = view.service(id) else {
                 continue;

@@ -1,7 +1,7 @@
 //! An update fails when more tasks fail than its configuration allows, and not before.
 
 use super::updates::config_of;
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::service::{FailureAction, RevisionCause, Service, UpdateState, UpdateStatus};
 use model::{ServiceId, Task, TaskState};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ struct End {
 }
 
 impl Failures {
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
         for event in step.events {
             match event {
                 Event::Service(Changed { id, new: None, .. }) => {
@@ -35,7 +35,7 @@ impl Failures {
                     new: Some(new),
                     ..
                 }) => {
-                    self.ends_rightly(step, old, new)
+                    self.check_update_result(step, old, new)
                         .map_err(|what| format!("the update of {id} {what}"))?;
                     if is_under_way(new)
                         && (!is_under_way(old) || old.spec_version != new.spec_version)
@@ -96,7 +96,7 @@ impl Failures {
         share > f64::from(config_of(of).max_failure_ratio)
     }
 
-    fn ends_rightly(&self, step: &Step<'_>, old: &Service, new: &Service) -> Rule {
+    fn check_update_result(&self, step: &Step<'_>, old: &Service, new: &Service) -> CheckResult {
         let (Some(was), Some(is)) = (&old.update_status, &new.update_status) else {
             return Ok(());
         };

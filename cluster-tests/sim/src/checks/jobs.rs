@@ -1,12 +1,12 @@
 //! Jobs never exceed their concurrency, and no completion is lost or repeated.
 
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::service::Service;
 use model::{DesiredState, SlotKey, Task, TaskState};
 use std::sync::Arc;
 use store::{Changed, Event};
 
-pub(super) fn check(step: &Step<'_>) -> Rule {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     for event in step.events {
         match event {
             Event::Task(Changed {
@@ -31,10 +31,10 @@ fn run_of<'a>(step: &Step<'a>, task: &Task) -> Option<(&'a Arc<Service>, u64)> {
 }
 
 /// Checks that a job has room for a new task, and that the task's slot is not done.
-fn begins(step: &Step<'_>, task: &Task) -> Rule {
+fn begins(step: &Step<'_>, task: &Task) -> CheckResult {
     let Some((service, iteration)) = run_of(step, task) else {
         return match task.job_iteration {
-            Some(_) => Err(format!("task {} is of no job and has a run", task.id)),
+            Some(_) => Err(format!("task {} has a job iteration but no job", task.id)),
             None => Ok(()),
         };
     };
@@ -74,14 +74,14 @@ fn begins(step: &Step<'_>, task: &Task) -> Rule {
     let live = live_slots(step, service);
     if live.len() as u64 > concurrent {
         return Err(format!(
-            "task {} was created while {live:?} run, and {concurrent} may at once",
+            "task {} was created while {live:?} run, and the limit is {concurrent}",
             task.id
         ));
     }
     Ok(())
 }
 
-/// Slots in which something runs or is to run.
+/// The slots that have a running or desired task.
 fn live_slots(step: &Step<'_>, service: &Service) -> Vec<SlotKey> {
     let is_live = |task: &Arc<Task>| {
         let state = task.status.state;
@@ -95,18 +95,18 @@ fn live_slots(step: &Step<'_>, service: &Service) -> Vec<SlotKey> {
 }
 
 /// Checks that a completed task is kept until the job runs again.
-fn is_not_lost(step: &Step<'_>, task: &Task) -> Rule {
+fn is_not_lost(step: &Step<'_>, task: &Task) -> CheckResult {
     let Some((_, iteration)) = run_of(step, task) else {
         return Ok(());
     };
     if task.job_iteration == Some(iteration) && task.status.state == TaskState::Complete {
-        return Err(format!("task {} had completed, and was forgotten", task.id));
+        return Err(format!("task {} was deleted after it completed", task.id));
     }
     Ok(())
 }
 
 /// Checks that a healthy task of a job is only stopped for a reason.
-pub(super) fn stops(step: &Step<'_>, service: &Service, task: &Task) -> Rule {
+pub(super) fn stops(step: &Step<'_>, service: &Service, task: &Task) -> CheckResult {
     let iteration = service.job.map(|job| job.iteration);
     let others = step.view.tasks_in_slot(&service.id, &task.slot_key());
     let is_done = others
@@ -122,7 +122,7 @@ pub(super) fn stops(step: &Step<'_>, service: &Service, task: &Task) -> Rule {
         return Ok(());
     }
     Err(format!(
-        "task {} of a job was stopped while it ran well",
+        "task {} of a job was stopped although it was healthy",
         task.id
     ))
 }

@@ -39,22 +39,22 @@ pub(super) struct Checker {
     pub(super) reference: Store,
     /// The result of applying each entry.
     applied: Vec<Rc<Applied>>,
-    memory: Memory,
+    memory: RuleState,
 }
 
 /// The rules' state.
 #[derive(Default)]
-struct Memory {
+struct RuleState {
     updates: updates::Updates,
     pace: pace::Pace,
     failures: failures::Failures,
-    turns: turns::Turns,
+    turns: turns::GradualDrains,
     deadlines: deadlines::Deadlines,
     balance: balance::Balance,
 }
 
 /// The result of a check. The error describes the violation.
-type Rule = Result<(), String>;
+type CheckResult = Result<(), String>;
 
 /// One applied proposal, for the rules.
 struct Step<'a> {
@@ -73,7 +73,7 @@ impl Step<'_> {
     fn is_fresh(&self, changed: u64) -> bool {
         changed + VIEW_AGE >= self.index
     }
-    /// The node took part in the cluster when the decision was made, and does now.
+    /// Whether the node is ready and active, and already was when the leader decided.
     fn is_healthy(&self, node: &NodeId) -> bool {
         self.view.node(node).is_some_and(|n| {
             n.status.state == model::NodeState::Ready
@@ -84,7 +84,7 @@ impl Step<'_> {
 }
 
 /// Checks all rules on one step.
-fn check_all(step: &Step<'_>, memory: &mut Memory) -> Rule {
+fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     transitions::check(step)?;
     placement::check(step)?;
     claims::check(step)?;
@@ -102,7 +102,7 @@ fn check_all(step: &Step<'_>, memory: &mut Memory) -> Rule {
 }
 
 impl Checker {
-    fn commit(&mut self, index: u64, now: Timestamp, proposals: &[Proposal]) -> Rule {
+    fn commit(&mut self, index: u64, now: Timestamp, proposals: &[Proposal]) -> CheckResult {
         let mut whole = Applied::default();
         let rule = self.commit_all(index, now, proposals, &mut whole);
         self.applied.push(Rc::new(whole));
@@ -115,7 +115,7 @@ impl Checker {
         now: Timestamp,
         proposals: &[Proposal],
         whole: &mut Applied,
-    ) -> Rule {
+    ) -> CheckResult {
         if proposals.is_empty() {
             // An empty entry marks a new leader.
             self.memory.deadlines.disturb(now);
@@ -277,7 +277,7 @@ impl World {
         }
     }
 
-    /// Managers are equal at equal index.
+    /// Checks that all managers get the same result from the entry at `index`.
     pub(super) fn check_equal(&mut self, manager: Id, index: u64, applied: &Applied) {
         let expected = &self.checker.applied[index as usize - 1];
         if **expected != *applied {
@@ -323,7 +323,7 @@ impl World {
     }
 }
 
-/// The guard that refused, without names.
+/// The kind of refusal, without object names.
 fn guard(refusal: &Refusal) -> String {
     match refusal {
         Refusal::NameTaken { kind, .. } => format!("{kind} name taken"),

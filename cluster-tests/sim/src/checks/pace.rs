@@ -1,13 +1,13 @@
 //! A slot counts against an update's parallelism until its new task has run for the configured delay.
 
-use super::updates::{configs, is_dirty, is_on_duty};
-use super::{Rule, Step, placement::suits};
+use super::updates::{configs, is_dirty, should_run};
+use super::{CheckResult, Step, placement::suits};
 use model::{ServiceId, SlotKey, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event};
 
-/// Slots that are being given a new task although the old one ran well, in either order.
+/// The slots whose healthy task is being replaced, start-first or stop-first.
 #[derive(Default)]
 pub(super) struct Pace {
     /// Per service, for its present spec version.
@@ -16,7 +16,7 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Checks that no slot's update starts while the maximum number of slots is updating or in the delay afterwards.
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
         self.settle(step);
         let mut now: BTreeMap<&ServiceId, BTreeSet<SlotKey>> = BTreeMap::new();
         for event in step.events {
@@ -25,7 +25,7 @@ impl Pace {
                 new: Some(new),
                 ..
             }) = event
-                && takes_the_place(step, new)
+                && replaces_healthy_task(step, new)
             {
                 let slots = now.entry(&new.service).or_default();
                 slots.insert(new.slot_key());
@@ -71,7 +71,7 @@ impl Pace {
     }
 }
 
-fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> Rule {
+fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> CheckResult {
     let Some(service) = step.view.service(id) else {
         return Ok(());
     };
@@ -88,7 +88,7 @@ fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> 
 }
 
 /// Whether a new task replaces a healthy one that has another template or is marked for replacement.
-fn takes_the_place(step: &Step<'_>, new: &Task) -> bool {
+fn replaces_healthy_task(step: &Step<'_>, new: &Task) -> bool {
     let Some(service) = step.view.service(&new.service) else {
         return false;
     };
@@ -119,7 +119,7 @@ fn takes_the_place(step: &Step<'_>, new: &Task) -> bool {
         let node = task.placed_on().and_then(|id| step.view.node(id));
         task.id != new.id
             && task.status.state == TaskState::Running
-            && (is_on_duty(task.desired) || asked_to_stop_now(task))
+            && (should_run(task.desired) || asked_to_stop_now(task))
             && node.is_some_and(|node| {
                 step.is_healthy(&node.id) && suits(step.view, service, task, node)
             })

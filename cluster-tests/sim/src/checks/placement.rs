@@ -1,6 +1,6 @@
-//! Where tasks are put.
+//! Rules for assigning tasks to nodes.
 
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::constraint;
 use model::node::{Availability, NodeState};
 use model::service::Service;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::{Changed, Event, Store};
 
-pub(super) fn check(step: &Step<'_>) -> Rule {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     for event in step.events {
         if let Event::Task(Changed {
             old: Some(old),
@@ -21,17 +21,17 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
             && new.status.state == TaskState::Assigned
             && let Some(node) = &new.node
         {
-            may_take(step, new, node)?;
+            check_assignment(step, new, node)?;
         }
     }
     Ok(())
 }
 
-/// No new assignment to a node that is not ready or not active or does not suit, or of a task that nobody wants.
-fn may_take(step: &Step<'_>, task: &Task, node: &NodeId) -> Rule {
+/// Checks that only desired tasks are assigned, and only to ready, active and suitable nodes.
+fn check_assignment(step: &Step<'_>, task: &Task, node: &NodeId) -> CheckResult {
     let id = &task.id;
     let Some(node) = step.view.node(node) else {
-        return Err(format!("task {id} was put on {node}, which is not there"));
+        return Err(format!("task {id} was put on {node}, which does not exist"));
     };
     if node.status.state != NodeState::Ready || node.spec.availability != Availability::Active {
         let (name, state) = (&node.id, node.status.state);
@@ -42,7 +42,7 @@ fn may_take(step: &Step<'_>, task: &Task, node: &NodeId) -> Rule {
     }
     if !task.is_wanted() {
         return Err(format!(
-            "task {id} was put on {} although nobody wants it",
+            "task {id} was put on {} although it is not desired",
             node.id
         ));
     }
@@ -53,7 +53,7 @@ fn may_take(step: &Step<'_>, task: &Task, node: &NodeId) -> Rule {
         ));
     }
     let most = most_per_node(&task.spec);
-    // Others of an older template without the bound may be put there beside.
+    // Tasks of an older template without the limit may share the node.
     let is_same = |other: &Task| other.spec_version == task.spec_version;
     if most != 0 && copies(step.view, task, &node.id, is_same) > most {
         return Err(format!(
@@ -62,10 +62,10 @@ fn may_take(step: &Step<'_>, task: &Task, node: &NodeId) -> Rule {
         ));
     }
     is_within_reservations(step.view, task, node)?;
-    has_its_own(step.view, task, node)
+    check_generic_resources(step.view, task, node)
 }
 
-/// The node satisfies the constraints of a template.
+/// Whether the node satisfies the constraints of a template.
 pub(super) fn satisfies(spec: &TaskSpec, node: &Node) -> bool {
     let placement = spec.placement.as_ref();
     let constraints = placement.map_or(&[][..], |p| &p.constraints);
@@ -93,7 +93,7 @@ pub(super) fn copies(
     on_node.count() as u64
 }
 
-/// What is set aside on `node`, by addition.
+/// The sum of the CPU and memory reservations on `node`.
 pub(super) fn reserved(view: &Store, node: &NodeId) -> (i64, i64) {
     let holding = view.tasks_on_node(node).filter(|t| t.holds_resources());
     holding.fold((0, 0), |(cpus, memory), task| {
@@ -102,7 +102,7 @@ pub(super) fn reserved(view: &Store, node: &NodeId) -> (i64, i64) {
     })
 }
 
-/// What `node` has.
+/// The CPU and memory capacity of `node`.
 pub(super) fn capacity(node: &Node) -> (i64, i64) {
     let resources = node
         .description
@@ -112,7 +112,7 @@ pub(super) fn capacity(node: &Node) -> (i64, i64) {
     (resources.nano_cpus, resources.memory_bytes)
 }
 
-/// A task on the same node starts only when `old` has ended, and gets what that has.
+/// Whether a successor on the same node waits for `old` to exit and inherits its resources.
 fn is_taken_over(view: &Store, old: &Task) -> bool {
     let slot = view.tasks_in_slot(&old.service, &old.slot_key());
     let mut waiting = slot.iter().filter(|new| new.desired == DesiredState::Ready);
@@ -122,8 +122,8 @@ fn is_taken_over(view: &Store, old: &Task) -> bool {
         })
 }
 
-/// No node is above its reservations for the sake of a task that reserves.
-fn is_within_reservations(view: &Store, task: &Task, node: &Node) -> Rule {
+/// Checks that a task's reservation does not overcommit its node.
+fn is_within_reservations(view: &Store, task: &Task, node: &Node) -> CheckResult {
     let (mut reserved, has) = (reserved(view, &node.id), capacity(node));
     for old in view
         .tasks_on_node(&node.id)
@@ -137,12 +137,12 @@ fn is_within_reservations(view: &Store, task: &Task, node: &Node) -> Rule {
         || (asked.memory_bytes > 0 && reserved.1 > has.1);
     if over {
         let id = &node.id;
-        return Err(format!("node {id} has {has:?} and set aside {reserved:?}"));
+        return Err(format!("node {id} has {has:?} and reserved {reserved:?}"));
     }
     Ok(())
 }
 
-/// What a node has of generic resources: names, and numbers, by kind.
+/// Splits generic resources into named ones and counts, by kind.
 fn generic(resources: &[GenericResource]) -> (Vec<(&str, &str)>, BTreeMap<&str, i64>) {
     let mut names = Vec::new();
     let mut numbers: BTreeMap<&str, i64> = BTreeMap::new();
@@ -155,8 +155,9 @@ fn generic(resources: &[GenericResource]) -> (Vec<(&str, &str)>, BTreeMap<&str, 
     (names, numbers)
 }
 
-/// A task has as many generic resources as it asks for, the node has them, and nobody else does.
-fn has_its_own(view: &Store, task: &Task, node: &Node) -> Rule {
+/// Checks that a task has the generic resources that it requests, that its node offers them, and that no other
+/// task holds them.
+fn check_generic_resources(view: &Store, task: &Task, node: &Node) -> CheckResult {
     let id = &task.id;
     let (own, own_numbers) = generic(&task.generic);
     let (_, asked) = generic(task.spec.generic_reservations());
@@ -173,7 +174,7 @@ fn has_its_own(view: &Store, task: &Task, node: &Node) -> Rule {
     let description = node.description.as_ref();
     let (names, mut numbers) = generic(description.map_or(&[], |d| &d.generic));
     if let Some(name) = own.iter().find(|name| !names.contains(name)) {
-        return Err(format!("task {id} has {name:?}, which {} has not", node.id));
+        return Err(format!("task {id} has {name:?}, which {} lacks", node.id));
     }
     let counts = |t: &&Arc<Task>| t.holds_resources() && !is_taken_over(view, t);
     for other in view.tasks_on_node(&node.id).filter(counts) {
@@ -188,13 +189,13 @@ fn has_its_own(view: &Store, task: &Task, node: &Node) -> Rule {
         }
     }
     match own_numbers.keys().find(|kind| numbers[**kind] < 0) {
-        Some(kind) => Err(format!("node {} has given away too many {kind}", node.id)),
+        Some(kind) => Err(format!("node {} has allocated too many {kind}", node.id)),
         None => Ok(()),
     }
 }
 
-/// The node has as many generic resources left as the task asks for.
-fn spare(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
+/// Whether the node has enough free generic resources for the task.
+fn has_free_generic_resources(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
     let (_, asked) = generic(spec.generic_reservations());
     let description = node.description.as_ref();
     let (names, mut left) = generic(description.map_or(&[], |d| &d.generic));
@@ -218,8 +219,8 @@ fn spare(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
     })
 }
 
-/// The node can take a task of this template in: all but the bound of copies.
-pub(super) fn takes(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
+/// Whether the node can accept a task of this template, ignoring the limit of replicas per node.
+pub(super) fn can_accept(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
     let asked = spec.reservations();
     let (reserved, has) = (reserved(view, &node.id), capacity(node));
     let fits = |has: i64, reserved: i64, asked: i64| asked == 0 || reserved + asked <= has;
@@ -227,18 +228,18 @@ pub(super) fn takes(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
         && node.spec.availability == Availability::Active
         && fits(has.0, reserved.0, asked.nano_cpus)
         && fits(has.1, reserved.1, asked.memory_bytes)
-        && spare(view, spec, node)
+        && has_free_generic_resources(view, spec, node)
         && satisfies(spec, node)
 }
 
-/// The node may keep a task that is there: what it is and has is still what the task and its service ask for.
+/// Whether the node still meets the requirements of a task on it and of the task's service.
 pub(super) fn suits(view: &Store, service: &Service, task: &Task, node: &Arc<Node>) -> bool {
     let (reserved, has) = (reserved(view, &node.id), capacity(node));
     satisfies(&service.spec.task, node)
         && satisfies(&task.spec, node)
         && reserved.0 <= has.0
         && reserved.1 <= has.1
-        && has_its_own(view, task, node).is_ok()
+        && check_generic_resources(view, task, node).is_ok()
         && !only_reads_a_claim_elsewhere(view, task, node)
 }
 

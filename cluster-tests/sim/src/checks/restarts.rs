@@ -1,16 +1,16 @@
 //! Restart delays: the policy's delay at first, then exponential backoff.
 
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::{SlotKey, Task, TaskState};
 use std::time::Duration;
 use store::{Changed, Event};
 
 /// The number of restarts that wait only for the policy's delay.
-const PLAIN: usize = 3;
-/// No pause is longer, unless the policy's is.
-const LONGEST: Duration = Duration::from_secs(300);
+const RESTARTS_WITHOUT_BACKOFF: usize = 3;
+/// The maximum backoff, unless the policy's delay is longer.
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-pub(super) fn check(step: &Step<'_>) -> Rule {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     for event in step.events {
         if let Event::Task(Changed {
             old: None,
@@ -25,7 +25,7 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
 }
 
 /// Checks that the successor of a failed task waits for the correct delay.
-fn waits(step: &Step<'_>, task: &Task) -> Rule {
+fn waits(step: &Step<'_>, task: &Task) -> CheckResult {
     let slot = task.slot_key();
     let tasks = step.view.tasks_in_slot(&task.service, &slot);
     let Some(last) = tasks.iter().rfind(|t| t.id != task.id) else {
@@ -43,7 +43,7 @@ fn waits(step: &Step<'_>, task: &Task) -> Rule {
         events.any(|e| matches!(e, Event::Task(Changed { old: Some(old), .. }) if is_other(old)));
     let ended_since = |t: &Task| is_other(t) && t.status.applied_at > last.status.applied_at;
     let other = goes || tasks.iter().any(|t| ended_since(t));
-    // It had to leave its node, and failed while that was decided.
+    // The last task had to leave its node, and failed while the leader was deciding that.
     let left = task.restarts == last.restarts && step.is_fresh(last.meta.changed);
     if !failed
         || rejoined
@@ -68,12 +68,12 @@ fn waits(step: &Step<'_>, task: &Task) -> Rule {
         };
     }
     let delay = task.spec.restart_policy().delay();
-    let doublings = (last.restarts.len() + 1).saturating_sub(PLAIN);
+    let doublings = (last.restarts.len() + 1).saturating_sub(RESTARTS_WITHOUT_BACKOFF);
     let least = match doublings {
         0 => delay,
         doublings => {
             let factor = 1 << doublings.min(20);
-            (delay.max(Duration::from_secs(1)) * factor).min(LONGEST.max(delay))
+            (delay.max(Duration::from_secs(1)) * factor).min(MAX_BACKOFF.max(delay))
         }
     };
     let starts = task.start_after.unwrap_or(step.at);
@@ -85,7 +85,7 @@ fn waits(step: &Step<'_>, task: &Task) -> Rule {
             "task {id} waits {waits:?} instead of {least:?} after {restarts} restarts"
         ));
     }
-    if starts > step.at.max(since) + LONGEST.max(delay) {
+    if starts > step.at.max(since) + MAX_BACKOFF.max(delay) {
         return Err(format!(
             "task {id} waits too long: {:?}",
             starts.since(since)

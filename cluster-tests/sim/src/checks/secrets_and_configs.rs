@@ -2,7 +2,7 @@
 
 use super::super::events::Id;
 use super::super::world::World;
-use super::Rule;
+use super::CheckResult;
 use model::assignment::{AssignmentChange, Assignments};
 use model::{NodeId, SecretOrConfigId, secret_or_config};
 use std::collections::BTreeSet;
@@ -18,8 +18,8 @@ impl World {
         assignments: &Assignments,
     ) {
         let view = &self.managers[manager].store;
-        let told = &mut self.sessions[session].secrets_and_configs;
-        if let Err(what) = follow(view, told, node, assignments) {
+        let sent = &mut self.sessions[session].secrets_and_configs;
+        if let Err(what) = follow(view, sent, node, assignments) {
             self.fail(|| format!("assignments of {node}: {what}"));
         }
     }
@@ -27,25 +27,25 @@ impl World {
 
 fn follow(
     view: &Store,
-    told: &mut BTreeSet<SecretOrConfigId>,
+    sent: &mut BTreeSet<SecretOrConfigId>,
     node: &NodeId,
     assignments: &Assignments,
-) -> Rule {
+) -> CheckResult {
     if assignments.complete {
-        told.clear();
+        sent.clear();
     }
     for change in &assignments.changes {
         match change {
             AssignmentChange::PutSecretOrConfig(secret_or_config) => {
-                told.insert(secret_or_config.id.clone());
+                sent.insert(secret_or_config.id.clone());
             }
-            AssignmentChange::RemoveSecretOrConfig(id) if !told.remove(id) => {
+            AssignmentChange::RemoveSecretOrConfig(id) if !sent.remove(id) => {
                 return Err(format!("{id} is taken back, which was never sent"));
             }
             AssignmentChange::Put(task) if view.task(&task.id).is_some_and(|t| t.may_run()) => {
                 let used = secret_or_config::used_by(&task.spec.container);
                 let is_missing = |id: &&SecretOrConfigId| {
-                    view.secret_or_config(id).is_some() && !told.contains(*id)
+                    view.secret_or_config(id).is_some() && !sent.contains(*id)
                 };
                 if let Some(missing) = used.iter().find(is_missing) {
                     return Err(format!("task {} comes before {missing}", task.id));
@@ -59,11 +59,11 @@ fn follow(
         }
     }
     let needed = needed(view, node);
-    if let Some(id) = told.iter().find(|id| !needed.contains(*id)) {
+    if let Some(id) = sent.iter().find(|id| !needed.contains(*id)) {
         return Err(format!("it has {id}, which no task of it uses"));
     }
     let is_missing =
-        |id: &&SecretOrConfigId| view.secret_or_config(id).is_some() && !told.contains(*id);
+        |id: &&SecretOrConfigId| view.secret_or_config(id).is_some() && !sent.contains(*id);
     match needed.iter().find(is_missing) {
         Some(id) => Err(format!("it lacks {id}, which one of its tasks uses")),
         None => Ok(()),

@@ -1,12 +1,12 @@
 //! Service revisions: earlier specs can be restored, and rollbacks only happen when they are allowed.
 
 use super::updates::config_of;
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::service::{FailureAction, MAX_REVISIONS, RevisionCause, Service, UpdateState};
 use model::{Change, ServiceId};
 use store::{Changed, Event};
 
-pub(super) fn check(step: &Step<'_>) -> Rule {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     for event in step.events {
         let Event::Service(Changed {
             id,
@@ -20,7 +20,7 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
         history(new)?;
         let Some(old) = old else { continue };
         if old.spec_version != new.spec_version {
-            goes_over(step, id, old, new)?;
+            check_spec_change(step, id, old, new)?;
         } else {
             status(old, new)?;
         }
@@ -29,7 +29,7 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
 }
 
 /// Checks that the history is bounded, ascends, and ends with the current spec.
-fn history(service: &Service) -> Rule {
+fn history(service: &Service) -> CheckResult {
     let id = &service.id;
     let history = &service.history;
     if history.len() > MAX_REVISIONS {
@@ -50,7 +50,7 @@ fn history(service: &Service) -> Rule {
 }
 
 /// Checks that a spec change keeps the previous spec, and that a rollback restores the requested one.
-fn goes_over(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> Rule {
+fn check_spec_change(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> CheckResult {
     let same = |spec: &Option<_>| spec.as_ref() == Some(&old.spec);
     if !same(&new.previous_spec) {
         return Err(format!("service {id}: the spec before was not kept"));
@@ -66,7 +66,11 @@ fn goes_over(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> R
     match cause {
         Some(RevisionCause::Rollback(0)) => {
             let right = old.previous_spec.as_ref() == Some(&new.spec);
-            ensure(right && is_back, id, "a rollback went somewhere else")
+            ensure(
+                right && is_back,
+                id,
+                "a rollback did not restore the previous spec",
+            )
         }
         Some(RevisionCause::Rollback(number)) => {
             let wanted = old.history.iter().find(|r| r.number == number);
@@ -100,8 +104,8 @@ fn goes_over(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> R
     }
 }
 
-/// An update only fails where it may, and ends once.
-fn status(old: &Service, new: &Service) -> Rule {
+/// Checks that an update only fails when its configuration allows it, and finishes only once.
+fn status(old: &Service, new: &Service) -> CheckResult {
     let state = |s: &Service| s.update_status.as_ref().map(|u| u.state);
     let (was, is) = (state(old), state(new));
     if was == is {
@@ -114,7 +118,7 @@ fn status(old: &Service, new: &Service) -> Rule {
     ensure(
         !pauses || late || action != FailureAction::Continue,
         &new.id,
-        "an update that was to go on was paused",
+        "an update with the failure action continue was paused",
     )?;
     // A rollback uses the deadline of the spec that it rolls back from.
     let mut specs = [Some(&old.spec), old.previous_spec.as_ref()].into_iter();
@@ -140,7 +144,7 @@ fn status(old: &Service, new: &Service) -> Rule {
     }
 }
 
-fn ensure(holds: bool, id: &ServiceId, what: &str) -> Rule {
+fn ensure(holds: bool, id: &ServiceId, what: &str) -> CheckResult {
     match holds {
         true => Ok(()),
         false => Err(format!("service {id}: {what}")),

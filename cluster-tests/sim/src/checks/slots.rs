@@ -1,14 +1,14 @@
 //! Slots: one task each, and its successor.
 
-use super::updates::{Updates, is_on_duty};
-use super::{Rule, Step};
+use super::updates::{Updates, should_run};
+use super::{CheckResult, Step};
 use model::node::NodeState;
 use model::{ServiceId, SlotKey, Task};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::{Changed, Event};
 
-pub(super) fn check(step: &Step<'_>, updates: &Updates) -> Rule {
+pub(super) fn check(step: &Step<'_>, updates: &Updates) -> CheckResult {
     let mut slots: BTreeSet<(&ServiceId, SlotKey)> = BTreeSet::new();
     for event in step.events {
         let Event::Task(Changed {
@@ -21,7 +21,7 @@ pub(super) fn check(step: &Step<'_>, updates: &Updates) -> Rule {
         };
         slots.insert((&new.service, new.slot_key()));
         let was = old.as_ref().map(|t| t.desired);
-        if is_on_duty(new.desired) && !was.is_some_and(is_on_duty) {
+        if should_run(new.desired) && !was.is_some_and(should_run) {
             predecessors_have_ended(step, updates, new)?;
         }
     }
@@ -30,15 +30,20 @@ pub(super) fn check(step: &Step<'_>, updates: &Updates) -> Rule {
         .try_for_each(|(service, slot)| is_not_crowded(step, updates, service, &slot))
 }
 
-/// At most one task of a slot is wanted to run; two under start-first.
-fn is_not_crowded(step: &Step<'_>, updates: &Updates, service: &ServiceId, slot: &SlotKey) -> Rule {
+/// Checks that at most one task of a slot is desired to run, or two under start-first.
+fn is_not_crowded(
+    step: &Step<'_>,
+    updates: &Updates,
+    service: &ServiceId,
+    slot: &SlotKey,
+) -> CheckResult {
     if step.view.service(service).is_none() {
-        return Ok(()); // They are being taken down.
+        return Ok(()); // The service's tasks are being removed.
     }
     let tasks = step.view.tasks_in_slot(service, slot);
     let running = tasks
         .iter()
-        .filter(|t| is_on_duty(t.desired) && !t.status.state.is_terminal())
+        .filter(|t| should_run(t.desired) && !t.status.state.is_terminal())
         .count();
     let most = if updates.may_overlap(step.view, service) {
         2
@@ -58,7 +63,7 @@ fn is_not_crowded(step: &Step<'_>, updates: &Updates, service: &ServiceId, slot:
 }
 
 /// Under stop-first, a task may only run once no other task of its slot runs on a live node.
-fn predecessors_have_ended(step: &Step<'_>, updates: &Updates, task: &Task) -> Rule {
+fn predecessors_have_ended(step: &Step<'_>, updates: &Updates, task: &Task) -> CheckResult {
     if step.view.service(&task.service).is_none() || updates.may_overlap(step.view, &task.service) {
         return Ok(());
     }

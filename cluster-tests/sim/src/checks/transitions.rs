@@ -1,10 +1,10 @@
 //! The valid transitions of individual objects.
 
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::{Change, Task, TaskState};
 use store::{Changed, Event};
 
-pub(super) fn check(step: &Step<'_>) -> Rule {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     for event in step.events {
         match event {
             Event::Task(Changed {
@@ -16,12 +16,12 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
                 old: None,
                 new: Some(new),
                 ..
-            }) => is_of_present_spec(step, new)?,
+            }) => check_has_current_spec(step, new)?,
             Event::Task(Changed {
                 old: Some(old),
                 new: None,
                 ..
-            }) => is_over(step, old)?,
+            }) => check_deletion(step, old)?,
             Event::Service(Changed {
                 old: None,
                 new: Some(new),
@@ -43,11 +43,11 @@ pub(super) fn check(step: &Step<'_>) -> Rule {
 }
 
 /// Checks that states only advance, and that write-once fields do not change.
-fn advances(old: &Task, new: &Task) -> Rule {
+fn advances(old: &Task, new: &Task) -> CheckResult {
     let id = &new.id;
     if new.status.state < old.status.state {
         return Err(format!(
-            "task {id} fell from {} to {}",
+            "task {id} went back from {} to {}",
             old.status.state, new.status.state
         ));
     }
@@ -64,12 +64,12 @@ fn advances(old: &Task, new: &Task) -> Rule {
         ));
     }
     if old.spec != new.spec || old.slot != new.slot || old.spec_version != new.spec_version {
-        return Err(format!("task {id} became another task"));
+        return Err(format!("task {id} changed its spec or slot"));
     }
     Ok(())
 }
 
-fn is_of_present_spec(step: &Step<'_>, task: &Task) -> Rule {
+fn check_has_current_spec(step: &Step<'_>, task: &Task) -> CheckResult {
     match step.view.service(&task.service) {
         Some(service)
             if service.spec_version == task.spec_version && service.spec.task == task.spec =>
@@ -84,7 +84,7 @@ fn is_of_present_spec(step: &Step<'_>, task: &Task) -> Rule {
 }
 
 /// Checks that no task is deleted while it may be running on a live node.
-fn is_over(step: &Step<'_>, task: &Task) -> Rule {
+fn check_deletion(step: &Step<'_>, task: &Task) -> CheckResult {
     let down = |node: &model::NodeId| {
         step.view
             .node(node)
@@ -95,13 +95,13 @@ fn is_over(step: &Step<'_>, task: &Task) -> Rule {
         return Ok(());
     }
     Err(format!(
-        "task {} was forgotten while it may run on {:?}",
+        "task {} was deleted while it may run on {:?}",
         task.id, task.node
     ))
 }
 
 /// Checks that an update only overwrites the version that it read.
-fn versions(step: &Step<'_>, change: &Change) -> Rule {
+fn versions(step: &Step<'_>, change: &Change) -> CheckResult {
     let wrong = |what: &str| {
         Err(format!(
             "{what} was overwritten from another version: {change:?}"

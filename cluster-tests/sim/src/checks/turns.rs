@@ -1,6 +1,6 @@
 //! A gradual drain moves no more tasks at once than the operator allows.
 
-use super::{Rule, Step};
+use super::{CheckResult, Step};
 use model::node::{Availability, NodeState};
 use model::{DesiredState, Node, NodeId, ServiceId, SlotKey, Task, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,20 +8,20 @@ use store::{Changed, Event};
 
 /// The slots that are moving off a node that is drained gradually.
 #[derive(Default)]
-pub(super) struct Turns {
+pub(super) struct GradualDrains {
     moving: BTreeMap<NodeId, BTreeSet<(ServiceId, u64)>>,
     /// Tasks on such nodes whose successor has run, even if the successor has been deleted.
     moved: BTreeSet<TaskId>,
 }
 
-impl Turns {
+impl GradualDrains {
     /// Checks that a task only starts to move while fewer than the maximum are moving.
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
         let view = step.view;
         self.moved.retain(|id| view.task(id).is_some());
         self.moving
-            .retain(|id, _| view.node(id).is_some_and(|node| is_left_in_turns(node)));
-        for node in view.nodes().filter(|node| is_left_in_turns(node)) {
+            .retain(|id, _| view.node(id).is_some_and(|node| is_drained_gradually(node)));
+        for node in view.nodes().filter(|node| is_drained_gradually(node)) {
             let tasks = view.tasks_on_node(&node.id);
             let moved = &mut self.moved;
             let moving: BTreeSet<_> = tasks
@@ -75,7 +75,7 @@ impl Turns {
     }
 }
 
-fn is_left_in_turns(node: &Node) -> bool {
+fn is_drained_gradually(node: &Node) -> bool {
     node.spec.drain.is_some()
         && node.spec.availability == Availability::Drain
         && node.status.state != NodeState::Down
@@ -100,7 +100,7 @@ fn leaving(step: &Step<'_>, node: &Node, task: &Task) -> Leaving {
         return Leaving::No;
     }
     // A task with a claim does not move.
-    if super::claims::home(step.view, task) == Some(&node.id) {
+    if super::claims::claimed_node(step.view, task) == Some(&node.id) {
         return Leaving::No;
     }
     let service = step.view.service(&task.service);

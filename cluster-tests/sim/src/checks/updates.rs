@@ -1,7 +1,7 @@
-//! Rolling updates and rollbacks: who is stopped, and how many slots are out.
+//! Rolling updates and rollbacks: which tasks are stopped, and how many slots are unavailable.
 
 use super::placement::suits;
-use super::{Rule, Step, jobs};
+use super::{CheckResult, Step, jobs};
 use model::node::{Availability, NodeState};
 use model::service::{Mode, Service, UpdateConfig, UpdateOrder, UpdateState};
 use model::{Change, DesiredState, Node, ServiceId, SlotKey, Task, TaskState};
@@ -12,9 +12,9 @@ use store::{Changed, Event, Store};
 /// What the rules remember of services.
 #[derive(Default)]
 pub(super) struct Updates {
-    /// Services that had a start-first update, or a node drained so, and may still have two tasks in a slot.
+    /// Services that may still have two tasks in a slot after a start-first update or drain.
     overlapping: BTreeSet<ServiceId>,
-    /// Slots whose running task the present update has taken away and not yet replaced.
+    /// Slots whose running task the current update has stopped and not yet replaced.
     out: BTreeMap<ServiceId, (u64, BTreeSet<SlotKey>)>,
 }
 
@@ -25,7 +25,7 @@ impl Updates {
             || view.service(service).is_some_and(|s| is_start_first(s))
     }
 
-    /// Notes what may overlap from now on: before the slots are looked at.
+    /// Records which services may have overlapping tasks. Must run before the slots are checked.
     pub(super) fn note(&mut self, step: &Step<'_>) {
         for event in step.events {
             match event {
@@ -36,14 +36,14 @@ impl Updates {
                     }
                 }
                 Event::Node(Changed { id, old, new, .. })
-                    if old.iter().chain(new).any(|n| is_left_gently(n)) =>
+                    if old.iter().chain(new).any(|n| is_drained_start_first(n)) =>
                 {
                     let tasks = step.view.tasks_on_node(id);
                     self.overlapping.extend(tasks.map(|t| t.service.clone()));
                 }
                 Event::Task(Changed { new: Some(new), .. }) => {
                     let node = new.node.as_ref().and_then(|id| step.view.node(id));
-                    if node.is_some_and(|node| is_left_gently(node)) {
+                    if node.is_some_and(|node| is_drained_start_first(node)) {
                         self.overlapping.insert(new.service.clone());
                     }
                 }
@@ -52,7 +52,7 @@ impl Updates {
         }
     }
 
-    pub(super) fn check(&mut self, step: &Step<'_>) -> Rule {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
         let mut taken_out = BTreeSet::new();
         for event in step.events {
             if let Event::Task(Changed {
@@ -71,9 +71,9 @@ impl Updates {
             .try_for_each(|id| self.count(step, id))
     }
 
-    /// A task that ran well, on a node that is well, is asked to stop. True when its slot is out for an update.
+    /// Checks the stop of a healthy task on a healthy node. Returns whether an update made its slot unavailable.
     fn task(&mut self, step: &Step<'_>, old: &Task, new: &Task) -> Result<bool, String> {
-        let stopped = is_on_duty(old.desired) && new.desired > DesiredState::Complete;
+        let stopped = should_run(old.desired) && new.desired > DesiredState::Complete;
         let well = old.status.state == TaskState::Running
             && new.status.state == TaskState::Running
             && !step.is_fresh(old.meta.changed)
@@ -81,7 +81,7 @@ impl Updates {
         let Some(service) = step.view.service(&old.service) else {
             return Ok(false);
         };
-        if !stopped || !well || !is_decided_for(step, service) {
+        if !stopped || !well || !leader_saw_spec(step, service) {
             return Ok(false);
         }
         let node = new.node.as_ref().and_then(|id| step.view.node(id));
@@ -94,10 +94,10 @@ impl Updates {
         let others = step.view.tasks_in_slot(&new.service, &new.slot_key());
         let others = || others.iter().filter(|t| t.id != new.id && t.is_wanted());
         if new.desired == DesiredState::Remove {
-            return enough_are_left(step, service).map(|()| false);
+            return check_scale_down(step, service).map(|()| false);
         }
         if !is_dirty(service, new) && old.replace.is_none() {
-            // One of two in a slot has to go.
+            // One of two tasks in a slot must stop.
             let alone = others().next().is_none();
             let created_now = others().all(|t| t.meta.version == step.index);
             if alone || created_now {
@@ -110,7 +110,7 @@ impl Updates {
         }
         let configs = configs(step, service);
         if configs.iter().all(|c| c.order == UpdateOrder::StartFirst) {
-            // It may have ended in the moment in which it was counted on.
+            // The successor may have exited just after the leader saw it running.
             let runs = |t: &Task| {
                 t.status.state == TaskState::Running
                     || (t.running_at.is_some() && step.is_fresh(t.meta.changed))
@@ -142,7 +142,7 @@ impl Updates {
         Ok(true)
     }
 
-    /// Slots whose successor runs, or that nobody fills any more, are out no longer.
+    /// Forgets the slots whose successor runs or that have no desired task.
     fn settle(&mut self, step: &Step<'_>) {
         for (id, (_, slots)) in &mut self.out {
             slots.retain(|slot| {
@@ -162,7 +162,7 @@ impl Updates {
             };
             let leaves_gently = |task: &Arc<Task>| {
                 let node = task.node.as_ref().and_then(|id| step.view.node(id));
-                node.is_some_and(|node| is_left_gently(node))
+                node.is_some_and(|node| is_drained_start_first(node))
             };
             let crowded = |tasks: &[Arc<Task>]| {
                 let alive = tasks.iter().filter(|t| !t.status.state.is_terminal());
@@ -176,8 +176,8 @@ impl Updates {
         });
     }
 
-    /// Never more than `parallelism` slots are out in an update, a rollback or a restart of some tasks.
-    fn count(&self, step: &Step<'_>, id: &ServiceId) -> Rule {
+    /// Checks that an update, rollback or restart makes at most `parallelism` slots unavailable.
+    fn count(&self, step: &Step<'_>, id: &ServiceId) -> CheckResult {
         let (Some((_, slots)), Some(service)) = (self.out.get(id), step.view.service(id)) else {
             return Ok(());
         };
@@ -186,7 +186,7 @@ impl Updates {
         let most = limits.iter().copied().max().unwrap_or(0);
         if !limits.contains(&0) && slots.len() as u64 > most {
             return Err(format!(
-                "{} slots of {id} are out under parallelism {most}: {slots:?}",
+                "{} slots of {id} are unavailable under parallelism {most}: {slots:?}",
                 slots.len()
             ));
         }
@@ -194,13 +194,13 @@ impl Updates {
     }
 }
 
-/// It is to run now.
-pub(super) fn is_on_duty(desired: DesiredState) -> bool {
+/// Whether a task with this desired state should run now.
+pub(super) fn should_run(desired: DesiredState) -> bool {
     matches!(desired, DesiredState::Running | DesiredState::Complete)
 }
 
-/// Whoever decided knew the present spec: it is old enough, or a task is created for it beside.
-fn is_decided_for(step: &Step<'_>, service: &Service) -> bool {
+/// Whether the leader saw the current spec: the spec is old enough, or the same step creates a task from it.
+fn leader_saw_spec(step: &Step<'_>, service: &Service) -> bool {
     let creates = |change: &Change| {
         matches!(change, Change::CreateTask(new)
             if new.service == service.id && new.spec_version == service.spec_version)
@@ -233,31 +233,31 @@ fn is_start_first(service: &Service) -> bool {
     config_of(service).order == UpdateOrder::StartFirst
 }
 
-/// Its tasks leave it in the order start-first.
-fn is_left_gently(node: &Node) -> bool {
+/// Whether the node is being drained start-first.
+fn is_drained_start_first(node: &Node) -> bool {
     let drain = node.spec.drain;
     node.spec.availability == Availability::Drain
         && node.status.state != NodeState::Down
         && drain.is_some_and(|drain| drain.order == UpdateOrder::StartFirst)
 }
 
-/// Whether an update has anything to do with `task`: its container would be made differently today, or it is where
-/// it must not be (which only the node tells: so only what is equal is surely up to date).
+/// Whether the task's template or endpoint differs from the service's. Such a task may still be up to date if only
+/// the placement differs, which depends on its node.
 pub(super) fn is_dirty(service: &Service, task: &Task) -> bool {
     service.spec.task != task.spec || service.spec.endpoint != task.endpoint
 }
 
-/// A service is not scaled below what is asked for.
-fn enough_are_left(step: &Step<'_>, service: &Service) -> Rule {
+/// Checks that a service is not scaled below its replica count.
+fn check_scale_down(step: &Step<'_>, service: &Service) -> CheckResult {
     let Mode::Replicated { .. } = service.spec.mode else {
-        // A node that is there keeps its task's history, unless all is stopped.
+        // An existing node keeps its task's history, unless the service is stopped.
         return match service.spec.stopped {
             Some(_) => Ok(()),
             None => Err(format!("a task of {} was taken from its node", service.id)),
         };
     };
     let slots = step.view.slots_of_service(&service.id);
-    // With a volume for each slot the lowest slots stay, also those whose task has ended for good.
+    // With per-slot volumes the lowest slots are kept, even if their task has exited permanently.
     let volumes = service.spec.local_volumes(&service.id);
     let keeps_lowest = step.view.claims_are_on() && volumes.iter().any(|v| v.per_slot);
     let stays =

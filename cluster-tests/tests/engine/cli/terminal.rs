@@ -21,7 +21,7 @@ struct Terminal {
 }
 
 impl Terminal {
-    /// Returns when the client has made it raw.
+    /// Returns once the client has put the terminal in raw mode.
     fn open(shell: &Shell, line: &str) -> Result<Terminal> {
         let pty = openpty(None, None)?;
         fcntl(&pty.master, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
@@ -56,7 +56,7 @@ impl Terminal {
         self.keyboard.write_all(line.as_bytes())?;
         let mut screen = Vec::new();
         eventually(size, DEADLINE, || {
-            // It fails when it has read all that there is so far.
+            // The read fails with `WouldBlock` once it has drained the available output.
             let _ = self.keyboard.read_to_end(&mut screen);
             let screen = String::from_utf8_lossy(&screen);
             ensure!(screen.contains("fits"), "{screen:?}");
@@ -68,11 +68,11 @@ impl Terminal {
         Ok(kill(Pid::from_raw(self.client.id().try_into()?), signal)?)
     }
 
-    /// After these keys the client ends with this code, and the terminal is as before.
-    fn ends(mut self, keys: &str, code: i32) -> Result<()> {
+    /// Sends `keys`, then checks the client's exit code and that the terminal mode is restored.
+    fn ensure_exits(mut self, keys: &str, code: i32) -> Result<()> {
         self.keyboard.write_all(keys.as_bytes())?;
-        let status = eventually("the client ends", DEADLINE, || {
-            self.client.try_wait()?.context("it runs")
+        let status = eventually("the client exits", DEADLINE, || {
+            self.client.try_wait()?.context("still running")
         })?;
         ensure!(status.code() == Some(code), "after {keys:?}: {status}");
         self.is_raw(false)
@@ -80,7 +80,7 @@ impl Terminal {
 }
 
 #[test]
-fn the_terminal_is_the_containers_and_comes_back() -> Result<()> {
+fn terminal_is_passed_to_the_container_and_restored() -> Result<()> {
     let shell = Shell::new()?;
     for line in ["run -it --name a $I sh", "exec -it a sh", "attach a"] {
         let mut terminal = Terminal::open(&shell, line)?;
@@ -94,16 +94,16 @@ fn the_terminal_is_the_containers_and_comes_back() -> Result<()> {
         )?;
         terminal.signal(Signal::SIGWINCH)?;
         terminal.has_size("40 120")?;
-        terminal.ends("\x10\x11", 0)?;
+        terminal.ensure_exits("\x10\x11", 0)?;
     }
-    Terminal::open(&shell, "attach --detach-keys ctrl-a,d a")?.ends("\x01d", 0)?;
-    Terminal::open(&shell, "exec -it a sh")?.ends("exit 4\r", 4)?;
+    Terminal::open(&shell, "attach --detach-keys ctrl-a,d a")?.ensure_exits("\x01d", 0)?;
+    Terminal::open(&shell, "exec -it a sh")?.ensure_exits("exit 4\r", 4)?;
     let terminal = Terminal::open(&shell, "attach a")?;
     terminal.signal(Signal::SIGTERM)?;
-    terminal.ends("", 143)?;
-    Terminal::open(&shell, "attach a")?.ends("exit 3\r", 3)?;
+    terminal.ensure_exits("", 143)?;
+    Terminal::open(&shell, "attach a")?.ensure_exits("exit 3\r", 3)?;
     let terminal = Terminal::open(&shell, "start -ai a")?;
     shell.cluster.host("m1").kill_daemon()?;
-    terminal.ends("", 1)?;
+    terminal.ensure_exits("", 1)?;
     shell.cluster.take_down()
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::settled;
 use cluster_tests::hosts::{Cluster, IMAGE, eventually};
 
-use super::{DEADLINE, exec, refused, run, shell};
+use super::{DEADLINE, ensure_refused, exec, run, shell};
 
 #[test]
 fn changes_are_listed_exported_and_committed() -> Result<()> {
@@ -37,18 +37,18 @@ fn changes_are_listed_exported_and_committed() -> Result<()> {
         "made:1",
     ];
     let id = host.docker_words("commit -a me -m why", &changes)?;
-    let facts =
+    let fields =
         docker("inspect -f {{.Id}},{{.Author}},{{.Comment}},{{.Config.Labels.tier}} made:1")?;
-    assert_eq!(facts, format!("{id},me,why,web"));
+    assert_eq!(fields, format!("{id},me,why,web"));
     assert_eq!(docker("run --rm made:1")?, "12");
-    refused(host, "commit -c RUN c", "RUN")?;
+    ensure_refused(host, "commit -c RUN c", "RUN")?;
     shell(
         host,
         "docker export c >running.tar; docker kill c; docker export c | cmp - running.tar; docker import running.tar flat",
     )?;
     for image in ["made:1", "flat"] {
-        let look = "test ! -e /bin/vi -a ! -e /moved; echo $(find /d /there /var | sort); stat -c '%a %u:%g %h' /twin; cat /twin /etc/group";
-        let seen = host.docker_words(&format!("run --rm {image} sh -ec"), &[look])?;
+        let inspect_script = "test ! -e /bin/vi -a ! -e /moved; echo $(find /d /there /var | sort); stat -c '%a %u:%g %h' /twin; cat /twin /etc/group";
+        let seen = host.docker_words(&format!("run --rm {image} sh -ec"), &[inspect_script])?;
         assert_eq!(
             seen, "/d /d/new /d/sub /there /there/f /var\n4750 5:6 2\nnew\nroot:x:0:",
             "{image}"
@@ -59,7 +59,7 @@ fn changes_are_listed_exported_and_committed() -> Result<()> {
 }
 
 #[test]
-fn secrets_are_in_no_image() -> Result<()> {
+fn commit_and_export_omit_secrets() -> Result<()> {
     let cluster = Cluster::builder().start()?;
     let host = cluster.host("m1");
     shell(host, "printf hunter2hunter2 | docker secret create word -")?;
@@ -106,11 +106,14 @@ fn a_daemon_that_dies_in_a_commit_leaves_nothing() -> Result<()> {
     let status = || anyhow::Ok(host.api().get("/containers/c/json")?["State"]["Status"].clone());
     let mut commit = host.follow("commit", &["docker", "commit", "c", "half"])?;
     eventually("the commit writes", DEADLINE, || {
-        let (status, begun) = (
+        let (status, temp_files) = (
             status()?,
             fs::read_dir(host.dir().join("data/images/tmp"))?.count(),
         );
-        ensure!(status == "paused" && begun > 0, "{status}, {begun} files");
+        ensure!(
+            status == "paused" && temp_files > 0,
+            "{status}, {temp_files} files"
+        );
         Ok(())
     })?;
     host.kill_daemon()?;
@@ -118,7 +121,7 @@ fn a_daemon_that_dies_in_a_commit_leaves_nothing() -> Result<()> {
     host.start()?;
     assert_eq!(status()?, "running");
     assert_eq!(exec(host, "c", "rm /large; echo thawed")?, "thawed");
-    eventually("the store is as it was", DEADLINE, || {
+    eventually("the store is back in its earlier state", DEADLINE, || {
         let now = stored()?;
         ensure!(now == before, "{now}");
         Ok(())

@@ -1,4 +1,4 @@
-//! `cp`, both ways.
+//! `cp` into and out of containers.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use cluster_tests::hosts::{Cluster, Host, IMAGE, Reply};
 use hyper::Method;
 use tar::{Builder, EntryType, Header};
 
-use super::{exec, refused, run, shell};
+use super::{ensure_refused, exec, run, shell};
 
 const TREE: &str = "mkdir -p tree/sub; cd tree; echo one >file; ln file twin; ln -s /file link; mkfifo pipe
     head -c 3000000 /dev/urandom >sub/$(printf %0150d 0); chown -h 5:6 file link; chmod 4751 file; chmod 1770 sub
@@ -15,13 +15,13 @@ const TREE: &str = "mkdir -p tree/sub; cd tree; echo one >file; ln file twin; ln
 const DESCRIBE: &str =
     "stat -c '%n %f %Y' file link sub; stat -c %h twin; readlink link; test -p pipe; md5sum sub/*";
 
-fn put(host: &Host, place: &str, tar: Vec<u8>) -> Result<Reply> {
-    let path = format!("/containers/c/archive?path={place}");
+fn put(host: &Host, directory: &str, tar: Vec<u8>) -> Result<Reply> {
+    let path = format!("/containers/c/archive?path={directory}");
     host.api()
         .send(Method::PUT, &path, Some(("application/x-tar", tar.into())))
 }
 
-/// Members without content: kind, name, and the target of a link.
+/// Builds an archive of empty members, each given as type, name and link target.
 fn tar(members: &[(EntryType, &str, &str)]) -> Result<Vec<u8>> {
     let mut tar = Builder::new(Vec::new());
     for (kind, name, target) in members {
@@ -37,7 +37,7 @@ fn tar(members: &[(EntryType, &str, &str)]) -> Result<Vec<u8>> {
 }
 
 #[test]
-fn files_go_in_and_come_out_whether_it_runs_or_not() -> Result<()> {
+fn cp_works_in_every_container_state() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let original = shell(host, &format!("mkdir bound; {TREE}; {DESCRIBE}"))?;
@@ -48,8 +48,11 @@ fn files_go_in_and_come_out_whether_it_runs_or_not() -> Result<()> {
         ),
     )?;
     let round = |state: &str| {
-        for place in ["work", "data", "bound"] {
-            let (there, back) = (format!("c:/{place}/{state}"), format!("{place}-{state}"));
+        for directory in ["work", "data", "bound"] {
+            let (there, back) = (
+                format!("c:/{directory}/{state}"),
+                format!("{directory}-{state}"),
+            );
             let script =
                 format!("docker cp tree {there}; docker cp {there} {back}; cd {back}; {DESCRIBE}");
             assert_eq!(shell(host, &script)?, original, "{back}");
@@ -108,20 +111,20 @@ fn files_go_in_and_come_out_whether_it_runs_or_not() -> Result<()> {
         put(host, "/file", Vec::new())?.message(),
         "extraction point is not a directory"
     );
-    let said = put(host, "/", vec![b'x'; 2000])?.message();
-    ensure!(said.contains("cannot be read as a tar"), "{said}");
-    let said = put(
+    let error = put(host, "/", vec![b'x'; 2000])?.message();
+    ensure!(error.contains("cannot be read as a tar"), "{error}");
+    let error = put(
         host,
         "/&noOverwriteDirNonDir=1",
         tar(&[(EntryType::Regular, "tmp", "")])?,
     )?
     .message();
-    ensure!(said.contains("cannot overwrite directory"), "{said}");
+    ensure!(error.contains("cannot overwrite directory"), "{error}");
     Ok(())
 }
 
 #[test]
-fn what_is_read_only_or_mounted_stays_so() -> Result<()> {
+fn cp_respects_read_only_and_busy_mounts() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let dir = host.dir().display();
@@ -130,23 +133,23 @@ fn what_is_read_only_or_mounted_stays_so() -> Result<()> {
         "-d --name c --read-only -v data:/data -v {dir}/kept:/data/kept:ro -v {dir}/kept/file:/data/file:ro"
     );
     run(host, &flags, "sleep 1000")?;
-    refused(host, "cp c:/proc/1/status -", "the kernel's")?;
+    ensure_refused(host, "cp c:/proc/1/status -", "the kernel's")?;
     for _running_then_stopped in 0..2 {
-        refused(
+        ensure_refused(
             host,
             &format!("cp {dir}/file c:/tmp"),
             "container rootfs is marked read-only",
         )?;
         for (from, to) in [("file", "/data/kept"), ("file", "/data"), ("kept", "/data")] {
-            refused(
+            ensure_refused(
                 host,
                 &format!("cp {dir}/{from} c:{to}"),
                 "mounted volume is marked read-only",
             )?;
         }
         for name in ["kept", "file"] {
-            let said = put(host, "/data", tar(&[(EntryType::Fifo, name, "")])?)?.message();
-            ensure!(said.contains("busy"), "{name}: {said}");
+            let error = put(host, "/data", tar(&[(EntryType::Fifo, name, "")])?)?.message();
+            ensure!(error.contains("busy"), "{name}: {error}");
         }
         assert_eq!(
             shell(
@@ -161,14 +164,14 @@ fn what_is_read_only_or_mounted_stays_so() -> Result<()> {
 }
 
 #[test]
-fn no_link_leads_to_the_host() -> Result<()> {
+fn cp_does_not_follow_links_to_the_host() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let outside = format!("{}/outside", host.dir().display());
-    let look = "stat -c '%n %a %h %y' outside outside/*; cat outside/*";
+    let inspect_script = "stat -c '%n %a %h %y' outside outside/*; cat outside/*";
     let before = shell(
         host,
-        &format!("mkdir outside; echo of-the-host >outside/file; {look}"),
+        &format!("mkdir outside; echo of-the-host >outside/file; {inspect_script}"),
     )?;
     let swap = format!(
         "set +e; cd /tmp; while :; do mkdir d; ln -s {outside}/file d/file; rm -rf d; ln -s {outside} d; rm -rf d; done 2>&-"
@@ -188,25 +191,25 @@ fn no_link_leads_to_the_host() -> Result<()> {
         )?;
         assert_eq!(reply.text(), "");
         host.docker_refuses(&format!("cp c:/var/{name}/file -"), &[])?;
-        let said = put(
+        let error = put(
             host,
             "/var",
             tar(&[(EntryType::Link, "hard", &format!("{name}/file"))])?,
         )?
         .message();
-        ensure!(said.contains("No such file"), "{said}");
+        ensure!(error.contains("No such file"), "{error}");
     }
     assert_eq!(
         exec(host, "c", &format!("ls {outside}"))?,
         "absolute\nrelative"
     );
-    let said = put(
+    let error = put(
         host,
         "/var",
         tar(&[(EntryType::Regular, &format!("{up}/file"), "")])?,
     )?
     .message();
-    ensure!(said.contains("is outside of"), "{said}");
+    ensure!(error.contains("is outside of"), "{error}");
 
     // Any of these may fail; none may reach the host.
     let members = tar(&[
@@ -225,14 +228,14 @@ fn no_link_leads_to_the_host() -> Result<()> {
         }
     }
     assert_eq!(
-        (shell(host, look)?, fs::read_dir(outside)?.count()),
+        (shell(host, inspect_script)?, fs::read_dir(outside)?.count()),
         (before, 1)
     );
     Ok(())
 }
 
 #[test]
-fn owners_are_the_containers_under_userns_remap() -> Result<()> {
+fn cp_uses_container_ids_under_userns_remap() -> Result<()> {
     let cluster = Cluster::builder()
         .without_swarm()
         .daemon_args(&["--userns-remap", "default"])
@@ -263,7 +266,7 @@ fn owners_are_the_containers_under_userns_remap() -> Result<()> {
 }
 
 #[test]
-fn large_files_are_streamed_and_a_slow_reader_holds_nothing_up() -> Result<()> {
+fn large_files_are_streamed_and_a_slow_reader_does_not_block_rm() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     run(host, "--name c", "truncate -s 256M /large")?;
@@ -276,17 +279,17 @@ fn large_files_are_streamed_and_a_slow_reader_holds_nothing_up() -> Result<()> {
             "/proc/{}/status",
             host.daemon().context("no daemon")?.pid
         ))?;
-        let mut words = status
+        let mut expected = status
             .split_whitespace()
             .skip_while(|word| *word != "VmHWM:");
-        anyhow::Ok(words.nth(1).context("no peak")?.parse::<u64>()?)
+        anyhow::Ok(expected.nth(1).context("no peak")?.parse::<u64>()?)
     };
     let before = peak_kib()?;
     shell(host, "docker cp c:/large - | docker cp - copy:/")?;
     let grown = peak_kib()?.saturating_sub(before);
     ensure!(grown < 128 << 10, "the daemon has grown by {grown} KiB");
     assert_eq!(shell(host, "docker start -a copy")?, "268435456");
-    // The export that loses its container does not pass for a whole one.
+    // An export must fail if its container is removed while it runs.
     let slow = "(docker export c || touch broken) | (head -c 1; timeout 60 docker rm c; cat) >/dev/null; ls broken";
     assert_eq!(shell(host, slow)?, "broken");
     Ok(())

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::settled;
 use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 
-use super::{DEADLINE, exec, refused, run, shell};
+use super::{DEADLINE, ensure_refused, exec, run, shell};
 
 /// Listens at a path below the host's own `/run`.
 fn listen(host: &Host, path: &str) -> Result<UnixDatagram> {
@@ -31,14 +31,14 @@ fn receive(socket: &UnixDatagram) -> Result<String> {
 }
 
 #[test]
-fn logs_are_chosen_marked_and_followed() -> Result<()> {
+fn logs_are_filtered_tagged_and_followed() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let docker = |line: &str| host.docker_words(line, &[]);
-    let marks = "--log-opt labels=tier --log-opt env-regex=^A --log-opt tag={{.Name}} -l tier=a,b -l x=1 -e AB=1 -e B=2";
+    let log_flags = "--log-opt labels=tier --log-opt env-regex=^A --log-opt tag={{.Name}} -l tier=a,b -l x=1 -e AB=1 -e B=2";
     run(
         host,
-        &format!("-d --name c {marks}"),
+        &format!("-d --name c {log_flags}"),
         "mkfifo /go; echo one; cat /go",
     )?;
     let mut follower = host.follow("logs", &["docker", "logs", "-f", "c"])?;
@@ -87,9 +87,9 @@ fn logs_are_chosen_marked_and_followed() -> Result<()> {
         )?,
         "777777x"
     );
-    refused(host, "logs silent", "does not support reading")?;
+    ensure_refused(host, "logs silent", "does not support reading")?;
     shell(host, "! grep -r 777777x data/containers")?;
-    for (flags, words) in [
+    for (flags, expected) in [
         ("--log-driver gelf", "not built yet"),
         (
             "--log-opt colour=red",
@@ -98,7 +98,7 @@ fn logs_are_chosen_marked_and_followed() -> Result<()> {
         ("--log-opt env-regex=(", "env-regex"),
         ("--log-opt tag={{.Colour}}", "Colour"),
     ] {
-        refused(host, &format!("create {flags} {IMAGE} true"), words)?;
+        ensure_refused(host, &format!("create {flags} {IMAGE} true"), expected)?;
     }
 
     let id = run(
@@ -125,7 +125,7 @@ fn logs_are_chosen_marked_and_followed() -> Result<()> {
 }
 
 #[test]
-fn syslog_as_the_default_goes_on_where_it_was() -> Result<()> {
+fn default_syslog_driver_resumes_after_a_daemon_restart() -> Result<()> {
     let default = [
         "--log-driver=syslog",
         "--log-opt=syslog-address=unixgram:///run/logs",
@@ -157,7 +157,7 @@ fn syslog_as_the_default_goes_on_where_it_was() -> Result<()> {
         Ok(())
     };
     expect("<30>", "]: before the receiver\n")?;
-    eventually("the line is noted as sent", DEADLINE, || {
+    eventually("the line is recorded as sent", DEADLINE, || {
         shell(host, &format!("test -s data/containers/{id}/*.sent"))
     })?;
     host.kill_daemon()?;
@@ -195,7 +195,7 @@ fn syslog_as_the_default_goes_on_where_it_was() -> Result<()> {
     tcp.set_nonblocking(true)?;
     let (stream, _) = eventually("a connection", DEADLINE, || tcp.accept())?;
     stream.set_read_timeout(Some(DEADLINE))?;
-    // It ends, since the container is gone.
+    // The stream ends because the container was removed.
     let lines: Vec<String> = BufReader::new(stream).lines().collect::<Result<_, _>>()?;
     ensure!(
         lines
@@ -213,7 +213,7 @@ fn a_service_writes_to_the_journal() -> Result<()> {
     let host = cluster.host("m1");
     let journal = listen(host, "systemd/journal/socket")?;
     let create = "service create -d --no-resolve-image --name web --log-driver journald";
-    refused(
+    ensure_refused(
         host,
         &format!("{create} --log-opt labels-regex=( {IMAGE} true"),
         "labels-regex",

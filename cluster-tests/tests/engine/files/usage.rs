@@ -4,10 +4,10 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, IMAGE, eventually};
 use serde_json::{Value, json};
 
-use super::{DEADLINE, exec, refused, run};
+use super::{DEADLINE, ensure_refused, exec, run};
 
 #[test]
-fn processes_and_counters_are_the_containers_own() -> Result<()> {
+fn top_and_stats_report_only_the_container() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let docker = |line: &str| host.docker_words(line, &[]);
@@ -29,7 +29,7 @@ fn processes_and_counters_are_the_containers_own() -> Result<()> {
         top["Processes"][0][1],
         docker("inspect -f {{.State.Pid}} c")?
     );
-    refused(host, "top c -o colour", "unknown column")?;
+    ensure_refused(host, "top c -o colour", "unknown column")?;
 
     exec(
         host,
@@ -53,7 +53,7 @@ fn processes_and_counters_are_the_containers_own() -> Result<()> {
         ),
         (50, 0)
     );
-    eventually("a tenth of a processor", DEADLINE, || {
+    eventually("CPU usage is about 10%", DEADLINE, || {
         let line = docker("stats --no-stream --format {{.CPUPerc}}{{.MemUsage}},{{.PIDs}} c")?;
         let share: f64 = line.split('%').next().unwrap_or_default().parse()?;
         ensure!(
@@ -74,7 +74,7 @@ fn processes_and_counters_are_the_containers_own() -> Result<()> {
         docker("exec -d c sleep 1000")?;
     }
     docker("kill c")?;
-    refused(host, "top c", "is not running")?;
+    ensure_refused(host, "top c", "is not running")?;
     let stats = host.api().get("/containers/c/stats?stream=0")?;
     assert_eq!(
         (&stats["name"], &stats["memory_stats"]),
@@ -84,7 +84,7 @@ fn processes_and_counters_are_the_containers_own() -> Result<()> {
 }
 
 #[test]
-fn the_disk_is_counted_and_cleared() -> Result<()> {
+fn disk_usage_is_reported_and_pruned() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let docker = |line: &str| host.docker_words(line, &[]);

@@ -16,49 +16,50 @@ use cluster_tests::hosts::registries::{
 use test_support::DEADLINE;
 
 const LAYER_BYTES: usize = 1_200_000;
-/// Where the line stalls: in the middle of the layer.
+/// The number of bytes after which the proxy stalls: in the middle of the layer.
 const STALL_AFTER: u64 = 700_000;
-/// The registry by way of the line.
-const LINE: &str = "127.0.0.1:5001";
+/// The address of the proxy in front of the registry.
+const PROXY: &str = "127.0.0.1:5001";
 const NAME: &str = "127.0.0.1:5001/app";
 
-/// Passes connections on to the registry.
-struct Line {
+/// Forwards connections to the registry.
+struct StallingProxy {
     is_armed: Arc<AtomicBool>,
-    /// For each stall, what cuts the connection when it is dropped.
+    /// Yields a handle for each stall. Dropping the handle closes the connection.
     stalls: mpsc::Receiver<mpsc::Sender<()>>,
     listener: TcpListener,
 }
 
-impl Line {
-    fn start(host: &Host) -> Result<Line> {
-        let (tell, stalls) = mpsc::channel();
+impl StallingProxy {
+    fn start(host: &Host) -> Result<StallingProxy> {
+        let (stall_sender, stalls) = mpsc::channel();
         let is_armed = Arc::new(AtomicBool::new(false));
         let armed = is_armed.clone();
-        // Threads stay in the network of the one that starts them.
+        // Threads inherit the network namespace of the thread that spawns them.
         let listener = host.in_network(|| {
-            let listener = TcpListener::bind(LINE)?;
+            let listener = TcpListener::bind(PROXY)?;
             let own = listener.try_clone()?;
             thread::spawn(move || -> io::Result<()> {
                 loop {
                     let (client, server) = (own.accept()?.0, TcpStream::connect(REGISTRY)?);
                     for (from, to) in [(client.try_clone()?, server.try_clone()?), (server, client)]
                     {
-                        let (armed, tell) = (armed.clone(), tell.clone());
-                        thread::spawn(move || pass(&from, &to, &armed, &tell));
+                        let (armed, stall_sender) = (armed.clone(), stall_sender.clone());
+                        thread::spawn(move || forward(&from, &to, &armed, &stall_sender));
                     }
                 }
             });
             Ok(listener)
         })?;
-        Ok(Line {
+        Ok(StallingProxy {
             is_armed,
             stalls,
             listener,
         })
     }
 
-    /// Runs `docker VERB` until the line stalls, then `meanwhile`, and cuts it. Tells whether the command has succeeded.
+    /// Runs `docker VERB` until the proxy stalls, calls `meanwhile`, and closes the connection. Returns whether the
+    /// command succeeded.
     fn interrupt(
         &self,
         host: &Host,
@@ -79,10 +80,10 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for StallingProxy {
     fn drop(&mut self) {
         use nix::sys::socket;
-        // Ends the thread that accepts.
+        // Stops the accept thread.
         let _ = socket::shutdown(
             std::os::fd::AsRawFd::as_raw_fd(&self.listener),
             socket::Shutdown::Both,
@@ -90,17 +91,17 @@ impl Drop for Line {
     }
 }
 
-fn pass(
+fn forward(
     mut from: &TcpStream,
     mut to: &TcpStream,
     is_armed: &AtomicBool,
-    tell: &mpsc::Sender<mpsc::Sender<()>>,
+    stall_sender: &mpsc::Sender<mpsc::Sender<()>>,
 ) {
     let passed = io::copy(&mut from.take(STALL_AFTER), &mut to);
     if passed.is_ok_and(|bytes| bytes == STALL_AFTER) && is_armed.swap(false, Ordering::SeqCst) {
-        let (stall, over) = mpsc::channel();
-        let _ = tell.send(stall);
-        let _ = over.recv();
+        let (stall, released) = mpsc::channel();
+        let _ = stall_sender.send(stall);
+        let _ = released.recv();
     } else {
         let _ = io::copy(&mut from, &mut to);
     }
@@ -108,14 +109,14 @@ fn pass(
 }
 
 #[test]
-fn pushes_and_pulls_are_killed_and_cut() -> Result<()> {
+fn pushes_and_pulls_recover_from_interruptions() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     let registry = registry(host, REGISTRY, json!({}))?;
-    let line = Line::start(host)?;
+    let proxy = StallingProxy::start(host)?;
     sh(host, &import(LAYER_BYTES, "", NAME))?;
 
-    ensure!(!line.interrupt(host, "push", || host.kill_daemon())?);
+    ensure!(!proxy.interrupt(host, "push", || host.kill_daemon())?);
     host.start()?;
     emptied(host, "tmp")?;
     refuses(
@@ -123,29 +124,31 @@ fn pushes_and_pulls_are_killed_and_cut() -> Result<()> {
         &format!("starling manifest inspect {NAME}"),
         "not found",
     )?;
-    ensure!(line.interrupt(host, "push", || Ok(()))?);
+    ensure!(proxy.interrupt(host, "push", || Ok(()))?);
     logged(&registry, "PATCH /v2/app/blobs/uploads/")?;
 
     sh(host, "docker image prune -af")?;
     let killed_while_unpacking = || {
-        eventually("files come before the download ends", DEADLINE, || {
-            sh(host, "test -s data/images/tmp/layer-*/diff/file")
-        })?;
+        eventually(
+            "files are unpacked before the download ends",
+            DEADLINE,
+            || sh(host, "test -s data/images/tmp/layer-*/diff/file"),
+        )?;
         host.kill_daemon()
     };
-    ensure!(!line.interrupt(host, "pull", killed_while_unpacking)?);
+    ensure!(!proxy.interrupt(host, "pull", killed_while_unpacking)?);
     host.start()?;
     assert_eq!(sh(host, "docker images -aq")?, "");
     emptied(host, "blobs/sha256 layers records tmp")?;
-    ensure!(line.interrupt(host, "pull", || Ok(()))?);
+    ensure!(proxy.interrupt(host, "pull", || Ok(()))?);
     logged(&registry, "HTTP/1.1\" 206")?;
     sh(host, "cmp file data/images/layers/*/diff/file")?;
-    drop(line);
+    drop(proxy);
     cluster.take_down()
 }
 
 #[test]
-fn a_full_disk_is_named_and_keeps_nothing() -> Result<()> {
+fn a_full_disk_is_reported_and_leaves_no_partial_image() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     let _registry = registry(host, REGISTRY, json!({}))?;
@@ -171,7 +174,7 @@ fn a_full_disk_is_named_and_keeps_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_file_system_that_overlayfs_cannot_use_is_named() -> Result<()> {
+fn a_file_system_that_overlayfs_cannot_use_is_reported() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     host.stop_daemon()?;
@@ -180,9 +183,9 @@ fn a_file_system_that_overlayfs_cannot_use_is_named() -> Result<()> {
         "mkdir /run/l /run/u /run/w; mount -t overlay overlay -o lowerdir=/run/l,upperdir=/run/u,workdir=/run/w data",
     )?;
     host.start()?;
-    let words = "the data root is on overlayfs";
-    says(host, "docker info 2>&1", words)?;
+    let expected = "the data root is on overlayfs";
+    says(host, "docker info 2>&1", expected)?;
     sh(host, &import(10, "", "app"))?;
-    refuses(host, "docker run -d --network none app /file", words)?;
+    refuses(host, "docker run -d --network none app /file", expected)?;
     cluster.take_down()
 }

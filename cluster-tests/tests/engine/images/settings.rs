@@ -1,4 +1,4 @@
-//! What the operator sets: mirrors, certificates, the limit of unused images.
+//! Operator settings: mirrors, certificates and the limit on unused images.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Cluster, eventually};
@@ -11,7 +11,7 @@ use cluster_tests::hosts::registries::{
 use test_support::DEADLINE;
 
 #[test]
-fn a_mirror_is_asked_first_and_the_origin_after() -> Result<()> {
+fn pull_tries_mirrors_before_the_origin() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     let hub = registry(host, "127.0.0.1:80", json!({}))?;
@@ -25,7 +25,7 @@ fn a_mirror_is_asked_first_and_the_origin_after() -> Result<()> {
         host,
         "docker push 127.0.0.1:80/library/app; docker image prune -af",
     )?;
-    // Nobody listens at the first.
+    // The first mirror is unreachable.
     let settings =
         json!({"registry-mirrors": ["http://127.0.0.1:5001", format!("http://{REGISTRY}")]});
     sh(
@@ -72,7 +72,7 @@ fn a_registry_is_trusted_by_its_certificate_in_certs_d() -> Result<()> {
         &address,
         json!({"http": {"tls": {"certificate": certificate, "key": key}}}),
     )?;
-    let (name, place) = (
+    let (name, certs_dir) = (
         format!("{address}/app"),
         format!("/etc/docker/certs.d/{address}"),
     );
@@ -81,7 +81,7 @@ fn a_registry_is_trusted_by_its_certificate_in_certs_d() -> Result<()> {
     sh(
         host,
         &format!(
-            "install -Dt {place} ca.crt; docker push {name}; docker rmi {name}; docker pull {name}; rm {place}/ca.crt"
+            "install -Dt {certs_dir} ca.crt; docker push {name}; docker rmi {name}; docker pull {name}; rm {certs_dir}/ca.crt"
         ),
     )?;
     says(
@@ -98,7 +98,7 @@ fn a_registry_is_trusted_by_its_certificate_in_certs_d() -> Result<()> {
 }
 
 #[test]
-fn a_worker_collects_what_no_service_needs() -> Result<()> {
+fn a_worker_removes_images_that_no_service_needs() -> Result<()> {
     let cluster = Cluster::builder()
         .workers(1)
         .without_image()
@@ -119,10 +119,10 @@ fn a_worker_collects_what_no_service_needs() -> Result<()> {
         "docker service create -d --no-resolve-image --replicas 0 --name app $R/app:old
          for tag in previous current; do docker service update -d --no-resolve-image --image $R/app:$tag app; done",
     )?;
-    // A daemon spares for some minutes what it has pulled itself.
+    // A daemon does not collect images that it pulled in the last few minutes, so restart it.
     worker.stop_daemon()?;
     worker.start()?;
-    eventually("the collection has ended", DEADLINE, || {
+    eventually("garbage collection has run", DEADLINE, || {
         ensure!(
             worker.logs().contains("an image was removed"),
             "{}",

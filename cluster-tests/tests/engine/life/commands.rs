@@ -1,14 +1,16 @@
-//! Each command, with what it refuses.
+//! Each lifecycle command and its errors.
 
-use super::{DEADLINE, SERVER, docker, one_host, prints, refuses, run, states};
+use super::{
+    DEADLINE, SERVER, docker, ensure_refused, one_host, run, wait_for_output, wait_for_states,
+};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{Service, settled};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use serde_json::Value;
 
-fn events(host: &Host, filters: &str, expected: &str) -> Result<()> {
+fn wait_for_events(host: &Host, filters: &str, expected: &str) -> Result<()> {
     let line = format!("events --since 1 --until 1ms --format {{{{.Action}}}} {filters}");
-    prints(host, &line, expected)
+    wait_for_output(host, &line, expected)
 }
 
 fn status(host: &Host, path: &str) -> Result<u16> {
@@ -19,16 +21,16 @@ fn status(host: &Host, path: &str) -> Result<u16> {
 }
 
 #[test]
-fn a_container_runs_again_and_again() -> Result<()> {
+fn a_container_is_stopped_and_restarted_repeatedly() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     run(host, "--name web --label tier=front", SERVER)?;
-    prints(host, "logs web", "up")?;
+    wait_for_output(host, "logs web", "up")?;
     assert_eq!(status(host, "web/start")?, 304);
-    refuses(host, "rm web", "container is running: stop the container")?;
-    refuses(host, "kill -s NOPE web", "invalid signal: NOPE")?;
+    ensure_refused(host, "rm web", "container is running: stop the container")?;
+    ensure_refused(host, "kill -s NOPE web", "invalid signal: NOPE")?;
     docker(host, "kill -s HUP web")?;
-    prints(host, "logs web", "up hup")?;
+    wait_for_output(host, "logs web", "up hup")?;
     docker(host, "stop -t -1 web")?;
     assert_eq!(docker(host, "wait web")?, "0");
     for (path, expected) in [
@@ -43,21 +45,21 @@ fn a_container_runs_again_and_again() -> Result<()> {
         assert_eq!(status(host, path)?, expected, "{path}");
     }
     docker(host, "start web")?;
-    prints(host, "logs web", "up hup term up")?;
+    wait_for_output(host, "logs web", "up hup term up")?;
     docker(host, "restart -t 60 web")?;
-    prints(host, "logs web", "up hup term up term up")?;
+    wait_for_output(host, "logs web", "up hup term up term up")?;
     docker(host, "kill web")?;
     assert_eq!(docker(host, "inspect -f {{.State.ExitCode}} web")?, "137");
     docker(host, "rm web")?;
     let life = "create start kill kill die stop start kill die stop start restart kill die destroy";
-    events(host, "-f container=web", life)?;
-    events(host, "-f label=tier=front -f event=stop", "stop stop")?;
-    events(
+    wait_for_events(host, "-f container=web", life)?;
+    wait_for_events(host, "-f label=tier=front -f event=stop", "stop stop")?;
+    wait_for_events(
         host,
         &format!("-f image={IMAGE} -f event=destroy"),
         "destroy",
     )?;
-    events(host, "-f label=tier=back", "")
+    wait_for_events(host, "-f label=tier=back", "")
 }
 
 #[test]
@@ -66,55 +68,55 @@ fn events_of_all_kinds_come_in_their_order() -> Result<()> {
     let host = cluster.host("m1");
     let words = "docker events --since 1 --format {{.Type}}:{{.Action}}";
     let listener = host.follow("events", &words.split(' ').collect::<Vec<_>>())?;
-    let hears = |expected: &str| {
+    let wait_for_event = |expected: &str| {
         eventually(expected, DEADLINE, || {
             match listener.output().replace('\n', " ") {
-                heard if heard.contains(expected) => Ok(()),
-                heard => Err(heard),
+                output if output.contains(expected) => Ok(()),
+                output => Err(output),
             }
         })
     };
-    hears("image:import")?;
+    wait_for_event("image:import")?;
     run(host, "--rm -v /data", "true")?;
-    hears(
+    wait_for_event(
         "volume:create container:create volume:mount network:connect container:start \
          network:disconnect volume:unmount container:die volume:destroy container:destroy",
     )?;
-    events(
+    wait_for_events(
         host,
         "-f label=destination=/data -f label=read/write=true",
         "mount",
     )?;
     docker(host, "volume prune -f")?;
-    hears("volume:prune")
+    wait_for_event("volume:prune")
 }
 
 #[test]
-fn a_paused_container_stands_still_also_under_the_next_daemon() -> Result<()> {
+fn a_container_stays_paused_across_a_daemon_restart() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     run(host, "--name web", SERVER)?;
-    prints(host, "logs web", "up")?;
-    refuses(host, "unpause web", "is not paused")?;
+    wait_for_output(host, "logs web", "up")?;
+    ensure_refused(host, "unpause web", "is not paused")?;
     docker(host, "pause web")?;
     docker(host, "kill -s HUP web")?;
     host.kill_daemon()?;
     host.start()?;
-    states(host, "web", "paused")?;
+    wait_for_states(host, "web", "paused")?;
     let info = host.api().get("/info")?;
     ensure!(
         info["ContainersPaused"] == 1 && info["ContainersRunning"] == 0,
         "{info}"
     );
-    refuses(host, "pause web", "is already paused")?;
-    refuses(host, "start web", "try unpause instead")?;
-    refuses(host, "rm web", "must be unpaused first")?;
+    ensure_refused(host, "pause web", "is already paused")?;
+    ensure_refused(host, "start web", "try unpause instead")?;
+    ensure_refused(host, "rm web", "must be unpaused first")?;
     assert_eq!(docker(host, "logs web")?, "up");
     docker(host, "unpause web")?;
-    prints(host, "logs web", "up hup")?;
+    wait_for_output(host, "logs web", "up hup")?;
     docker(host, "pause web")?;
     docker(host, "stop -t 60 web")?;
-    prints(host, "logs web", "up hup term")
+    wait_for_output(host, "logs web", "up hup term")
 }
 
 #[test]
@@ -125,12 +127,12 @@ fn containers_are_renamed_removed_and_pruned() -> Result<()> {
     let id = run(host, "--name one -v /data", SERVER)?;
     docker(host, "rename one two")?;
     run(host, "--name one -v /data", SERVER)?;
-    refuses(host, "rename one two", "is already in use by container")?;
-    refuses(host, "rename one one", "the same name")?;
-    refuses(host, "rename one a/b", "Invalid container name")?;
+    ensure_refused(host, "rename one two", "is already in use by container")?;
+    ensure_refused(host, "rename one one", "the same name")?;
+    ensure_refused(host, "rename one a/b", "Invalid container name")?;
     host.kill_daemon()?;
     host.start()?;
-    prints(host, "inspect -f {{.Id}} two", &id)?;
+    wait_for_output(host, "inspect -f {{.Id}} two", &id)?;
     docker(host, "rm -f -v one")?;
     assert_eq!(volumes()?, 1);
 
@@ -139,8 +141,8 @@ fn containers_are_renamed_removed_and_pruned() -> Result<()> {
         host,
         &format!("create --name made --label keep {IMAGE} true"),
     )?;
-    prints(host, "wait wrote made", "0 0")?;
-    prints(
+    wait_for_output(host, "wait wrote made", "0 0")?;
+    wait_for_output(
         host,
         "container prune -f --filter until=1h",
         "Total reclaimed space: 0B",
@@ -150,15 +152,15 @@ fn containers_are_renamed_removed_and_pruned() -> Result<()> {
         pruned.contains(&wrote) && pruned.ends_with("kB"),
         "{pruned}"
     );
-    prints(host, "ps -a --format {{.Names}}", "made two")?;
-    events(host, "-f type=container -f event=prune", "prune prune")?;
+    wait_for_output(host, "ps -a --format {{.Names}}", "made two")?;
+    wait_for_events(host, "-f type=container -f event=prune", "prune prune")?;
     docker(host, "rm -f two")?;
     assert_eq!(volumes()?, 1);
     Ok(())
 }
 
 #[test]
-fn a_container_removes_itself_however_it_ends() -> Result<()> {
+fn auto_remove_works_for_every_kind_of_exit() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     for (program, code) in [("false", 1), ("nope", 127), ("/etc/passwd", 126)] {
@@ -169,9 +171,9 @@ fn a_container_removes_itself_however_it_ends() -> Result<()> {
     }
     for end in ["stop", "kill", "rm -f"] {
         run(host, "--rm --name once -v /data", SERVER)?;
-        prints(host, "logs once", "up")?;
+        wait_for_output(host, "logs once", "up")?;
         docker(host, "restart -t 60 once")?;
-        prints(host, "logs once", "up term up")?;
+        wait_for_output(host, "logs once", "up term up")?;
         docker(host, &format!("{end} once"))?;
     }
     assert_eq!(docker(host, "ps -aq")?, "");
@@ -180,7 +182,7 @@ fn a_container_removes_itself_however_it_ends() -> Result<()> {
 }
 
 #[test]
-fn each_run_has_its_own_health() -> Result<()> {
+fn health_is_reset_on_restart() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     let script =
@@ -192,15 +194,15 @@ fn each_run_has_its_own_health() -> Result<()> {
         ("up up", "unhealthy"),
         ("up up up", "healthy"),
     ] {
-        prints(host, "logs web", log)?;
-        prints(host, "inspect -f {{.State.Health.Status}} web", health)?;
+        wait_for_output(host, "logs web", log)?;
+        wait_for_output(host, "inspect -f {{.State.Health.Status}} web", health)?;
         docker(host, "restart -t 0 web")?;
     }
     Ok(())
 }
 
 #[test]
-fn a_task_that_is_ended_by_hand_is_replaced() -> Result<()> {
+fn a_manually_stopped_task_is_replaced() -> Result<()> {
     let cluster = Cluster::builder().start()?;
     let host = cluster.host("m1");
     Service::named("web").create(&host.api())?;
@@ -212,19 +214,19 @@ fn a_task_that_is_ended_by_hand_is_replaced() -> Result<()> {
                 .and_then(Value::as_str);
             id.filter(|id| *id != old)
                 .map(str::to_owned)
-                .context("the old one")
+                .context("still the old container")
         })
     };
     let first = other_than("")?;
-    refuses(host, &format!("restart {first}"), "is a task of a service")?;
+    ensure_refused(host, &format!("restart {first}"), "is a task of a service")?;
     docker(host, &format!("stop -t 1 {first}"))?;
-    refuses(host, &format!("start {first}"), "is a task of a service")?;
+    ensure_refused(host, &format!("start {first}"), "is a task of a service")?;
     let second = other_than(&first)?;
     docker(host, &format!("rm -f {second}"))?;
     let third = other_than(&second)?;
     docker(host, "container prune -f")?;
-    prints(host, "ps -aq --no-trunc", &third)?;
+    wait_for_output(host, "ps -aq --no-trunc", &third)?;
     docker(host, &format!("pause {third}"))?;
     docker(host, "service rm web")?;
-    prints(host, "ps -aq", "")
+    wait_for_output(host, "ps -aq", "")
 }

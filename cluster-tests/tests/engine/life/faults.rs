@@ -1,12 +1,14 @@
-//! A daemon that is killed at its work, and a full disk.
+//! A daemon that is killed during requests, and a full disk.
 
-use super::{DEADLINE, SERVER, docker, one_host, prints, refuses, run, states};
+use super::{
+    DEADLINE, SERVER, docker, ensure_refused, one_host, run, wait_for_output, wait_for_states,
+};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Api, Host, IMAGE, eventually};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Each kill finds so many clients, each at another point of a container's life.
+/// The number of concurrent clients. Each kill hits them at different points of a container's lifecycle.
 const CLIENTS: usize = 4;
 const KILLS: usize = 6;
 
@@ -35,12 +37,12 @@ fn nothing_is_left(host: &Host) -> Result<()> {
     })
 }
 
-/// Makes, starts and removes containers until the daemon is gone.
+/// Creates, starts and removes containers until the daemon dies.
 fn churn(api: &Api, auto_remove: bool, steps: &AtomicUsize) -> Result<()> {
     let config = json!({"Image": IMAGE, "Cmd": ["sleep", "1000"], "Volumes": {"/data": {}}, "HostConfig": {"AutoRemove": auto_remove}});
     loop {
-        let made = api.post("/containers/create", &config)?;
-        let id = made["Id"].as_str().context("no id")?;
+        let created = api.post("/containers/create", &config)?;
+        let id = created["Id"].as_str().context("no id")?;
         steps.fetch_add(1, Ordering::Relaxed);
         api.post(&format!("/containers/{id}/start"), &Value::Null)?;
         steps.fetch_add(1, Ordering::Relaxed);
@@ -50,7 +52,7 @@ fn churn(api: &Api, auto_remove: bool, steps: &AtomicUsize) -> Result<()> {
 }
 
 #[test]
-fn a_daemon_killed_in_create_start_and_rm_leaves_nothing_half_made() -> Result<()> {
+fn a_daemon_killed_in_create_start_and_rm_leaves_no_partial_state() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     for kill in 0..KILLS {
@@ -59,7 +61,7 @@ fn a_daemon_killed_in_create_start_and_rm_leaves_nothing_half_made() -> Result<(
             for client in 0..CLIENTS {
                 scope.spawn(move || churn(api, client % 2 == 0, steps));
             }
-            let busy = eventually("clients at work", DEADLINE, || {
+            let busy = eventually("the clients make progress", DEADLINE, || {
                 match steps.load(Ordering::Relaxed) {
                     done if done > 3 * kill => Ok(()),
                     done => Err(done),
@@ -71,9 +73,9 @@ fn a_daemon_killed_in_create_start_and_rm_leaves_nothing_half_made() -> Result<(
         let all = api.get("/containers/json?all=1")?;
         for container in all.as_array().context("no list")? {
             let path = format!("/containers/{}", container["Id"].as_str().context("no id")?);
-            let whole = api.post(&format!("{path}/restart?t=0"), &Value::Null);
-            let removed = whole.and_then(|_| api.delete(&format!("{path}?force=1&v=1")));
-            // One that the last daemon has killed may remove itself just now.
+            let restarted = api.post(&format!("{path}/restart?t=0"), &Value::Null);
+            let removed = restarted.and_then(|_| api.delete(&format!("{path}?force=1&v=1")));
+            // An auto-remove container that the previous daemon killed may be removed concurrently.
             ensure!(
                 removed.is_ok() || api.get(&format!("{path}/json")).is_err(),
                 "{removed:?}"
@@ -92,7 +94,7 @@ fn on_a_full_disk_containers_are_stopped_and_removed() -> Result<()> {
     shell(host, "mount -t tmpfs -o size=32m tmpfs $PWD")?;
     host.start()?;
     cluster.load_image()?;
-    // No line of its record fits into the rest of a block.
+    // With this label, no line of the container's record fits into the free part of a disk block.
     let large = format!("--label large={}", "x".repeat(5000));
     for name in ["one", "two"] {
         run(
@@ -100,22 +102,22 @@ fn on_a_full_disk_containers_are_stopped_and_removed() -> Result<()> {
             &format!("--name {name} --restart unless-stopped {large}"),
             SERVER,
         )?;
-        prints(host, &format!("logs {name}"), "up")?;
+        wait_for_output(host, &format!("logs {name}"), "up")?;
     }
     shell(host, "! cat /dev/zero > ballast")?;
-    refuses(
+    ensure_refused(
         host,
         &format!("create --name three {large} {IMAGE} true"),
         "space left",
     )?;
-    refuses(host, "rename one three", "space left")?;
+    ensure_refused(host, "rename one three", "space left")?;
     docker(host, "stop one two")?;
-    states(host, "one two", "exited exited")?;
+    wait_for_states(host, "one two", "exited exited")?;
     docker(host, "rm one")?;
     shell(host, "rm ballast")?;
     docker(host, "rename two three")?;
     docker(host, "start three")?;
-    prints(
+    wait_for_output(
         host,
         "ps -a --format {{.Names}},{{.State}}",
         "three,running",

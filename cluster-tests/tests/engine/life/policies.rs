@@ -1,16 +1,16 @@
-//! Restart policies, and what becomes of containers when the daemon or the host ends.
+//! Restart policies, and what happens to containers when the daemon or the host stops.
 
-use super::{DEADLINE, SERVER, docker, one_host, prints, run, states};
+use super::{DEADLINE, SERVER, docker, one_host, run, wait_for_output, wait_for_states};
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::{Service, settled};
 use cluster_tests::hosts::{Cluster, eventually};
 
 #[test]
-fn policies_start_what_has_ended() -> Result<()> {
+fn policies_restart_exited_containers() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
-    let ends = |name: &str, expected| {
-        prints(
+    let wait_for_status_and_restarts = |name: &str, expected| {
+        wait_for_output(
             host,
             &format!("inspect -f {{{{.State.Status}}}},{{{{.RestartCount}}}} {name}"),
             expected,
@@ -27,27 +27,27 @@ fn policies_start_what_has_ended() -> Result<()> {
         "[ -e /ran ] || ! touch /ran",
     )?;
     run(host, "--name loops --restart always", "true")?;
-    ends("fails mends", "exited,2 exited,1")?;
-    prints(host, "logs fails", "ran ran ran")?;
-    states(host, "loops", "restarting")?;
+    wait_for_status_and_restarts("fails mends", "exited,2 exited,1")?;
+    wait_for_output(host, "logs fails", "ran ran ran")?;
+    wait_for_states(host, "loops", "restarting")?;
     docker(host, "stop loops")?;
     docker(host, "start fails")?;
-    prints(host, "logs fails", "ran ran ran ran ran ran")?;
+    wait_for_output(host, "logs fails", "ran ran ran ran ran ran")?;
 
     run(
         host,
         "--name web --restart unless-stopped",
         "trap exit HUP; echo up; sleep 1000 & wait",
     )?;
-    prints(host, "logs web", "up")?;
+    wait_for_output(host, "logs web", "up")?;
     docker(host, "kill -s HUP web")?;
-    ends("web", "running,1")?;
+    wait_for_status_and_restarts("web", "running,1")?;
     docker(host, "kill web")?;
-    states(host, "web loops", "exited exited")
+    wait_for_states(host, "web loops", "exited exited")
 }
 
 #[test]
-fn policies_hold_over_the_end_of_daemon_and_host() -> Result<()> {
+fn policies_apply_after_daemon_and_host_crashes() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     let all = "no always unless-stopped on-failure";
@@ -57,15 +57,15 @@ fn policies_hold_over_the_end_of_daemon_and_host() -> Result<()> {
     docker(host, &format!("stop -t 0 {all}"))?;
     host.kill_daemon()?;
     host.start()?;
-    states(host, all, "exited running exited exited")?;
+    wait_for_states(host, all, "exited running exited exited")?;
 
     docker(host, &format!("start {all}"))?;
-    // First, or it might see its containers end.
+    // Kill the daemon first, or it might see its containers exit.
     host.kill_daemon()?;
     host.crash()?;
     host.start()?;
-    states(host, all, "exited running running running")?;
-    prints(
+    wait_for_states(host, all, "exited running running running")?;
+    wait_for_output(
         host,
         "events --since 1 --until 1ms --format {{.Action}} -f container=always",
         "die start",
@@ -73,12 +73,12 @@ fn policies_hold_over_the_end_of_daemon_and_host() -> Result<()> {
 }
 
 #[test]
-fn a_host_that_shuts_down_gives_grace_and_starts_again_by_policy() -> Result<()> {
+fn host_shutdown_stops_gracefully_and_boot_restarts_by_policy() -> Result<()> {
     let cluster = one_host()?;
     let host = cluster.host("m1");
     for policy in ["no", "unless-stopped"] {
         run(host, &format!("--name {policy} --restart {policy}"), SERVER)?;
-        prints(host, &format!("logs {policy}"), "up")?;
+        wait_for_output(host, &format!("logs {policy}"), "up")?;
     }
     docker(host, "pause no")?;
     host.exec(&["touch", "/run/starling/host-shuts-down"])?;
@@ -86,9 +86,9 @@ fn a_host_that_shuts_down_gives_grace_and_starts_again_by_policy() -> Result<()>
     ensure!(host.container_processes().is_empty());
     host.crash()?;
     host.start()?;
-    prints(host, "logs unless-stopped", "up term up")?;
-    prints(host, "logs no", "up term")?;
-    prints(host, "wait no", "0")
+    wait_for_output(host, "logs unless-stopped", "up term up")?;
+    wait_for_output(host, "logs no", "up term")?;
+    wait_for_output(host, "wait no", "0")
 }
 
 #[test]
@@ -106,12 +106,12 @@ fn the_absence_limit_is_for_tasks_only() -> Result<()> {
     Service::named("web").create(&host.api())?;
     settled(&host.api(), "web", 1, DEADLINE)?;
     host.stop_daemon()?;
-    eventually("the end of the task", DEADLINE, || {
+    eventually("the task stops", DEADLINE, || {
         match host.container_processes() {
             left if left.len() == 1 => Ok(()),
             left => Err(format!("{left:?}")),
         }
     })?;
     host.start()?;
-    prints(host, "inspect -f {{.State.Pid}} plain", &pid)
+    wait_for_output(host, "inspect -f {{.State.Pid}} plain", &pid)
 }

@@ -10,7 +10,7 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
         host.docker_words(&format!("run --rm {flags} {IMAGE} sh -c"), &[script])
     };
     ensure!(run("--network none", "ls /sys/class/net")?.trim() == "lo");
-    has(
+    ensure_contains(
         run("--network host", "ip addr")?,
         &[&host.address().to_string()],
     )?;
@@ -21,8 +21,8 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
         "db",
         "--expose 80 -e COLOUR=red --mac-address 02:00:00:00:00:77",
     )?;
-    has(
-        inside(
+    ensure_contains(
+        exec_in(
             host,
             "db",
             "ip addr; ip route; cat /etc/hosts /etc/resolv.conf",
@@ -36,12 +36,12 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
             "nameserver 127.0.0.2",
         ],
     )?;
-    has(
+    ensure_contains(
         docker(host, "inspect -f {{.NetworkSettings.IPAddress}} db")?,
         &["10.70.0.1"],
     )?;
-    answers(host, "10.70.0.1:80", "db")?;
-    has(
+    wait_reachable_from_host(host, "10.70.0.1:80", "db")?;
+    ensure_contains(
         run(
             "--link db:store --add-host up:host-gateway",
             "env; cat /etc/hosts",
@@ -52,7 +52,7 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
             "10.70.0.9\tup",
         ],
     )?;
-    has(
+    ensure_contains(
         run(
             "--network container:db",
             "hostname; wget -qO- http://127.0.0.1/hostname",
@@ -62,27 +62,27 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
 
     // A link follows its container to another address.
     serve(host, "app", "--link db:store")?;
-    reaches(host, "app", "store", "db")?;
+    wait_reachable(host, "app", "store", "db")?;
     docker(host, "stop db")?;
-    run_refused(host, "--network container:db", "non running container")?;
-    run_refused(host, "--link db", "non running container")?;
+    ensure_run_refused(host, "--network container:db", "non running container")?;
+    ensure_run_refused(host, "--link db", "non running container")?;
     serve(host, "third", "")?;
-    answers(host, "10.70.0.1:80", "third")?;
+    wait_reachable_from_host(host, "10.70.0.1:80", "third")?;
     docker(host, "start db")?;
-    reaches(host, "app", "store", "db")?;
+    wait_reachable(host, "app", "store", "db")?;
 
-    run_refused(
+    ensure_run_refused(
         host,
         "--network bridge --ip 10.70.0.5",
         "user defined networks only",
     )?;
-    run_refused(host, "--network container:db -p 80", "conflicting options")?;
-    run_refused(host, "--network hostnet", "network hostnet not found")?;
-    refused(host, "network rm bridge", "pre-defined")
+    ensure_run_refused(host, "--network container:db -p 80", "conflicting options")?;
+    ensure_run_refused(host, "--network hostnet", "network hostnet not found")?;
+    ensure_refused(host, "network rm bridge", "pre-defined")
 }
 
 #[test]
-fn containers_know_those_of_their_networks_and_no_others() -> Result<()> {
+fn containers_reach_only_peers_on_their_networks() -> Result<()> {
     let cluster = hosts(0, &["--default-address-pool", "base=10.80.0.0/16,size=24"])?;
     let host = cluster.host("m1");
     docker(host, "network create front")?;
@@ -90,13 +90,13 @@ fn containers_know_those_of_their_networks_and_no_others() -> Result<()> {
         "network create --subnet 10.81.0.0/24 --ip-range 10.81.0.128/25 --gateway 10.81.0.254 back",
         &[],
     )?;
-    refused(host, "network create front", "already exists")?;
-    refused(
+    ensure_refused(host, "network create front", "already exists")?;
+    ensure_refused(
         host,
         "network create --subnet 10.81.0.0/16 wide",
         "Pool overlaps",
     )?;
-    refused(
+    ensure_refused(
         host,
         &format!("network create --subnet {}/32 own", host.address()),
         "this host's address",
@@ -105,51 +105,51 @@ fn containers_know_those_of_their_networks_and_no_others() -> Result<()> {
     serve(host, "db", "--network back --ip 10.81.0.7")?;
     serve(host, "app", "--network front --link web:site")?;
     for name in ["web", "WWW", "web.front", "site", "10.80.1.2"] {
-        reaches(host, "app", name, "web")?;
+        wait_reachable(host, "app", name, "web")?;
     }
-    misses(host, "app", "db 10.81.0.7")?;
-    run_refused(
+    ensure_unreachable(host, "app", "db 10.81.0.7")?;
+    ensure_run_refused(
         host,
         "--network back --ip 10.81.0.7",
         "Address already in use",
     )?;
-    run_refused(
+    ensure_run_refused(
         host,
         "--network back --ip 10.82.0.7",
         "no configured subnet",
     )?;
 
     host.cli_words("network connect --alias client back app", &[])?;
-    refused(
+    ensure_refused(
         host,
         "network connect back app",
         "already exists in network back",
     )?;
-    reaches(host, "db", "client", "app")?;
-    has(
+    wait_reachable(host, "db", "client", "app")?;
+    ensure_contains(
         docker(host, "network inspect back")?,
         &["10.81.0.128/24", "\"app\""],
     )?;
     docker(host, "network disconnect front app")?;
-    has(
-        inside(host, "app", "ip route")?,
+    ensure_contains(
+        exec_in(host, "app", "ip route")?,
         &["default via 10.81.0.254 dev eth1"],
     )?;
-    misses(host, "app", "web 10.80.1.2")?;
+    ensure_unreachable(host, "app", "web 10.80.1.2")?;
     docker(host, "rename db store")?;
-    reaches(host, "app", "store", "db")?;
+    wait_reachable(host, "app", "store", "db")?;
 
-    refused(host, "network rm front", "has active endpoints")?;
+    ensure_refused(host, "network rm front", "has active endpoints")?;
     docker(host, "stop web")?;
     docker(host, "network connect back web")?;
-    has(docker(host, "network prune -f")?, &["front"])?;
-    refused(host, "start web", "network front not found")?;
+    ensure_contains(docker(host, "network prune -f")?, &["front"])?;
+    ensure_refused(host, "start web", "network front not found")?;
     host.cli_words("network disconnect front web", &[])?;
     docker(host, "start web")?;
-    reaches(host, "app", "web", "web")?;
+    wait_reachable(host, "app", "web", "web")?;
     ensure!(docker(host, "network ls -f type=custom --format {{.Name}}")? == "back");
     eventually("events", DEADLINE, || {
-        has(
+        ensure_contains(
             docker(host, "events --since 1 --until 0s -f type=network")?,
             &[
                 "network create",
@@ -171,24 +171,24 @@ fn network_options_control_connectivity() -> Result<()> {
     serve(neighbour, "far", "--network host")?;
     serve(host, "one", "-p 8080:80")?;
     serve(host, "two", "")?;
-    reaches(host, "two", &outside, "far")?;
-    reaches(host, "two", "10.70.0.1:8080", "one")?;
-    misses(host, "two", "10.70.0.2")?;
+    wait_reachable(host, "two", &outside, "far")?;
+    wait_reachable(host, "two", "10.70.0.1:8080", "one")?;
+    ensure_unreachable(host, "two", "10.70.0.2")?;
 
     docker(
         host,
         "network create --subnet 10.71.0.0/24 -o com.docker.network.bridge.enable_ip_masquerade=false bare",
     )?;
     serve(host, "bare", "--network bare")?;
-    misses(host, "bare", &outside)?;
+    ensure_unreachable(host, "bare", &outside)?;
     on_host(
         neighbour,
         &format!("ip route add 10.71.0.0/16 via {}", host.address()),
     )?;
-    reaches(host, "bare", &outside, "far")?;
-    answers(host, "10.71.0.2:80", "bare")?;
+    wait_reachable(host, "bare", &outside, "far")?;
+    wait_reachable_from_host(host, "10.71.0.2:80", "bare")?;
     ensure!(
-        ask(neighbour, "10.71.0.2:80").is_err(),
+        get_hostname(neighbour, "10.71.0.2:80").is_err(),
         "a port that is not published is reached"
     );
 
@@ -197,27 +197,27 @@ fn network_options_control_connectivity() -> Result<()> {
         "network create --internal --subnet 10.71.1.0/24 closed",
     )?;
     serve(host, "shut", "--network closed --cap-add NET_ADMIN")?;
-    inside(host, "shut", "ip route add default via 10.71.1.1")?;
-    misses(host, "shut", &format!("{outside} 10.71.0.2"))?;
+    exec_in(host, "shut", "ip route add default via 10.71.1.1")?;
+    ensure_unreachable(host, "shut", &format!("{outside} 10.71.0.2"))?;
     docker(host, "network connect closed two")?;
-    reaches(host, "two", "shut", "shut")?;
+    wait_reachable(host, "two", "shut", "shut")?;
 
     on_host(
         host,
         "nft add table ip other; nft add chain ip other way '{ type filter hook forward priority 0; policy drop; }'",
     )?;
-    has(
+    ensure_contains(
         host.api().get("/info")?["Warnings"].to_string(),
         &["ip other way", "starling-br"],
     )
 }
 
 #[test]
-fn macvlan_and_ipvlan_put_containers_on_the_hosts_wire() -> Result<()> {
+fn macvlan_and_ipvlan_attach_containers_to_the_hosts_lan() -> Result<()> {
     let cluster = hosts(1, &[])?;
     let (host, neighbour) = (cluster.host("m1"), cluster.host("w1"));
     on_host(neighbour, "ip addr add 10.72.0.1/24 dev eth0")?;
-    refused(
+    ensure_refused(
         host,
         "network create -d macvlan -o parent=nothing lan",
         "was not found",
@@ -232,11 +232,11 @@ fn macvlan_and_ipvlan_put_containers_on_the_hosts_wire() -> Result<()> {
             serve(host, "one", "--network lan")?;
             serve(host, "two", "--network lan")?;
             docker(host, "restart one")?;
-            answers(neighbour, "10.72.0.2:80", "one")?;
-            reaches(host, "two", "one", "one")?;
+            wait_reachable_from_host(neighbour, "10.72.0.2:80", "one")?;
+            wait_reachable(host, "two", "one", "one")?;
             docker(host, "rm -f one two")?;
         } else {
-            run_refused(host, "--network lan", &format!("needs the module {driver}"))?;
+            ensure_run_refused(host, "--network lan", &format!("needs the module {driver}"))?;
         }
         docker(host, "network rm lan")?;
         on_host(neighbour, "ip neigh flush dev eth0")?;
@@ -244,6 +244,6 @@ fn macvlan_and_ipvlan_put_containers_on_the_hosts_wire() -> Result<()> {
     docker(host, "network create -d macvlan alone")?;
     serve(host, "one", "--network alone")?;
     serve(host, "two", "--network alone")?;
-    reaches(host, "two", "one", "one")?;
-    has(on_host(host, "ip link")?, &["eth0"])
+    wait_reachable(host, "two", "one", "one")?;
+    ensure_contains(on_host(host, "ip link")?, &["eth0"])
 }

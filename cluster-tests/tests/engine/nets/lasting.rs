@@ -1,9 +1,9 @@
-//! Networks outlast the daemon, the host and a swarm, and leave nothing behind.
+//! Networks survive daemon restarts, host crashes and leaving a swarm, and their removal leaves nothing behind.
 
 use super::*;
 
 #[test]
-fn a_new_daemon_goes_on_and_nothing_is_left_in_the_end() -> Result<()> {
+fn networks_survive_restarts_and_are_removed_cleanly() -> Result<()> {
     let cluster = hosts(0, &[])?;
     let host = cluster.host("m1");
     docker(
@@ -18,29 +18,29 @@ fn a_new_daemon_goes_on_and_nothing_is_left_in_the_end() -> Result<()> {
     let before = settings()?;
 
     host.kill_daemon()?;
-    answers(host, "127.0.0.1:8080", "web")?;
+    wait_reachable_from_host(host, "127.0.0.1:8080", "web")?;
     on_host(host, &format!("kill -9 {pid}"))?;
     host.start()?;
     ensure!(settings()? == before);
-    reaches(host, "app", "web", "web")?;
-    reaches(host, "app", "up:8080", "web")?;
-    answers(host, "[::1]:8080", "web")?;
-    run_refused(
+    wait_reachable(host, "app", "web", "web")?;
+    wait_reachable(host, "app", "up:8080", "web")?;
+    wait_reachable_from_host(host, "[::1]:8080", "web")?;
+    ensure_run_refused(
         host,
         "--network shop -p 8080:80",
         "port is already allocated",
     )?;
     docker(host, "wait brief")?;
     serve(host, "next", "--network shop -p 8081:80")?;
-    answers(host, "127.0.0.1:8081", "next")?;
+    wait_reachable_from_host(host, "127.0.0.1:8081", "next")?;
 
     on_host(host, "nft flush ruleset; ip link del shop0")?;
-    answers(host, "127.0.0.1:8080", "web")?;
+    wait_reachable_from_host(host, "127.0.0.1:8080", "web")?;
 
     host.crash()?;
     host.start()?;
-    answers(host, "127.0.0.1:8080", "web")?;
-    run_refused(
+    wait_reachable_from_host(host, "127.0.0.1:8080", "web")?;
+    ensure_run_refused(
         host,
         "--network shop -p 8080:80",
         "port is already allocated",
@@ -66,10 +66,10 @@ fn a_new_daemon_goes_on_and_nothing_is_left_in_the_end() -> Result<()> {
 }
 
 #[test]
-fn a_swarm_comes_and_goes_beside_them() -> Result<()> {
+fn local_networks_coexist_with_a_swarm() -> Result<()> {
     let cluster = hosts(0, &[])?;
     let host = cluster.host("m1");
-    // Its subnet is the one that tasks would take, and it has no device yet.
+    // This network has the subnet that tasks would use, and no device yet.
     docker(host, "network create --subnet 172.18.0.0/16 shop")?;
     cluster.form_swarm()?;
     docker(
@@ -78,21 +78,21 @@ fn a_swarm_comes_and_goes_beside_them() -> Result<()> {
             "service create -d --no-resolve-image --init --name task --hostname task-here -p 9090:80 {IMAGE} httpd -f -h /etc"
         ),
     )?;
-    answers(host, "127.0.0.1:9090", "task")?;
+    wait_reachable_from_host(host, "127.0.0.1:9090", "task")?;
     serve(host, "web", "--network shop -p 8080:80")?;
-    run_refused(host, "-p 9090:80", "address already in use")?;
-    refused(host, "network create -d overlay shop", "already exists")?;
+    ensure_run_refused(host, "-p 9090:80", "address already in use")?;
+    ensure_refused(host, "network create -d overlay shop", "already exists")?;
     let task = docker(host, "ps -q -f name=task")?;
-    reaches(host, "web", &format!("{}:9090", host.address()), "task")?;
-    reaches(host, &task, &format!("{}:8080", host.address()), "web")?;
-    misses(host, &task, "172.18.0.2")?;
+    wait_reachable(host, "web", &format!("{}:9090", host.address()), "task")?;
+    wait_reachable(host, &task, &format!("{}:8080", host.address()), "web")?;
+    ensure_unreachable(host, &task, "172.18.0.2")?;
     ensure!(!host.logs().contains("repaired"), "{}", host.logs());
     docker(host, "swarm leave -f")?;
-    answers(host, "127.0.0.1:8080", "web")
+    wait_reachable_from_host(host, "127.0.0.1:8080", "web")
 }
 
 #[test]
-fn a_fixed_address_waits_for_its_container() -> Result<()> {
+fn a_static_address_is_reserved_for_its_container() -> Result<()> {
     let cluster = hosts(0, &[])?;
     let host = cluster.host("m1");
     docker(host, "network create --subnet 172.30.0.0/24 n")?;

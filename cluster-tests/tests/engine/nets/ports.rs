@@ -5,30 +5,30 @@ use anyhow::Context as _;
 use std::net::{TcpListener, UdpSocket};
 
 #[test]
-fn ports_are_reached_where_they_are_published_and_are_nobody_elses() -> Result<()> {
+fn published_ports_are_reachable_and_exclusive() -> Result<()> {
     let cluster = hosts(1, &[])?;
     let (host, neighbour) = (cluster.host("m1"), cluster.host("w1"));
     let at = |port: u16| format!("{}:{port}", host.address());
     serve(host, "web", "-p 8080:80 -p 127.0.0.1:8081:80 --expose 443")?;
-    for place in [
+    for address in [
         at(8080).as_str(),
         "127.0.0.1:8080",
         "[::1]:8080",
         "127.0.0.1:8081",
     ] {
-        answers(host, place, "web")?;
+        wait_reachable_from_host(host, address, "web")?;
     }
-    answers(neighbour, &at(8080), "web")?;
-    ensure!(ask(neighbour, &at(8081)).is_err());
-    has(
+    wait_reachable_from_host(neighbour, &at(8080), "web")?;
+    ensure!(get_hostname(neighbour, &at(8081)).is_err());
+    ensure_contains(
         docker(host, "ps")?,
         &["443/tcp", "0.0.0.0:8080->80/tcp", "127.0.0.1:8081->80/tcp"],
     )?;
 
     serve(host, "all", "-P --expose 80 -p 8080-8085:81")?;
-    has(docker(host, "port all 81")?, &["0.0.0.0:8082"])?;
+    ensure_contains(docker(host, "port all 81")?, &["0.0.0.0:8082"])?;
     let chosen = docker(host, "port all 80")?;
-    answers(
+    wait_reachable_from_host(
         neighbour,
         &at(chosen.rsplit(':').next().context("no port")?.parse()?),
         "all",
@@ -40,30 +40,30 @@ fn ports_are_reached_where_they_are_published_and_are_nobody_elses() -> Result<(
             host,
             &format!("[ ! -e {setting} ] || echo {filtered} > {setting}"),
         )?;
-        reaches(host, "web", &at(8080), "web")?;
-        reaches(host, "all", &at(8080), "web")?;
+        wait_reachable(host, "web", &at(8080), "web")?;
+        wait_reachable(host, "all", &at(8080), "web")?;
     }
 
-    run_refused(host, "-p 8070:80 -p 8081:81", "port is already allocated")?;
+    ensure_run_refused(host, "-p 8070:80 -p 8081:81", "port is already allocated")?;
     let listen = |port: u16| host.in_network(|| Ok(TcpListener::bind(("0.0.0.0", port))?));
     let _other = listen(8070)?;
-    run_refused(host, "-p 8070:80", "address already in use")?;
+    ensure_run_refused(host, "-p 8070:80", "address already in use")?;
     ensure!(listen(8080).is_err());
 
     docker(host, "network create other")?;
     docker(host, "network connect other web")?;
     docker(host, "network disconnect bridge web")?;
-    answers(neighbour, &at(8080), "web")?;
-    answers(host, "[::1]:8080", "web")?;
+    wait_reachable_from_host(neighbour, &at(8080), "web")?;
+    wait_reachable_from_host(host, "[::1]:8080", "web")?;
     docker(host, "restart web")?;
-    reaches(host, "all", &at(8080), "web")?;
+    wait_reachable(host, "all", &at(8080), "web")?;
     docker(host, "stop web")?;
     ensure!(docker(host, "port web")?.is_empty());
     listen(8080).map(drop)
 }
 
 #[test]
-fn datagrams_find_a_container_that_came_after_their_client() -> Result<()> {
+fn udp_reaches_a_container_started_after_the_client() -> Result<()> {
     let cluster = hosts(0, &[])?;
     let host = cluster.host("m1");
     serve(host, "first", "")?;
@@ -74,9 +74,9 @@ fn datagrams_find_a_container_that_came_after_their_client() -> Result<()> {
         .iter()
         .try_for_each(|client| send(client).map(drop))?;
     serve(host, "late", "-p 5353:53/udp")?;
-    // Nobody listens in there, and its kernel counts that.
+    // The container has no listener on the port, so the datagram increments its `NoPorts` counter.
     let count = || {
-        inside(
+        exec_in(
             host,
             "late",
             "awk '/^Udp: [0-9]/ {print $3}' /proc/net/snmp",
@@ -85,7 +85,7 @@ fn datagrams_find_a_container_that_came_after_their_client() -> Result<()> {
     for client in &clients {
         let before = count()?;
         send(client)?;
-        eventually("it arrives", DEADLINE, || {
+        eventually("the datagram arrives", DEADLINE, || {
             ensure!(count()? != before, "still {before} from {client:?}");
             Ok(())
         })?;
@@ -109,9 +109,9 @@ fn ipv6_works_inbound_and_outbound() -> Result<()> {
     docker(host, "network create --ipv6 --subnet fd78::/64 six")?;
     serve(host, "web", "--network six --ip6 fd78::80 -p 8080:80")?;
     serve(host, "app", "--network six")?;
-    has(inside(host, "app", "ping -6 -c1 web")?, &["fd78::80"])?;
-    reaches(host, "app", "[fd77::2]", "far")?;
+    ensure_contains(exec_in(host, "app", "ping -6 -c1 web")?, &["fd78::80"])?;
+    wait_reachable(host, "app", "[fd77::2]", "far")?;
     // The kernel forwards this without the daemon.
     host.kill_daemon()?;
-    answers(neighbour, "[fd77::1]:8080", "web")
+    wait_reachable_from_host(neighbour, "[fd77::1]:8080", "web")
 }

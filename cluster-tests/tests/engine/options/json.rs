@@ -2,12 +2,12 @@
 //!
 //! `dockerd.json` is what Debian's dockerd 20.10.24 answered after it had created and started `request.json` as `same`.
 
-use super::{IMAGE, docker, idle, on_a_host, refuses};
+use super::{IMAGE, docker, ensure_refused, on_a_host, start_idle};
 use anyhow::Result;
 use serde_json::{Value, json};
 
-/// Ends of the paths of fields that differ from one container or host to the next: they only have to be filled.
-const OF_THE_MOMENT: [&str; 23] = [
+/// Path suffixes of fields that vary between containers or hosts. They only have to be non-empty.
+const VOLATILE_FIELDS: [&str; 23] = [
     ".Id",
     ".Created",
     ".Pid",
@@ -46,26 +46,26 @@ const DIFFERENT: [(&str, &str); 6] = [
     ("/anonymous.Source", "filled in lists, too"),
 ];
 
-/// Notes each field of theirs that ours does not match.
-fn compare(path: &str, theirs: &Value, ours: Option<&Value>, faults: &mut Vec<String>) {
+/// Records each field of dockerd's response that ours does not match.
+fn compare(path: &str, theirs: &Value, ours: Option<&Value>, mismatches: &mut Vec<String>) {
     if DIFFERENT.iter().any(|(end, _)| path.ends_with(end)) {
         return;
     }
     let Some(ours) = ours else {
-        return faults.push(format!("{path} is missing"));
+        return mismatches.push(format!("{path} is missing"));
     };
     let (theirs, ours) = (unordered(theirs), unordered(ours));
     if let Some(fields) = theirs.as_object() {
         for (key, value) in fields {
-            compare(&format!("{path}.{key}"), value, ours.get(key), faults);
+            compare(&format!("{path}.{key}"), value, ours.get(key), mismatches);
         }
         return;
     }
     let is_filled =
         ours != "" && ours != 0 && std::mem::discriminant(&ours) == std::mem::discriminant(&theirs);
-    let may_differ = is_filled && OF_THE_MOMENT.iter().any(|end| path.ends_with(end));
+    let may_differ = is_filled && VOLATILE_FIELDS.iter().any(|end| path.ends_with(end));
     if theirs != ours && !may_differ {
-        faults.push(format!("{path}: {ours}, not {theirs}"));
+        mismatches.push(format!("{path}: {ours}, not {theirs}"));
     }
 }
 
@@ -87,7 +87,7 @@ fn unordered(value: &Value) -> Value {
 }
 
 #[test]
-fn inspect_is_dockerds_field_by_field_and_create_takes_it_back() -> Result<()> {
+fn inspect_matches_dockerd_and_round_trips_through_create() -> Result<()> {
     on_a_host(|host| {
         let api = host.api();
         api.post(
@@ -97,14 +97,14 @@ fn inspect_is_dockerds_field_by_field_and_create_takes_it_back() -> Result<()> {
         docker(host, "start same")?;
         let first = api.get("/containers/same/json")?;
         let ours = json!({"Inspect": first, "List": api.get("/containers/json")?[0]});
-        let mut faults = Vec::new();
+        let mut mismatches = Vec::new();
         compare(
             "",
             &serde_json::from_str(include_str!("dockerd.json"))?,
             Some(&ours),
-            &mut faults,
+            &mut mismatches,
         );
-        assert!(faults.is_empty(), "{faults:#?}");
+        assert!(mismatches.is_empty(), "{mismatches:#?}");
 
         docker(host, "rm -f same")?;
         let mut request = first["Config"].clone();
@@ -129,7 +129,7 @@ fn lists_are_filtered() -> Result<()> {
                 "run -d --name web -l tier=front -p 8080:80 --health-cmd true --health-interval 1h {IMAGE} sleep 1000000"
             ),
         )?;
-        let db = idle(host, "db", "-l tier=back -v rows:/rows")?;
+        let db = start_idle(host, "db", "-l tier=back -v rows:/rows")?;
         docker(host, "pause db")?;
         host.docker_refuses(
             &format!("run --name job --network none {IMAGE} sh -c"),
@@ -169,7 +169,7 @@ fn lists_are_filtered() -> Result<()> {
             size.starts_with('1') && size.contains("kB (virtual"),
             "{size}"
         );
-        refuses(host, "ps -f status=runing", "use one of")?;
-        refuses(host, "ps -f name=*a", "not a valid regular expression")
+        ensure_refused(host, "ps -f status=runing", "use one of")?;
+        ensure_refused(host, "ps -f name=*a", "not a valid regular expression")
     })
 }

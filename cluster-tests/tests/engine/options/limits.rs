@@ -1,18 +1,18 @@
 //! Limits of cgroups, at the start and by `update`.
 
-use super::{IMAGE, docker, exec, has, idle, on_a_host, refuses};
+use super::{IMAGE, assert_contains, docker, ensure_refused, exec, on_a_host, start_idle};
 use anyhow::{Context, Result};
 
-/// Memory, CPU quota and period, and processes, in either version.
+/// Prints the memory limit, CPU quota and period, and PID limit, with cgroup v1 or v2.
 const LIMITS: &str = "cd /sys/fs/cgroup; if [ -f memory.max ]; then cat memory.max cpu.max pids.max; \
     else cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us pids/pids.max; fi";
 const WEIGHT: &str = "cd /sys/fs/cgroup; cat cpu.weight cpu/cpu.shares 2>/dev/null";
 const CPUS: &str = "grep Cpus_allowed_list /proc/1/status | cut -f2";
 
 #[test]
-fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
+fn limits_apply_and_are_updated_while_running() -> Result<()> {
     on_a_host(|host| {
-        idle(
+        start_idle(
             host,
             "one",
             "-m 64m --cpus 0.5 --cpu-shares 512 --pids-limit 50",
@@ -28,7 +28,7 @@ fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
                 "update -m 256m --memory-swap 300m --cpus 1 --pids-limit -1 --cpuset-cpus {cpu} --restart on-failure:2 one"
             ),
         )?;
-        refuses(host, "update -m 1m one", "Minimum memory limit")?;
+        ensure_refused(host, "update -m 1m one", "Minimum memory limit")?;
         let (script, raised) = (
             format!("{LIMITS}; {CPUS}"),
             format!("268435456 100000 100000 max {cpu}"),
@@ -44,21 +44,21 @@ fn limits_hold_and_are_changed_while_it_runs() -> Result<()> {
             "on-failure"
         );
         docker(host, "update -m 32m --memory-swap 32m one")?;
-        has(&exec(host, "one", LIMITS)?, "33554432 100000");
+        assert_contains(&exec(host, "one", LIMITS)?, "33554432 100000");
 
         let parent = format!("{}/mine", host.cgroup());
-        let id = idle(
+        let id = start_idle(
             host,
             "two",
             &format!("--rm --cgroupns host --cgroup-parent {parent}"),
         )?;
-        has(
+        assert_contains(
             &exec(host, "two", "cat /proc/1/cgroup")?,
             &format!("/mine/{id}"),
         );
         docker(host, &format!("update --cpuset-cpus {cpu} two"))?;
         assert_eq!(exec(host, "two", CPUS)?, cpu);
-        refuses(host, "update --restart always two", "AutoRemove")
+        ensure_refused(host, "update --restart always two", "AutoRemove")
     })
 }
 

@@ -1,6 +1,8 @@
 //! Volumes and the other kinds of mount.
 
-use super::{IMAGE, docker, exec, has, idle, inside, on_a_host, refuses};
+use super::{
+    IMAGE, assert_contains, docker, ensure_refused, exec, on_a_host, run_script, start_idle,
+};
 use anyhow::Result;
 use cluster_tests::hosts::Host;
 use serde_json::{Value, json};
@@ -17,30 +19,30 @@ fn volumes_from_creation_to_pruning() -> Result<()> {
             docker(host, "volume inspect -f {{.Options.o}} memory")?,
             "size=2m"
         );
-        has(
-            &inside(host, "-v memory:/m -v /gone", "grep ' /m ' /proc/mounts")?,
+        assert_contains(
+            &run_script(host, "-v memory:/m -v /gone", "grep ' /m ' /proc/mounts")?,
             "size=2048k",
         );
-        inside(host, "-v kept:/etc", "echo written > /etc/note")?;
-        has(
-            &inside(host, "-v kept:/k:ro", "cat /k/group /k/note; rm /k/note")?,
+        run_script(host, "-v kept:/etc", "echo written > /etc/note")?;
+        assert_contains(
+            &run_script(host, "-v kept:/k:ro", "cat /k/group /k/note; rm /k/note")?,
             "root:x:0: written rm:",
         );
-        has(
-            &inside(host, "-v bare:/etc:nocopy", "cat /etc/group")?,
+        assert_contains(
+            &run_script(host, "-v bare:/etc:nocopy", "cat /etc/group")?,
             "No such file",
         );
         assert_eq!(docker(host, "volume ls -q")?, "bare kept memory");
 
-        idle(host, "user", "--mount src=kept,dst=/k -v /own")?;
+        start_idle(host, "user", "--mount src=kept,dst=/k -v /own")?;
         exec(host, "user", "echo shared > /own/note")?;
-        let seen = inside(
+        let seen = run_script(
             host,
             "--volumes-from user:ro",
             "cat /k/note /own/note; touch /own/a",
         )?;
         assert_eq!(seen, "written shared touch: /own/a: Read-only file system");
-        refuses(host, "volume rm kept", "volume is in use")?;
+        ensure_refused(host, "volume rm kept", "volume is in use")?;
         for (filter, expected) in [
             ("label=team=a", "kept"),
             ("dangling=true", "bare memory"),
@@ -55,11 +57,11 @@ fn volumes_from_creation_to_pruning() -> Result<()> {
         let anonymous = docker(host, "volume ls -q -f label=com.docker.volume.anonymous")?;
         assert_eq!(anonymous.len(), 64, "{anonymous}");
         docker(host, "volume rm bare memory")?;
-        has(
+        assert_contains(
             &docker(host, "volume prune -f --filter label!=team")?,
             &anonymous,
         );
-        idle(host, "user", "-v /own")?;
+        start_idle(host, "user", "-v /own")?;
         docker(host, "rm -f -v user")?;
         assert_eq!(docker(host, "volume ls -q")?, "kept");
         Ok(())
@@ -67,10 +69,10 @@ fn volumes_from_creation_to_pruning() -> Result<()> {
 }
 
 #[test]
-fn paths_of_the_host_and_memory() -> Result<()> {
+fn bind_and_tmpfs_mounts_honor_their_options() -> Result<()> {
     on_a_host(|host| {
         let path = host.dir().join("made");
-        inside(
+        run_script(
             host,
             &format!("-v {}:/h", path.display()),
             "echo hello > /h/note",
@@ -80,19 +82,19 @@ fn paths_of_the_host_and_memory() -> Result<()> {
             "--mount type=bind,src={}/note,dst=/note,readonly --tmpfs /a:exec,size=1m --mount type=tmpfs,dst=/b,tmpfs-mode=700",
             path.display()
         );
-        let seen = inside(
+        let seen = run_script(
             host,
             &options,
             "cat /note; touch /note; stat -c %a /b; cat /proc/mounts",
         )?;
-        has(&seen, "hello touch: /note: Read-only file system 700");
-        has(&seen, "/a tmpfs rw,nosuid,nodev,relatime,size=1024k");
-        has(&seen, "/b tmpfs rw,nosuid,nodev,noexec");
+        assert_contains(&seen, "hello touch: /note: Read-only file system 700");
+        assert_contains(&seen, "/a tmpfs rw,nosuid,nodev,relatime,size=1024k");
+        assert_contains(&seen, "/b tmpfs rw,nosuid,nodev,noexec");
         Ok(())
     })
 }
 
-/// By the API: older command lines know neither subpaths nor mounts of images.
+/// Creates a container through the API, because older CLIs support neither subpaths nor image mounts.
 fn create(host: &Host, name: &str, mounts: &Value, script: &str) -> Result<Value> {
     let request = json!({"Image": IMAGE, "Cmd": ["sh", "-c", script], "HostConfig": {"NetworkMode": "none", "Mounts": mounts}});
     host.api()
@@ -100,7 +102,7 @@ fn create(host: &Host, name: &str, mounts: &Value, script: &str) -> Result<Value
 }
 
 #[test]
-fn images_and_parts_are_mounted_and_no_link_leads_out() -> Result<()> {
+fn image_and_subpath_mounts_work_and_reject_escaping_links() -> Result<()> {
     on_a_host(|host| {
         let outside = super::file(host, "outside", "not for containers")?;
         let fill = format!(
@@ -115,11 +117,11 @@ fn images_and_parts_are_mounted_and_no_link_leads_out() -> Result<()> {
         let image = |part| json!({"Type": "image", "Source": "content", "Target": "/b", "ImageOptions": {"Subpath": part}});
         for mount in [volume("out"), image("i/out")] {
             create(host, "linked", &json!([mount]), "true")?;
-            refuses(host, "start linked", "out' of the")?;
+            ensure_refused(host, "start linked", "out' of the")?;
             docker(host, "rm linked")?;
         }
         let refused = create(host, "up", &json!([volume("../..")]), "true").unwrap_err();
-        has(&format!("{refused:#}"), "subpath must be a relative path");
+        assert_contains(&format!("{refused:#}"), "subpath must be a relative path");
 
         let mounts = json!([volume("part"), image("i/part"), {"Type": "image", "Source": IMAGE, "Target": "/c"}]);
         create(
@@ -130,7 +132,7 @@ fn images_and_parts_are_mounted_and_no_link_leads_out() -> Result<()> {
         )?;
         let expected = "/v /i root:x:0: touch: /c/a: Read-only file system";
         assert_eq!(docker(host, "start -a reader")?, expected);
-        refuses(host, "rmi content", "conflict")?;
+        ensure_refused(host, "rmi content", "conflict")?;
         docker(host, "rmi -f content")?;
         host.kill_daemon()?;
         host.start()?;

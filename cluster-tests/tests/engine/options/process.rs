@@ -1,12 +1,14 @@
 //! The process and its namespaces.
 
-use super::{IMAGE, docker, exec, file, has, idle, inside, on_a_host, refuses};
+use super::{
+    IMAGE, assert_contains, docker, ensure_refused, exec, file, on_a_host, run_script, start_idle,
+};
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::eventually;
 use test_support::DEADLINE;
 
 #[test]
-fn the_process_is_as_it_was_asked_for() -> Result<()> {
+fn process_options_take_effect() -> Result<()> {
     on_a_host(|host| {
         let (pairs, id_file) = (file(host, "pairs", "B=2\n")?, host.dir().join("id"));
         let options = format!(
@@ -16,7 +18,7 @@ fn the_process_is_as_it_was_asked_for() -> Result<()> {
             id_file.display()
         );
         assert_eq!(
-            idle(host, "one", &options)?,
+            start_idle(host, "one", &options)?,
             std::fs::read_to_string(id_file)?
         );
         for (script, expected) in [
@@ -33,7 +35,7 @@ fn the_process_is_as_it_was_asked_for() -> Result<()> {
             ("cat /etc/hosts", "192.0.2.7 db"),
             ("cat /etc/resolv.conf", "nameserver 192.0.2.53"),
         ] {
-            has(&exec(host, "one", script)?, expected);
+            assert_contains(&exec(host, "one", script)?, expected);
         }
         assert_eq!(docker(host, "inspect -f {{.Config.Labels.B}} one")?, "2");
         assert_eq!(
@@ -51,58 +53,58 @@ fn the_process_is_as_it_was_asked_for() -> Result<()> {
 fn namespaces_are_shared_with_the_host_or_a_container() -> Result<()> {
     on_a_host(|host| {
         let script = "echo $(for n in pid ipc uts; do readlink /proc/self/ns/$n; done; stat -c %d /dev/shm; hostname)";
-        idle(host, "first", "--ipc shareable")?;
-        let of_first = exec(host, "first", script)?;
+        start_idle(host, "first", "--ipc shareable")?;
+        let first_namespaces = exec(host, "first", script)?;
         let joined = "--pid container:first --ipc container:first";
         let same =
             |a: &str, b: &str| Vec::from_iter(a.split(' ').zip(b.split(' ')).map(|(a, b)| a == b));
         assert_eq!(
-            same(&inside(host, joined, script)?, &of_first),
+            same(&run_script(host, joined, script)?, &first_namespaces),
             [true, true, false, true, false]
         );
-        idle(
+        start_idle(
             host,
             "debugger",
             "--pid container:first --cap-add sys_ptrace",
         )?;
-        let said = host.docker_refuses(&format!("run --rm {joined} {IMAGE} true"), &[])?;
-        assert!(said.contains("debugger has SYS_PTRACE"), "{said}");
+        let error = host.docker_refuses(&format!("run --rm {joined} {IMAGE} true"), &[])?;
+        assert!(error.contains("debugger has SYS_PTRACE"), "{error}");
         docker(host, "rm -f debugger")?;
-        // Docker's command line has no words for this.
+        // Docker's CLI has no flag for this.
         let request = serde_json::json!({"Image": IMAGE, "Cmd": ["sh", "-c", script], "HostConfig": {"UTSMode": "container:first"}});
         host.api().post("/containers/create?name=twin", &request)?;
         assert_eq!(
-            same(&docker(host, "start -a twin")?, &of_first),
+            same(&docker(host, "start -a twin")?, &first_namespaces),
             [false, false, true, false, true]
         );
 
         let script = format!("printf '%s ' $(readlink /proc/self/ns/cgroup); {script}");
-        let of_host = String::from_utf8(host.exec(&["sh", "-c", &script])?.stdout)?;
+        let host_namespaces = String::from_utf8(host.exec(&["sh", "-c", &script])?.stdout)?;
         assert_eq!(
-            inside(
+            run_script(
                 host,
                 "--pid host --ipc host --uts host --cgroupns host",
                 &script
             )?,
-            of_host.trim()
+            host_namespaces.trim()
         );
         assert_eq!(
-            inside(host, "--ipc none", "grep -c /dev/shm /proc/mounts")?,
+            run_script(host, "--ipc none", "grep -c /dev/shm /proc/mounts")?,
             "0"
         );
 
-        inside(host, "--pid host", "(sleep 7654321 &)")?;
-        eventually("what it left behind has ended", DEADLINE, || {
-            let seen = inside(host, "--pid host", "ps")?;
+        run_script(host, "--pid host", "(sleep 7654321 &)")?;
+        eventually("the orphaned process has exited", DEADLINE, || {
+            let seen = run_script(host, "--pid host", "ps")?;
             ensure!(!seen.contains("sleep 7654321"), "{seen}");
             Ok(())
         })?;
 
-        idle(host, "second", joined)?;
+        start_idle(host, "second", joined)?;
         assert_eq!(exec(host, "second", "pidof sleep | wc -w")?, "2");
         docker(host, "kill first")?;
         assert_eq!(docker(host, "wait first second")?, "137 137");
-        refuses(host, "start second", "is not running")?;
+        ensure_refused(host, "start second", "is not running")?;
         docker(host, "start first second").map(drop)
     })
 }
@@ -137,7 +139,7 @@ fn invalid_options_are_refused_and_leave_nothing() -> Result<()> {
             ("--gpus all", "--gpus"),
             ("--storage-opt size=1G", "--storage-opt is not built"),
         ] {
-            refuses(
+            ensure_refused(
                 host,
                 &format!("create -v /data {options} {IMAGE} true"),
                 why,

@@ -1,15 +1,15 @@
 //! Standalone containers on attachable overlay networks.
 
-use super::{DEADLINE, says, shell};
+use super::{DEADLINE, ensure_output, shell};
 use anyhow::Result;
 use cluster_tests::hosts::service::{SERVE_PAGES, Service, settled};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::json;
 
-const FIXED: &str = "10.77.0.200";
+const STATIC_IP: &str = "10.77.0.200";
 
 #[test]
-fn containers_and_tasks_meet_on_an_overlay() -> Result<()> {
+fn containers_and_tasks_communicate_on_an_overlay() -> Result<()> {
     let story = Story::begin("containers on overlays");
     let cluster = Cluster::builder().workers(1).start()?;
     let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
@@ -27,78 +27,84 @@ fn containers_and_tasks_meet_on_an_overlay() -> Result<()> {
         .with("/TaskTemplate/Networks", json!([{"Target": "shop"}]))
         .create(&manager.api())?;
     settled(&manager.api(), "web", 1, DEADLINE)?;
-    story.step("names lead both ways", || names(manager, worker))?;
-    story.step("what cannot be had is refused", || {
-        says(
+    story.step("containers and tasks resolve each other", || {
+        check_name_resolution(manager, worker)
+    })?;
+    story.step("unavailable networks and addresses are refused", || {
+        ensure_output(
             worker,
             &format!("! docker run --rm --network closed {IMAGE} true"),
             "not manually attachable",
         )?;
-        says(
+        ensure_output(
             worker,
             &format!("! docker run --rm --network nosuch {IMAGE} true"),
             "not found",
         )?;
-        says(manager, &format!("! {}", take_fixed()), "already in use")
+        ensure_output(
+            manager,
+            &format!("! {}", run_with_static_ip()),
+            "already in use",
+        )
     })?;
     story.step("connect and disconnect", || connect(manager, worker))?;
-    story.step("the address is free when the container has ended", || {
-        ends(manager, worker)
+    story.step("the address is free when the container has exited", || {
+        check_address_release(manager, worker)
     })?;
-    story.step("it is back after a loss of power", || {
-        soon(
+    story.step("the container is back after a host crash", || {
+        wait_for_output(
             worker,
             "docker start standalone; docker update --restart always standalone",
             "standalone",
         )?;
         worker.crash()?;
         worker.start()?;
-        fetches(worker, "docker exec standalone", "web", "the-task")
+        wait_for_page(worker, "docker exec standalone", "web", "the-task")
     })?;
     story.step("the address is free when its node has left", || {
         manager.docker_words("service rm web", &[])?;
-        soon(manager, "! docker network rm shop", "in use by container")?;
+        wait_for_output(manager, "! docker network rm shop", "in use by container")?;
         worker.docker_words("swarm leave", &[])?;
-        soon(manager, &take_fixed(), FIXED)?;
-        soon(manager, "docker network rm shop", "shop")
+        wait_for_output(manager, &run_with_static_ip(), STATIC_IP)?;
+        wait_for_output(manager, "docker network rm shop", "shop")
     })?;
     cluster.take_down()
 }
 
-fn soon(host: &Host, script: &str, words: &str) -> Result<()> {
-    eventually(script, DEADLINE, || says(host, script, words))
+fn wait_for_output(host: &Host, script: &str, expected: &str) -> Result<()> {
+    eventually(script, DEADLINE, || ensure_output(host, script, expected))
 }
 
-fn fetches(host: &Host, inside: &str, name: &str, page: &str) -> Result<()> {
-    soon(
+fn wait_for_page(host: &Host, inside: &str, name: &str, page: &str) -> Result<()> {
+    wait_for_output(
         host,
         &format!("{inside} timeout 5 wget -qO- http://{name}"),
         page,
     )
 }
 
-fn take_fixed() -> String {
-    format!("docker run --rm --network shop --ip {FIXED} {IMAGE} ip address")
+fn run_with_static_ip() -> String {
+    format!("docker run --rm --network shop --ip {STATIC_IP} {IMAGE} ip address")
 }
 
-fn names(manager: &Host, worker: &Host) -> Result<()> {
+fn check_name_resolution(manager: &Host, worker: &Host) -> Result<()> {
     let run = format!(
-        "run -d --init --name standalone -h the-standalone --network shop --network-alias friend --ip {FIXED}"
+        "run -d --init --name standalone -h the-standalone --network shop --network-alias friend --ip {STATIC_IP}"
     );
     worker.docker_words(&run, &[IMAGE, "sh", "-c", SERVE_PAGES])?;
-    says(
+    ensure_output(
         worker,
         "docker inspect -f '{{.NetworkSettings.Networks.shop.IPAddress}}' standalone",
-        FIXED,
+        STATIC_IP,
     )?;
-    fetches(worker, "docker exec standalone", "web", "the-task")?;
-    fetches(
+    wait_for_page(worker, "docker exec standalone", "web", "the-task")?;
+    wait_for_page(
         manager,
         "starling service exec web",
         "standalone",
         "the-standalone",
     )?;
-    soon(
+    wait_for_output(
         manager,
         &format!("docker run --rm --network shop {IMAGE} wget -qO- http://friend"),
         "the-standalone",
@@ -111,36 +117,40 @@ fn connect(manager: &Host, worker: &Host) -> Result<()> {
         &[IMAGE, "sh", "-c", SERVE_PAGES],
     )?;
     manager.docker_words("network connect --alias newcomer shop late", &[])?;
-    says(manager, "docker network inspect shop", "\"Name\": \"late\"")?;
-    fetches(worker, "docker exec standalone", "newcomer", "the-late")?;
-    fetches(manager, "docker exec late", "standalone", "the-standalone")?;
+    ensure_output(manager, "docker network inspect shop", "\"Name\": \"late\"")?;
+    wait_for_page(worker, "docker exec standalone", "newcomer", "the-late")?;
+    wait_for_page(manager, "docker exec late", "standalone", "the-standalone")?;
     worker.docker_words("network disconnect shop standalone", &[])?;
     shell(
         worker,
         "docker exec standalone ip address >addresses; ! grep 10.77 addresses",
     )?;
-    soon(manager, &take_fixed(), FIXED)?;
-    soon(
+    wait_for_output(manager, &run_with_static_ip(), STATIC_IP)?;
+    wait_for_output(
         worker,
         &format!(
-            "docker network connect --ip {FIXED} shop standalone; docker exec standalone ip address"
+            "docker network connect --ip {STATIC_IP} shop standalone; docker exec standalone ip address"
         ),
-        FIXED,
+        STATIC_IP,
     )?;
-    fetches(worker, "docker exec standalone", "late", "the-late")?;
+    wait_for_page(worker, "docker exec standalone", "late", "the-late")?;
     manager.docker_words("rm -f late", &[]).map(drop)
 }
 
-fn ends(manager: &Host, worker: &Host) -> Result<()> {
+fn check_address_release(manager: &Host, worker: &Host) -> Result<()> {
     worker.kill_daemon()?;
     worker.start()?;
-    fetches(worker, "docker exec standalone", "web", "the-task")?;
-    says(manager, &format!("! {}", take_fixed()), "already in use")?;
+    wait_for_page(worker, "docker exec standalone", "web", "the-task")?;
+    ensure_output(
+        manager,
+        &format!("! {}", run_with_static_ip()),
+        "already in use",
+    )?;
     // No daemon sees this exit, so the next one must detect it.
     manager.kill_daemon()?;
     worker.docker_words("stop standalone", &[])?;
     worker.kill_daemon()?;
     manager.start()?;
     worker.start()?;
-    soon(manager, &take_fixed(), FIXED)
+    wait_for_output(manager, &run_with_static_ip(), STATIC_IP)
 }

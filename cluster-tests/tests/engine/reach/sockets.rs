@@ -1,6 +1,6 @@
 //! TCP sockets, `ssh://` and contexts, with Docker's client and ours.
 
-use super::{says, shell};
+use super::{ensure_output, shell};
 use anyhow::Result;
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -8,9 +8,9 @@ use std::fs;
 use std::path::Path;
 
 const CLIENTS: [&str; 2] = ["docker", "starling"];
-/// Asks a daemon who it is.
-const WHO: &str = "info --format 'it is {{.Name}}'";
-/// Does on this host what `ssh` would have done on another one.
+/// Prints the daemon's name.
+const PRINT_NAME: &str = "info --format 'it is {{.Name}}'";
+/// A mock `ssh` that runs the remote command locally.
 const SSH: &str = r#"#!/bin/sh
 echo "$@" >ssh.asked
 while [ "$1" != -- ]; do shift; done
@@ -19,7 +19,7 @@ exec sh -c "$*"
 "#;
 
 #[test]
-fn daemons_are_reached_from_elsewhere() -> Result<()> {
+fn daemons_are_reachable_over_tcp_ssh_and_contexts() -> Result<()> {
     let story = Story::begin("sockets");
     let keys = tempfile::tempdir_in("/var/tmp")?;
     let (ours, other) = (keys.path().join("ours"), keys.path().join("other"));
@@ -48,31 +48,31 @@ fn daemons_are_reached_from_elsewhere() -> Result<()> {
     })?;
     story.step("plain TCP", || {
         for client in CLIENTS {
-            says(
+            ensure_output(
                 plain,
-                &format!("{client} -H tcp://127.0.0.1:2375 {WHO}"),
+                &format!("{client} -H tcp://127.0.0.1:2375 {PRINT_NAME}"),
                 "it is w1",
             )?;
         }
-        says(plain, "cat daemon.log", "requires no client certificate")
+        ensure_output(plain, "cat daemon.log", "requires no client certificate")
     })?;
     story.step("a foreign Origin", || {
         let post = "busybox wget -O- --header 'Origin: http://other.example' --post-data '{\"Name\":\"made\"}'";
         let refused = format!("! {post} http://127.0.0.1:2375/volumes/create");
-        says(plain, &refused, "403 Forbidden")?;
-        says(plain, "echo \"[$(starling volume ls -q)]\"", "[]")
+        ensure_output(plain, &refused, "403 Forbidden")?;
+        ensure_output(plain, "echo \"[$(starling volume ls -q)]\"", "[]")
     })?;
     story.step("ssh", || ssh(secure))?;
     story.step("contexts", || {
         contexts(secure, "starling", "docker")?;
         contexts(secure, "docker", "starling")?;
 let both = "unset DOCKER_HOST; export DOCKER_CONTEXT=far; ln -s bin/starling docker; starling context show; ./docker context show";
-says(secure, both, "default\nfar")
+ensure_output(secure, both, "default\nfar")
     })?;
     cluster.take_down()
 }
 
-/// An authority, and a certificate of it that serves daemon and client.
+/// Writes a CA, and a certificate signed by it that both daemon and client use.
 fn certificates(dir: &Path) -> Result<()> {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -90,48 +90,48 @@ fn certificates(dir: &Path) -> Result<()> {
 }
 
 fn tls(host: &Host, client: &str) -> Result<()> {
-    let by_variables = format!(
+    let env_client = format!(
         "DOCKER_HOST=tcp://127.0.0.1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=ours {client}"
     );
-    says(host, &format!("{by_variables} {WHO}"), "it is m1")?;
-    says(
+    ensure_output(host, &format!("{env_client} {PRINT_NAME}"), "it is m1")?;
+    ensure_output(
         host,
-        &format!("head -c 1234567 /dev/zero | {by_variables} exec -i box cat | wc -c"),
+        &format!("head -c 1234567 /dev/zero | {env_client} exec -i box cat | wc -c"),
         "1234567",
     )?;
-    let there = format!("{client} -H tcp://127.0.0.1:2376");
-    let shows = |whose| format!("--tlscert {whose}/cert.pem --tlskey {whose}/key.pem");
-    says(
+    let remote_client = format!("{client} -H tcp://127.0.0.1:2376");
+    let cert_flags = |dir| format!("--tlscert {dir}/cert.pem --tlskey {dir}/key.pem");
+    ensure_output(
         host,
         &format!(
-            "{there} --tls --tlscacert other/ca.pem {} {WHO}",
-            shows("ours")
+            "{remote_client} --tls --tlscacert other/ca.pem {} {PRINT_NAME}",
+            cert_flags("ours")
         ),
         "it is m1",
     )?;
-    says(
+    ensure_output(
         host,
         &format!(
-            "! {there} --tlsverify --tlscacert other/ca.pem {} ps",
-            shows("ours")
+            "! {remote_client} --tlsverify --tlscacert other/ca.pem {} ps",
+            cert_flags("ours")
         ),
         "certificate",
     )?;
-    for shown in [String::new(), shows("other")] {
+    for shown in [String::new(), cert_flags("other")] {
         let refusals = "grep -c 'client of the API was refused' daemon.log || true";
         let before = shell(host, refusals)?;
         shell(
             host,
-            &format!("! {there} --tlsverify --tlscacert ours/ca.pem {shown} ps"),
+            &format!("! {remote_client} --tlsverify --tlscacert ours/ca.pem {shown} ps"),
         )?;
         let logged = format!("[ $({refusals}) -gt {before} ]");
-        cluster_tests::hosts::eventually("the daemon tells of it", super::DEADLINE, || {
+        cluster_tests::hosts::eventually("the daemon logs the refusal", super::DEADLINE, || {
             shell(host, &logged)
         })?;
     }
-    says(
+    ensure_output(
         host,
-        &format!("! {there} ps"),
+        &format!("! {remote_client} ps"),
         "HTTP request to an HTTPS server",
     )
 }
@@ -139,25 +139,25 @@ fn tls(host: &Host, client: &str) -> Result<()> {
 fn ssh(host: &Host) -> Result<()> {
     fs::write(host.dir().join("ssh.script"), SSH)?;
     shell(host, "install ssh.script bin/ssh")?;
-    says(
+    ensure_output(
         host,
         "echo abc | starling -H ssh://me@far.invalid:2222 exec -i box tr a-z A-Z",
         "ABC",
     )?;
-    says(host, "cat ssh.asked", "-lme -p2222 -- far.invalid")?;
-    says(
+    ensure_output(host, "cat ssh.asked", "-lme -p2222 -- far.invalid")?;
+    ensure_output(
         host,
         &format!(
-            "DOCKER_HOST=unix://$PWD/none starling -H ssh://far.invalid$PWD/starling.sock {WHO}"
+            "DOCKER_HOST=unix://$PWD/none starling -H ssh://far.invalid$PWD/starling.sock {PRINT_NAME}"
         ),
         "it is m1",
     )
 }
 
-/// What one client writes, the other one uses.
+/// Checks that `reader` can use a context that `writer` created.
 fn contexts(host: &Host, writer: &str, reader: &str) -> Result<()> {
     let endpoint = "host=tcp://127.0.0.1:2376,ca=ours/ca.pem,cert=ours/cert.pem,key=ours/key.pem";
-    for (script, words) in [
+    for (script, expected) in [
         (
             format!("{writer} context create far --docker {endpoint}"),
             "Successfully created",
@@ -170,15 +170,15 @@ fn contexts(host: &Host, writer: &str, reader: &str) -> Result<()> {
             "stat -c %a client/contexts/tls/*/docker/key.pem".into(),
             "600",
         ),
-        (format!("{reader} --context far {WHO}"), "it is m1"),
+        (format!("{reader} --context far {PRINT_NAME}"), "it is m1"),
         (
             format!(
-                "{reader} context update far --description Away; DOCKER_CONTEXT=far STARLING_CONTEXT=far {reader} {WHO}"
+                "{reader} context update far --description Away; DOCKER_CONTEXT=far STARLING_CONTEXT=far {reader} {PRINT_NAME}"
             ),
             "it is m1",
         ),
         (
-            format!("{reader} context use far; {reader} {WHO}"),
+            format!("{reader} context use far; {reader} {PRINT_NAME}"),
             "it is m1",
         ),
         (format!("{writer} context ls"), "default *"),
@@ -199,7 +199,7 @@ fn contexts(host: &Host, writer: &str, reader: &str) -> Result<()> {
         ),
         ("! starling --context far ps".into(), "does not exist"),
     ] {
-        says(host, &format!("unset DOCKER_HOST; {script}"), words)?;
+        ensure_output(host, &format!("unset DOCKER_HOST; {script}"), expected)?;
     }
     Ok(())
 }

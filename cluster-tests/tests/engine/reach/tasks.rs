@@ -1,6 +1,6 @@
 //! `service exec`, `cp`, `stats`, `top` and `attach`.
 
-use super::{DEADLINE, says, shell};
+use super::{DEADLINE, ensure_output, shell};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{Service, serving, settled, summary};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
@@ -17,7 +17,7 @@ fn any_manager_reaches_any_task() -> Result<()> {
         .start()?;
     let (follower, worker) = (cluster.follower()?, cluster.host("w1"));
     let api = follower.api();
-    // No task moves because a busy machine keeps its node silent.
+    // A long heartbeat period keeps tasks from being rescheduled when the test machine is busy.
     follower.cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     let named = json!("{{.Node.Hostname}}-{{.Task.Slot}}");
     let web = Service::named("web")
@@ -43,24 +43,24 @@ fn any_manager_reaches_any_task() -> Result<()> {
             exec(manager, id)
         })?;
     }
-    story.step("cp, top and stats", || look_inside(follower))?;
+    story.step("cp, top and stats", || check_cp_top_and_stats(follower))?;
     story.step("attach", || attach(follower))?;
-    story.step("nothing but tasks, and only from managers", || {
-        guards(follower, worker)
+    story.step("only tasks are reachable, and only from managers", || {
+        check_access_limits(follower, worker)
     })?;
     story.step("a node that is down", || {
         follower.cli_words("swarm update --dispatcher-heartbeat 5s", &[])?;
         worker.kill_all()?;
         let exec = format!("! starling service exec {id} true");
-        eventually("it is said", DEADLINE, || {
-            says(follower, &exec, "node w1 is down")
+        eventually("exec reports that the node is down", DEADLINE, || {
+            ensure_output(follower, &exec, "node w1 is down")
         })
     })?;
     cluster.take_down()
 }
 
 fn exec(manager: &Host, id: &str) -> Result<()> {
-    for (arguments, words) in [
+    for (arguments, expected) in [
         ("web.2 hostname", "w1-2"),
         ("web hostname", "w1-1"),
         (&format!("{id} hostname"), "w1-"),
@@ -80,46 +80,46 @@ fn exec(manager: &Host, id: &str) -> Result<()> {
         ("web.9 true || true", "no task of web.9 is running"),
         ("nosuch true || true", "no such task or service"),
     ] {
-        says(
+        ensure_output(
             manager,
             &format!("starling service exec {arguments}"),
-            words,
+            expected,
         )?;
     }
     shell(
         manager,
         "head -c 3000000 /dev/urandom >sent; starling service exec -i web.1 cat <sent | cmp - sent",
     )?;
-    says(
+    ensure_output(
         manager,
         "starling service exec -i web.1 wc -c <sent",
         "3000000",
     )
 }
 
-fn look_inside(manager: &Host) -> Result<()> {
+fn check_cp_top_and_stats(manager: &Host) -> Result<()> {
     shell(
         manager,
         "mkdir tree; cp sent tree; chmod 751 tree/sent; ln -s sent tree/link; starling service cp tree web.2:/",
     )?;
-    says(
+    ensure_output(
         manager,
         "starling service exec web.2 stat -Lc '%a %s' /tree/link",
         "751 3000000",
     )?;
-    says(
+    ensure_output(
         manager,
         "starling service cp web.2:/tree back; cmp back/sent sent; readlink back/link",
         "sent",
     )?;
-    says(manager, "! starling service cp web.1:/tree other", "/tree")?;
-    says(
+    ensure_output(manager, "! starling service cp web.1:/tree other", "/tree")?;
+    ensure_output(
         manager,
         "! starling service cp sent web:/",
         "web has 2 tasks",
     )?;
-    says(manager, "starling service top web.2", "sleep 1000000")?;
-    says(
+    ensure_output(manager, "starling service top web.2", "sleep 1000000")?;
+    ensure_output(
         manager,
         "starling service top each | grep sleep",
         "each@w1 | ",
@@ -147,20 +147,20 @@ fn attach(manager: &Host) -> Result<()> {
     settled(&api, "parrot", 1, DEADLINE)?;
     // Input that stays open, as a terminal's does.
     let script = "mkfifo keys; exec 3<>keys; echo hello >&3; starling service attach parrot.1 <&3 || echo $?";
-    says(manager, script, "heard hello\n4")
+    ensure_output(manager, script, "heard hello\n4")
 }
 
-fn guards(manager: &Host, worker: &Host) -> Result<()> {
-    says(
+fn check_access_limits(manager: &Host, worker: &Host) -> Result<()> {
+    ensure_output(
         worker,
         "! starling service exec web.1 true",
         "not a swarm manager",
     )?;
-    let asked = worker
+    let response = worker
         .api()
         .send(Method::GET, "/nodes/m1/engine/_ping", None)?;
-    ensure!(asked.status == 503, "{}", asked.text());
-    says(
+    ensure!(response.status == 503, "{}", response.text());
+    ensure_output(
         manager,
         "! starling service exec --privileged web.1 true",
         "--allow-privileged-services",

@@ -1,13 +1,13 @@
 //! The host's devices, cgroups and security modules.
 
-use super::{on_a_host, says, shell};
+use super::{ensure_output, on_a_host, shell};
 use anyhow::Result;
 use cluster_tests::hosts::{Cluster, IMAGE};
 
 #[test]
 fn a_container_cannot_change_the_hosts_null_device() -> Result<()> {
     on_a_host(|host| {
-        // The test's host gets a node of its own, and the input is changed only once it is known to be the container's.
+        // The test host gets its own device node, and stdin is changed only if it is the container's `/dev/null`.
         shell(
             host,
             "mknod -m 666 /run/null c 1 3; mount --bind /run/null /dev/null",
@@ -21,7 +21,7 @@ fn a_container_cannot_change_the_hosts_null_device() -> Result<()> {
         }
         shell(host, "$RUN -d --name box $IMAGE sleep 1000")?;
         assert_eq!(shell(host, &format!("$S exec box {change}"))?, "own");
-        // Whatever the container puts in its node's place, the input is empty and not the host's.
+        // Whatever the container replaces its `/dev/null` with, stdin is empty and is not the host's device.
         for replace in ["true", "mkfifo /dev/null", "ln -s zero /dev/null"] {
             let script = format!(
                 "$S exec box sh -c 'rm -f /dev/null; {replace}'; $S exec box sh -c 'wc -c; stat -Lc %F /dev/stdin'"
@@ -51,14 +51,14 @@ fn without_the_memory_controller_limits_are_discarded_with_a_warning() -> Result
     host.start()?;
     let info = host.api().get("/info")?;
     assert_eq!([&info["MemoryLimit"], &info["SwapLimit"]], [false; 2]);
-    says(host, "$S info", "cgroup_enable=memory")?;
-    says(
+    ensure_output(host, "$S info", "cgroup_enable=memory")?;
+    ensure_output(
         host,
         "$RUN -d --name box -m 64m $IMAGE sleep 1000",
         "--memory: it is discarded",
     )?;
-    says(host, "$S update -m 32m box", "--memory: it is discarded")?;
-    says(host, "$S start -a earlier", "runs")?;
+    ensure_output(host, "$S update -m 32m box", "--memory: it is discarded")?;
+    ensure_output(host, "$S start -a earlier", "runs")?;
     cluster.wait_all_ready()?;
     shell(
         host,
@@ -71,8 +71,8 @@ fn without_the_memory_controller_limits_are_discarded_with_a_warning() -> Result
 fn an_selinux_label_is_ignored_with_a_warning() -> Result<()> {
     on_a_host(|host| {
         let run = format!("$RUN --name box --security-opt label=type:spc_t {IMAGE} true");
-        says(host, &run, "system_u:system_r:spc_t:s0 is ignored")?;
+        ensure_output(host, &run, "system_u:system_r:spc_t:s0 is ignored")?;
         let shown = "$S inspect -f '[{{.ProcessLabel}}] {{.HostConfig.SecurityOpt}}' box";
-        says(host, shown, "[] [label=type:spc_t]")
+        ensure_output(host, shown, "[] [label=type:spc_t]")
     })
 }

@@ -1,17 +1,17 @@
 //! Restarts of the daemon, signals of the service manager, and the removal of the package.
 
-use super::{on_a_host, says, shell, until};
+use super::{ensure_output, on_a_host, shell, wait_for_success};
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::Host;
 
 /// The package's files.
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/package");
-/// Starts a container that leaves the file `out/term` when it is asked to stop, and waits until it listens.
+/// Starts a container that creates `out/term` on SIGTERM, and waits until its signal handler is installed.
 const RUN_SERVER: &str = "mkdir out
     $RUN -d --name server -v $PWD/out:/out $IMAGE sh -c 'trap \"touch /out/term; exit\" TERM; touch /out/up; sleep 1000 & wait'
     until test -e out/up; do sleep 0.05; done";
 
-/// Makes the host look like one with systemd, whose programs are these scripts in `bin`.
+/// Makes the host appear to run systemd, with the given scripts in `bin` as its commands.
 fn mock_systemd(host: &Host, programs: &[(&str, &str)]) -> Result<()> {
     shell(host, "mkdir -p bin /run/systemd/system")?;
     for (name, script) in programs {
@@ -33,17 +33,17 @@ fn a_container_keeps_the_api_socket_over_restarts_of_the_daemon() -> Result<()> 
         )?;
         for end in [Host::stop_daemon, Host::kill_daemon] {
             end(host)?;
-            // Clients fail, and do not wait.
+            // Clients fail instead of hanging.
             shell(host, "! $S ps")?;
             host.start()?;
-            says(
+            ensure_output(
                 host,
                 "$S exec proxy /starling -H unix:///api.sock ps",
                 "proxy",
             )?;
         }
         let second = "! $S daemon -H unix://$PWD/starling.sock --data-root $PWD/other --pidfile $PWD/other.pid";
-        says(host, second, "another process listens there")?;
+        ensure_output(host, second, "another process listens there")?;
         shell(host, "$S rm -f proxy")?;
         host.stop_daemon()?;
         ensure!(!host.dir().join("starling.sock").exists());
@@ -55,8 +55,8 @@ fn a_container_keeps_the_api_socket_over_restarts_of_the_daemon() -> Result<()> 
 fn the_socket_units_do_not_restart_with_the_service() -> Result<()> {
     for unit in ["starling.socket", "starling-docker.socket"] {
         let text = std::fs::read_to_string(format!("{PACKAGE}/{unit}"))?;
-        for tie in ["PartOf=", "BindsTo=", "Requires="] {
-            ensure!(!text.contains(tie), "{unit} has {tie}");
+        for dependency in ["PartOf=", "BindsTo=", "Requires="] {
+            ensure!(!text.contains(dependency), "{unit} has {dependency}");
         }
     }
     Ok(())
@@ -70,7 +70,7 @@ fn sigterm_of_systemd_stops_containers_only_at_a_shutdown() -> Result<()> {
         let state = format!("cat {}/state", host.dir().display());
         mock_systemd(host, &[("systemd-run", scope), ("systemctl", &state)])?;
         host.stop_daemon()?;
-        // Process 1 of a PID namespace of its own, with the daemon as its service.
+        // This script runs as PID 1 of a new PID namespace, with the daemon as its service.
         let init = format!(
             "PATH=$PWD/bin:$PATH; echo running >state
             INVOCATION_ID=1 $S daemon -H $DOCKER_HOST --data-root $PWD/data --exec-root /run/inner --pidfile /run/inner.pid \
@@ -90,12 +90,12 @@ fn sigterm_of_systemd_stops_containers_only_at_a_shutdown() -> Result<()> {
             host,
             "unshare --pid --kill-child --mount-proc sh -e init.sh",
         )?;
-        says(
+        ensure_output(
             host,
             "cat asked",
             "--scope --quiet --collect --unit=starling-supervisor-",
         )?;
-        says(host, "cat inner.log", "it stays in the daemon's unit")
+        ensure_output(host, "cat inner.log", "it stays in the daemon's unit")
     })
 }
 
@@ -103,19 +103,19 @@ fn sigterm_of_systemd_stops_containers_only_at_a_shutdown() -> Result<()> {
 fn removing_the_package_stops_containers() -> Result<()> {
     on_a_host(|host| {
         let systemctl = "[ $1 = stop ] || exit 0; kill $(cat /run/starling.pid); while test -e /run/starling.pid; do sleep 0.05; done";
-        // Without links and settings the script leaves this machine's files alone.
+        // With `readlink` and `sed` mocked, the script does not touch this machine's files.
         mock_systemd(
             host,
             &[("systemctl", systemctl), ("readlink", ""), ("sed", "")],
         )?;
         shell(host, RUN_SERVER)?;
-        let said = shell(
+        let output = shell(
             host,
             &format!("PATH=$PWD/bin:$PATH sh {PACKAGE}/prerm remove"),
         )?;
-        assert_eq!(said, "stopping containers");
+        assert_eq!(output, "stopping containers");
         ensure!(host.container_processes().is_empty());
-        until(
+        wait_for_success(
             host,
             "test -e out/term -a ! -e /run/starling/host-shuts-down",
         )

@@ -1,6 +1,6 @@
 //! Shares that fail or hang, and directories that are not ours.
 
-use super::{on_a_host, says, shell, until};
+use super::{ensure_output, on_a_host, shell, wait_for_success};
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::IMAGE;
 use test_support::DEADLINE;
@@ -37,15 +37,15 @@ fn a_share_that_fails_is_unmounted_and_keeps_its_files() -> Result<()> {
             shell(host, "grep \"$PWD/data/\" /proc/self/mountinfo || true")?,
             ""
         );
-        until(host, "test -z \"$(ls data/trash)\"")?;
-        says(host, "cat share/file", "precious")
+        wait_for_success(host, "test -z \"$(ls data/trash)\"")?;
+        ensure_output(host, "cat share/file", "precious")
     })
 }
 
 #[test]
 fn deletion_stops_at_every_mount() -> Result<()> {
     on_a_host(|host| {
-        // Bind mounts, which have the device number of what is around them. The first is what 0.2.0 may have left.
+        // Bind mounts have the same device number as their parent. The first is one that 0.2.0 may have left behind.
         let script = "mkdir -p share/below left/_data; echo precious >share/below/file
             mount --bind share left/_data; mv left data/trash/
             mkdir data/trash/top; mount --bind share data/trash/top
@@ -53,29 +53,29 @@ fn deletion_stops_at_every_mount() -> Result<()> {
             mount --bind share data/volumes/plain/_data/inner; $S volume rm plain";
         shell(host, script)?;
         for point in ["left/_data", "trash/top", "_data/inner"] {
-            until(host, &format!("grep '{point} is a mount point' daemon.log"))?;
+            wait_for_success(host, &format!("grep '{point} is a mount point' daemon.log"))?;
         }
-        says(host, "cat share/below/file", "precious")?;
-        // A volume with mounts below it goes, and the host keeps the originals although they are peers.
+        ensure_output(host, "cat share/below/file", "precious")?;
+        // A volume with submounts is removed, and the host keeps the original mounts although they are peers.
         let script = "mkdir tree; mount -t tmpfs tree tree; mount --make-shared tree
             mkdir tree/sub; mount -t tmpfs sub tree/sub; echo precious >tree/sub/file
             $S volume create -o type=none -o o=rbind -o device=$PWD/tree tree
             $RUN --rm -v tree:/t $IMAGE test -e /t/sub/file; $S volume rm tree; cat tree/sub/file";
-        says(host, script, "precious")
+        ensure_output(host, script, "precious")
     })
 }
 
 #[test]
-fn starts_that_hang_hold_up_no_other_and_can_be_ended() -> Result<()> {
+fn hanging_starts_block_no_others_and_can_be_killed() -> Result<()> {
     if lacks_fuse() {
         return Ok(());
     }
     on_a_host(|host| {
-        // As many as the supervisor sets up at once, and one that hangs in the daemon.
-        let turns = (2 * std::thread::available_parallelism()?.get()).max(4);
+        // Hang as many starts as the supervisor sets up concurrently, plus one in the daemon.
+        let concurrency = (2 * std::thread::available_parallelism()?.get()).max(4);
         let create = format!(
             "mkdir -p share/dir
-            for n in $(seq {turns}); do $S create --network none --name c$n -v $PWD/share:/s $IMAGE true; done
+            for n in $(seq {concurrency}); do $S create --network none --name c$n -v $PWD/share:/s $IMAGE true; done
             $S volume create -o type=none -o o=bind -o device=$PWD/share/dir shared
             $S create --network none --name c0 -v shared:/s $IMAGE true"
         );
@@ -83,15 +83,15 @@ fn starts_that_hang_hold_up_no_other_and_can_be_ended() -> Result<()> {
         let share = host.dir().join("share");
         let silent = format!("{MOUNT_SHARE} {}; exec sleep 1000", share.display());
         let server = host.run("server", &["sh", "-ec", &silent])?;
-        until(host, "grep \"$PWD/share .* fuse \" /proc/self/mountinfo")?;
+        wait_for_success(host, "grep \"$PWD/share .* fuse \" /proc/self/mountinfo")?;
         let binary = host.binary()?.to_string_lossy();
         let start = |n| host.follow(&format!("start{n}"), &[&*binary, "start", &format!("c{n}")]);
-        let mut starts = (0..=turns).map(start).collect::<Result<Vec<_>>>()?;
-        until(
+        let mut starts = (0..=concurrency).map(start).collect::<Result<Vec<_>>>()?;
+        wait_for_success(
             host,
-            &format!("test $(ls /run/starling/containers/*.json | wc -l) = {turns}"),
+            &format!("test $(ls /run/starling/containers/*.json | wc -l) = {concurrency}"),
         )?;
-        until(
+        wait_for_success(
             host,
             "cat /proc/$(cat /run/starling.pid)/task/*/wchan | grep -a fuse",
         )?;
@@ -106,7 +106,7 @@ fn starts_that_hang_hold_up_no_other_and_can_be_ended() -> Result<()> {
         ensure!(starts.iter().all(|start| start.runs()));
         let end = format!(
             "$S kill c1 & a=$!; $S stop -t 0 c2 & b=$!
-            for n in 0 $(seq 3 {turns}); do $S rm -f c$n & all=\"$all $!\"; done
+            for n in 0 $(seq 3 {concurrency}); do $S rm -f c$n & all=\"$all $!\"; done
             for pid in $a $b $all; do wait $pid; done"
         );
         shell(host, &end)?;
@@ -118,17 +118,17 @@ fn starts_that_hang_hold_up_no_other_and_can_be_ended() -> Result<()> {
             shell(host, "$S ps -a --format {{.Names}} | sort | xargs")?,
             "c1 c2"
         );
-        says(
+        ensure_output(
             host,
             "! $S volume rm shared",
             "try again when its server responds",
         )?;
         server.stop()?;
-        until(host, "$S volume rm shared")
+        wait_for_success(host, "$S volume rm shared")
     })
 }
 
-/// What dockerd leaves of an empty volume, one with options, and a swarm.
+/// Creates the files that dockerd leaves for an empty volume, a volume with options, and a swarm.
 const DOCKER_FILES: &str = "mkdir -p volumes/empty/_data volumes/shared/_data swarm/raft
     touch volumes/metadata.db volumes/shared/opts.json swarm/docker-state.json swarm/raft/wal; echo [] >swarm/state.json";
 
@@ -146,24 +146,24 @@ fn dockers_directories_are_refused_and_left_as_they_are() -> Result<()> {
             "--data-root $PWD/docker --exec-root $PWD/new",
             "--data-root $PWD/new --exec-root $PWD/run",
         );
-        says(host, &format!("{daemon} {data}"), "is Docker's data root")?;
-        says(host, &format!("{daemon} {exec}"), "is Docker's exec root")?;
+        ensure_output(host, &format!("{daemon} {data}"), "is Docker's data root")?;
+        ensure_output(host, &format!("{daemon} {exec}"), "is Docker's exec root")?;
         assert_eq!(list()?, before);
         ensure!(!host.dir().join("new").exists());
 
-        // One that an earlier version has shared with Docker opens, and Docker's part stays.
+        // A data root that an earlier version shared with Docker still opens, and Docker's files are kept.
         shell(host, "$S volume create ours")?;
         host.stop_daemon()?;
         shell(host, &format!("cd data; {DOCKER_FILES}"))?;
         host.start()?;
         assert_eq!(shell(host, "$S volume ls -q")?, "ours");
-        says(host, "$S info", "is Docker's too")?;
-        says(
+        ensure_output(host, "$S info", "is Docker's too")?;
+        ensure_output(
             host,
             "! $RUN --rm -v shared:/s $IMAGE true",
             "Docker volume",
         )?;
-        says(host, "! $S swarm leave --force", "Docker's swarm state")?;
+        ensure_output(host, "! $S swarm leave --force", "Docker's swarm state")?;
         shell(
             host,
             "cd data; ls volumes/empty/_data swarm/raft/wal swarm/state.json",

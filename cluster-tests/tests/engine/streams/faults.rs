@@ -1,7 +1,7 @@
 //! Daemons that die, and clients that stall or vanish.
 
-use super::talk::Talk;
-use super::{ALL, DEADLINE, exec, on_a_host, script, shows};
+use super::talk::Session;
+use super::{ALL, DEADLINE, exec, on_a_host, script, wait_for_field};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Host, eventually};
 use serde_json::json;
@@ -9,29 +9,32 @@ use serde_json::json;
 #[test]
 fn sessions_outlive_the_daemon() -> Result<()> {
     on_a_host(|host| {
-        let remembers = "read a; echo \"<$a>\"; read b; echo \"<$a$b>\"; exit 4";
-        script(host, "run -dit --name tty", remembers)?;
-        script(host, "create -i --name pipe", remembers)?;
+        let echo_script = "read a; echo \"<$a>\"; read b; echo \"<$a$b>\"; exit 4";
+        script(host, "run -dit --name tty", echo_script)?;
+        script(host, "create -i --name pipe", echo_script)?;
         host.docker(&["start", "pipe"])?;
-        let execs = [exec(host, true, remembers)?, exec(host, false, remembers)?];
-        let attach = || -> Result<[Talk; 4]> {
+        let execs = [
+            exec(host, true, echo_script)?,
+            exec(host, false, echo_script)?,
+        ];
+        let attach = || -> Result<[Session; 4]> {
             Ok([
-                Talk::attach(host, "tty", ALL)?,
-                Talk::attach(host, "pipe", ALL)?,
-                Talk::start(host, &execs[0], true)?,
-                Talk::start(host, &execs[1], false)?,
+                Session::attach(host, "tty", ALL)?,
+                Session::attach(host, "pipe", ALL)?,
+                Session::start(host, &execs[0], true)?,
+                Session::start(host, &execs[1], false)?,
             ])
         };
-        let mut talks = attach()?;
-        for talk in &mut talks {
-            talk.say("1\n")?;
-            talk.until("<1>")?;
+        let mut sessions = attach()?;
+        for talk in &mut sessions {
+            talk.write("1\n")?;
+            talk.read_until("<1>")?;
         }
         let ends = exec(host, false, "sleep 777777; exit 6")?;
         let writes = exec(host, false, "sleep 777777; echo meanwhile; cat")?;
         let _clients = [
-            Talk::start(host, &ends, false)?,
-            Talk::start(host, &writes, false)?,
+            Session::start(host, &ends, false)?,
+            Session::start(host, &writes, false)?,
         ];
         let sleepers = eventually("both sleep", DEADLINE, || {
             let mut all = host.container_processes();
@@ -41,28 +44,28 @@ fn sessions_outlive_the_daemon() -> Result<()> {
         })?;
 
         host.kill_daemon()?;
-        for talk in talks {
-            talk.rest()?;
+        for talk in sessions {
+            talk.read_rest()?;
         }
         for sleeper in sleepers {
             sleeper.id.kill()?;
         }
         host.start()?;
 
-        shows(host, &ends, "/ExitCode", json!(6))?;
+        wait_for_field(host, &ends, "/ExitCode", json!(6))?;
         for mut talk in attach()? {
-            talk.say("2\n")?;
-            talk.until("<12>")?;
-            talk.rest()?;
+            talk.write("2\n")?;
+            talk.read_until("<12>")?;
+            talk.read_rest()?;
         }
         for exec in &execs {
-            shows(host, exec, "/ExitCode", json!(4))?;
+            wait_for_field(host, exec, "/ExitCode", json!(4))?;
         }
-        let mut talk = Talk::start(host, &writes, false)?;
-        talk.until("meanwhile")?;
+        let mut talk = Session::start(host, &writes, false)?;
+        talk.read_until("meanwhile")?;
         host.kill_supervisor()?;
-        talk.rest()?;
-        shows(host, &writes, "/ExitCode", json!(255))
+        talk.read_rest()?;
+        wait_for_field(host, &writes, "/ExitCode", json!(255))
     })
 }
 
@@ -75,25 +78,25 @@ fn a_client_that_does_not_read_holds_up_only_its_own_process() -> Result<()> {
             exec(host, false, "seq 1000000")?,
         );
         let (reader, leaver) = (
-            Talk::start(host, &slow, false)?,
-            Talk::start(host, &left, false)?,
+            Session::start(host, &slow, false)?,
+            Session::start(host, &left, false)?,
         );
         script(host, "create -t --name flood", "yes $(seq 200)")?;
-        let mut stalled = Talk::attach(host, "flood", ALL)?;
+        let mut stalled = Session::attach(host, "flood", ALL)?;
         host.docker(&["start", "flood"])?;
-        stalled.until("200")?;
+        stalled.read_until("200")?;
         assert_eq!(script(host, "run --rm", "echo others")?.trim(), "others");
         drop(leaver);
-        shows(host, &left, "/ExitCode", json!(0))?;
+        wait_for_field(host, &left, "/ExitCode", json!(0))?;
         host.docker(&["rm", "-f", "flood"])?;
-        shows(host, &slow, "/Running", json!(true))?;
+        wait_for_field(host, &slow, "/Running", json!(true))?;
         let [output, _] = reader.outputs()?;
         ensure!(output == all, "{} bytes of {}", output.len(), all.len());
         Ok(())
     })
 }
 
-/// Of daemon and supervisor: sockets, pipes and terminals.
+/// Lists the sockets, pipes and terminals that the daemon and the supervisor have open.
 fn descriptors(host: &Host) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for process in [host.daemon().context("no daemon")?, host.supervisor()?.id] {
@@ -115,10 +118,10 @@ fn clients_leave_no_descriptor_behind() -> Result<()> {
         script(host, "create -i --name never", "true")?;
         let before = descriptors(host)?;
         for tty in [true, false].repeat(3) {
-            Talk::start(host, &exec(host, tty, "echo done")?, tty)?.rest()?;
-            drop(Talk::start(host, &exec(host, false, "cat")?, false)?);
-            drop(Talk::attach(host, "box", ALL)?);
-            drop(Talk::attach(host, "never", ALL)?);
+            Session::start(host, &exec(host, tty, "echo done")?, tty)?.read_rest()?;
+            drop(Session::start(host, &exec(host, false, "cat")?, false)?);
+            drop(Session::attach(host, "box", ALL)?);
+            drop(Session::attach(host, "never", ALL)?);
         }
         script(host, "run --rm -t", "true")?;
         host.docker_refuses("exec -t box nothing", &[])?;

@@ -14,10 +14,10 @@ use std::process::{Child, Command, Output, Stdio};
 
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
 
-pub(crate) struct Talk {
+pub(crate) struct Session {
     stream: File,
     /// Bytes that were read but not consumed yet.
-    heard: Vec<u8>,
+    buffer: Vec<u8>,
     client: Option<Child>,
 }
 
@@ -51,9 +51,9 @@ pub(crate) fn piped(host: &Host, line: &str, more: &[&str], input: &[u8]) -> Res
     })
 }
 
-impl Talk {
+impl Session {
     /// Docker's command line on a terminal of 31 rows and 101 columns.
-    pub(crate) fn terminal(host: &Host, line: &str, more: &[&str]) -> Result<Talk> {
+    pub(crate) fn terminal(host: &Host, line: &str, more: &[&str]) -> Result<Session> {
         let size = Winsize {
             ws_row: 31,
             ws_col: 101,
@@ -66,53 +66,53 @@ impl Talk {
             .stdin(pty.slave.try_clone()?)
             .stdout(pty.slave.try_clone()?)
             .stderr(pty.slave);
-        Ok(Talk {
+        Ok(Session {
             stream: pty.master.into(),
-            heard: Vec::new(),
+            buffer: Vec::new(),
             client: Some(command.spawn()?),
         })
     }
 
-    /// With the head of the answer.
+    /// Sends a request, and returns the connection and the response head.
     pub(crate) fn request(
         host: &Host,
         line: &str,
         headers: &str,
         body: &str,
-    ) -> Result<(Talk, String)> {
+    ) -> Result<(Session, String)> {
         let socket = UnixStream::connect(host.dir().join("starling.sock"))?;
-        let mut talk = Talk {
+        let mut talk = Session {
             stream: OwnedFd::from(socket).into(),
-            heard: Vec::new(),
+            buffer: Vec::new(),
             client: None,
         };
         let length = body.len();
-        talk.say(format!(
+        talk.write(format!(
             "{line} HTTP/1.1\r\nHost: d\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
         ))?;
-        let head = talk.until("\r\n\r\n")?;
+        let head = talk.read_until("\r\n\r\n")?;
         Ok((talk, head))
     }
 
-    fn upgraded(host: &Host, path: &str, body: &str) -> Result<Talk> {
-        let (talk, head) = Talk::request(host, &format!("POST {path}"), UPGRADE, body)?;
+    fn upgraded(host: &Host, path: &str, body: &str) -> Result<Session> {
+        let (talk, head) = Session::request(host, &format!("POST {path}"), UPGRADE, body)?;
         ensure!(head.starts_with("HTTP/1.1 101 UPGRADED\r\n"), "{head}");
         Ok(talk)
     }
 
-    pub(crate) fn attach(host: &Host, container: &str, query: &str) -> Result<Talk> {
-        Talk::upgraded(host, &format!("/containers/{container}/attach?{query}"), "")
+    pub(crate) fn attach(host: &Host, container: &str, query: &str) -> Result<Session> {
+        Session::upgraded(host, &format!("/containers/{container}/attach?{query}"), "")
     }
 
-    pub(crate) fn start(host: &Host, exec: &str, tty: bool) -> Result<Talk> {
-        Talk::upgraded(
+    pub(crate) fn start(host: &Host, exec: &str, tty: bool) -> Result<Session> {
+        Session::upgraded(
             host,
             &format!("{exec}/start"),
             &format!("{{\"Tty\":{tty}}}"),
         )
     }
 
-    pub(crate) fn say(&mut self, bytes: impl AsRef<[u8]>) -> Result<()> {
+    pub(crate) fn write(&mut self, bytes: impl AsRef<[u8]>) -> Result<()> {
         Ok(self.stream.write_all(bytes.as_ref())?)
     }
 
@@ -120,63 +120,71 @@ impl Talk {
         Ok(shutdown(self.stream.as_raw_fd(), Shutdown::Write)?)
     }
 
-    fn lately(&self) -> String {
-        self.heard[self.heard.len().saturating_sub(1000)..]
+    fn recent_output(&self) -> String {
+        self.buffer[self.buffer.len().saturating_sub(1000)..]
             .escape_ascii()
             .to_string()
     }
 
     /// Returns whether more data arrived.
-    fn listen(&mut self) -> Result<bool> {
-        let mut asked = [PollFd::new(self.stream.as_fd(), PollFlags::POLLIN)];
+    fn read_more(&mut self) -> Result<bool> {
+        let mut poll_fds = [PollFd::new(self.stream.as_fd(), PollFlags::POLLIN)];
         ensure!(
-            poll(&mut asked, PollTimeout::try_from(DEADLINE)?)? > 0,
-            "silence after: {}",
-            self.lately()
+            poll(&mut poll_fds, PollTimeout::try_from(DEADLINE)?)? > 0,
+            "timed out after: {}",
+            self.recent_output()
         );
         let mut bytes = vec![0; 64 << 10];
         let count = self.stream.read(&mut bytes).unwrap_or(0);
-        self.heard.extend_from_slice(&bytes[..count]);
+        self.buffer.extend_from_slice(&bytes[..count]);
         Ok(count > 0)
     }
 
-    /// Reads up to and including these words.
-    pub(crate) fn until(&mut self, words: &str) -> Result<String> {
+    /// Reads up to and including the given text.
+    pub(crate) fn read_until(&mut self, expected: &str) -> Result<String> {
         loop {
             if let Some(at) = self
-                .heard
-                .windows(words.len())
-                .position(|part| part == words.as_bytes())
+                .buffer
+                .windows(expected.len())
+                .position(|part| part == expected.as_bytes())
             {
-                let said: Vec<u8> = self.heard.drain(..at + words.len()).collect();
-                return Ok(String::from_utf8_lossy(&said).into_owned());
+                let text: Vec<u8> = self.buffer.drain(..at + expected.len()).collect();
+                return Ok(String::from_utf8_lossy(&text).into_owned());
             }
-            ensure!(self.listen()?, "no {words:?} in: {}", self.lately());
+            ensure!(
+                self.read_more()?,
+                "no {expected:?} in: {}",
+                self.recent_output()
+            );
         }
     }
 
-    pub(crate) fn rest(mut self) -> Result<Vec<u8>> {
-        while self.listen()? {}
-        Ok(self.heard)
+    pub(crate) fn read_rest(mut self) -> Result<Vec<u8>> {
+        while self.read_more()? {}
+        Ok(self.buffer)
     }
 
-    /// Standard output and error out of the frames that are still to come.
+    /// Reads the remaining frames and returns stdout and stderr.
     pub(crate) fn outputs(self) -> Result<[String; 2]> {
-        let (all, mut outputs) = (self.rest()?, [String::new(), String::new()]);
+        let (all, mut outputs) = (self.read_rest()?, [String::new(), String::new()]);
         let mut rest = all.as_slice();
         while let [stream @ (1 | 2), 0, 0, 0, a, b, c, d, more @ ..] = rest {
             let (bytes, more) = more.split_at(u32::from_be_bytes([*a, *b, *c, *d]) as usize);
             outputs[usize::from(stream - 1)] += std::str::from_utf8(bytes)?;
             rest = more;
         }
-        ensure!(rest.is_empty(), "no frame: {}", rest.escape_ascii());
+        ensure!(
+            rest.is_empty(),
+            "not a valid frame: {}",
+            rest.escape_ascii()
+        );
         Ok(outputs)
     }
 
     pub(crate) fn exit_code(mut self) -> Result<Option<i32>> {
-        let client = self.client.as_mut().context("no command line")?;
-        let status = eventually("the command line ends", DEADLINE, || {
-            client.try_wait()?.context("it runs")
+        let client = self.client.as_mut().context("no client process")?;
+        let status = eventually("the client exits", DEADLINE, || {
+            client.try_wait()?.context("still running")
         })?;
         Ok(status.code())
     }
