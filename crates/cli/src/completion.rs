@@ -26,10 +26,10 @@ const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
     after_help = "Examples:\n  source <(starling completion bash)\n  starling completion fish > ~/.config/fish/completions/starling.fish"
 )]
 pub struct CompletionArgs {
-    /// The shell
+    /// Shell to generate the completion script for
     #[arg(value_name = "SHELL", value_parser = PossibleValuesParser::new(SHELLS))]
     pub shell: String,
-    /// Accepted for Docker compatibility; only zsh and fish show descriptions
+    /// Accepted for Docker compatibility and ignored
     #[arg(long, hide = true)]
     pub no_descriptions: bool,
 }

@@ -171,7 +171,7 @@ pub enum TopCommand {
         #[command(subcommand)]
         command: context::ContextCommand,
     },
-    /// Manage the engine
+    /// Manage the daemon
     System {
         /// The subcommand
         #[command(subcommand)]

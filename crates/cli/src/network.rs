@@ -70,7 +70,7 @@ pub struct ListArgs {
 /// Flags of `network inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The networks
+    /// Network names or IDs
     #[arg(required = true, value_name = "NETWORK")]
     pub networks: Vec<String>,
     /// Also show the services and hosts on the network

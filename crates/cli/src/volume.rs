@@ -47,7 +47,7 @@ pub enum VolumeCommand {
     Rm(RmArgs),
     /// Remove unused local volumes
     Prune(PruneArgs),
-    /// Release volume claims, so that their tasks can start on another host without the data
+    /// Release volume claims; tasks may then start on another host with an empty volume
     #[command(
         after_help = "Run this on a manager. The volume stays on its host, where 'volume rm' can then remove it.\n\nExample:\n  starling volume release data"
     )]
@@ -91,7 +91,7 @@ pub struct ListArgs {
 /// Flags of `volume inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The volumes
+    /// Volume names
     #[arg(required = true, value_name = "VOLUME")]
     pub names: Vec<String>,
     #[command(flatten)]
@@ -101,7 +101,7 @@ pub struct InspectArgs {
 /// Flags of `volume rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// The volumes
+    /// Volume names
     #[arg(required = true, value_name = "VOLUME")]
     pub names: Vec<String>,
     /// Do not fail if the volume does not exist
@@ -112,7 +112,7 @@ pub struct RmArgs {
 /// Flags of `volume release`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ReleaseArgs {
-    /// The volumes
+    /// Volume names
     #[arg(required = true, value_name = "VOLUME")]
     pub names: Vec<String>,
 }

@@ -45,7 +45,7 @@ pub enum ContextCommand {
     Ls(Format),
     /// Set the current context
     Use {
-        /// The context
+        /// Context name
         #[arg(value_name = "CONTEXT")]
         name: String,
     },
@@ -53,7 +53,7 @@ pub enum ContextCommand {
     Show,
     /// Display detailed information on one or more contexts
     Inspect {
-        /// The contexts (default: the current context)
+        /// Context names (default: the current context)
         #[arg(value_name = "CONTEXT")]
         names: Vec<String>,
         /// The output format
@@ -63,7 +63,7 @@ pub enum ContextCommand {
     /// Remove one or more contexts
     #[command(visible_alias = "remove")]
     Rm {
-        /// The contexts
+        /// Context names
         #[arg(required = true, value_name = "CONTEXT")]
         names: Vec<String>,
         /// Force the removal of a context in use

@@ -33,7 +33,7 @@ pub struct CreateArgs {
     /// Restrict external access to the network
     #[arg(long)]
     pub internal: bool,
-    /// Enable IPv4 address assignment [default: true]
+    /// Enable IPv4 address assignment (default true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ipv4: Option<bool>,
     /// Enable IPv6 address assignment
@@ -62,7 +62,7 @@ pub struct CreateArgs {
 /// Flags of `network rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// The networks
+    /// Network names or IDs
     #[arg(required = true, value_name = "NETWORK")]
     pub names: Vec<String>,
     /// Do not fail if the network does not exist

@@ -9,9 +9,9 @@ use commands::session::{Session, object};
 /// Flags of `network connect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ConnectArgs {
-    /// The network
+    /// Network name or ID
     pub network: String,
-    /// The container
+    /// Container name or ID
     pub container: String,
     /// Add a network-scoped alias for the container
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -44,9 +44,9 @@ pub struct ConnectArgs {
 /// Flags of `network disconnect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct DisconnectArgs {
-    /// The network
+    /// Network name or ID
     pub network: String,
-    /// The container
+    /// Container name or ID
     pub container: String,
     /// Force the disconnect, even if the network or container no longer exists
     #[arg(short, long)]

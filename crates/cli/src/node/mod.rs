@@ -76,7 +76,7 @@ pub struct ListArgs {
 /// Flags of `node inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The nodes; 'self' is the current node
+    /// Node names or IDs; 'self' is the current node
     #[arg(required = true, value_name = "self|NODE")]
     pub nodes: Vec<String>,
     /// Print the information in a human friendly format
@@ -89,7 +89,7 @@ pub struct InspectArgs {
 /// Flags of `node ps`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PsArgs {
-    /// The nodes (default: the current node)
+    /// Node names or IDs (default: the current node)
     #[arg(value_name = "NODE", default_value = "self")]
     pub nodes: Vec<String>,
     #[command(flatten)]
@@ -99,7 +99,7 @@ pub struct PsArgs {
 /// Flags of `node update`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct UpdateArgs {
-    /// The node
+    /// Node name or ID
     #[arg(value_name = "NODE")]
     pub node: String,
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
@@ -121,13 +121,13 @@ pub struct UpdateArgs {
 /// Flags of `node drain`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct DrainArgs {
-    /// The nodes
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
     /// Wait until no task is running on the nodes
     #[arg(long)]
     pub wait: bool,
-    /// Maximum number of tasks moved simultaneously per node, 0 for all (default 0)
+    /// Maximum number of tasks moved simultaneously per drained node, across all services, 0 for all (default 0)
     #[arg(long, value_name = "N", value_parser = commands::parse::unsigned)]
     pub parallelism: Option<u64>,
     /// Whether a task stops before or after its replacement starts (default stop-first)
@@ -143,7 +143,7 @@ pub struct DrainArgs {
 /// Flags of `node activate`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ActivateArgs {
-    /// The nodes
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
 }
@@ -151,7 +151,7 @@ pub struct ActivateArgs {
 /// Flags of `node rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// The nodes
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
     /// Force the removal of a node that is not down
@@ -162,7 +162,7 @@ pub struct RmArgs {
 /// Flags of `node promote` and `node demote`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RoleArgs {
-    /// The nodes
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
 }

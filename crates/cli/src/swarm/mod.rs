@@ -137,11 +137,11 @@ pub struct SpecFlags {
     /// Validity period for node certificates (default 2160h)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub cert_expiry: Option<i64>,
-    /// Dispatcher heartbeat period; a node is down after three periods of silence (default 5s, which means down after
-    /// 2s)
+    /// Dispatcher heartbeat period; a silent node is down after three periods, except that 5s gives a 2s timeout
+    /// (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub dispatcher_heartbeat: Option<i64>,
-    /// Certificate signing endpoints (protocol=cfssl,url=...); not implemented yet
+    /// Not supported
     #[arg(long, value_name = "CA", value_parser = external_ca)]
     pub external_ca: Vec<ExternalCa>,
     /// Accepted for Docker compatibility and ignored: only the newest Raft snapshot is retained
@@ -222,10 +222,10 @@ pub struct InitArgs {
         hide_default_value = true
     )]
     pub default_addr_pool_mask_length: u32,
-    /// Enable manager autolocking, which requires a key to start a stopped manager; not implemented yet
+    /// Not supported
     #[arg(long)]
     pub autolock: bool,
-    /// Force create a new cluster from this manager's state, after losing the quorum
+    /// Recover from the loss of quorum: keep the swarm's state and make this node the only manager
     #[arg(long)]
     pub force_new_cluster: bool,
     #[command(flatten)]
@@ -287,7 +287,7 @@ pub struct JoinTokenArgs {
 /// Flags of `swarm update`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct UpdateArgs {
-    /// Enable manager autolocking, which requires a key to start a stopped manager; not implemented yet
+    /// Not supported
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub autolock: Option<bool>,
     #[command(flatten)]

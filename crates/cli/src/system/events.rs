@@ -25,7 +25,7 @@ pub struct EventsArgs {
     /// Show entries before a timestamp or relative time
     #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
     pub until: Option<String>,
-    /// Resume after this event index, as shown by '--format json'; no event is lost or repeated
+    /// Resume after this event index (Starling.Index in '--format json'); no event is lost or repeated
     #[arg(long, value_name = "N", conflicts_with = "since")]
     pub since_index: Option<u64>,
     /// Format the output: 'json', or a Go TEMPLATE such as '{{.Type}} {{.Action}}'

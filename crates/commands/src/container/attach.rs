@@ -13,7 +13,7 @@ use client::{Client, Error, Hijacked, Result};
 /// Flags of `attach`.
 #[derive(Debug, Clone, Args)]
 pub struct AttachArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
     #[command(flatten)]

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 /// Flags of `diff`.
 #[derive(Debug, Clone, Args)]
 pub struct DiffArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
 }
@@ -20,7 +20,7 @@ pub struct DiffArgs {
 /// Flags of `export`.
 #[derive(Debug, Clone, Args)]
 pub struct ExportArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// Write to a file instead of STDOUT
@@ -31,7 +31,7 @@ pub struct ExportArgs {
 /// Flags of `commit`.
 #[derive(Debug, Clone, Args)]
 pub struct CommitArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// The name of the new image

@@ -17,7 +17,7 @@ const CONCURRENCY: usize = 50;
 /// One or more containers.
 #[derive(Debug, Clone, Args)]
 pub struct Containers {
-    /// The containers
+    /// Container names or IDs
     #[arg(required = true, value_name = "CONTAINER")]
     names: Vec<String>,
 }
@@ -64,7 +64,7 @@ pub struct RmArgs {
 /// Flags of `rename`.
 #[derive(Debug, Clone, Args)]
 pub struct RenameArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// The new name

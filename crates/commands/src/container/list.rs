@@ -44,7 +44,7 @@ const SIZE_DIGITS: usize = 3;
 /// Flags of `container ls`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListArgs {
-    /// Show all containers (default shows just running)
+    /// Also show stopped containers
     #[arg(short, long)]
     pub all: bool,
     /// Filter by id=, name=, label=, status=, ancestor=, is-task= ...

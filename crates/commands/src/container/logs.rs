@@ -11,7 +11,7 @@ use http::Method;
 /// Flags of `logs`.
 #[derive(Debug, Clone, Args)]
 pub struct LogsArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// Follow log output until the container exits

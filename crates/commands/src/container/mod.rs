@@ -107,7 +107,7 @@ pub enum Verb {
 /// Flags of `container inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The containers
+    /// Container names or IDs
     #[arg(required = true, value_name = "CONTAINER")]
     pub containers: Vec<String>,
     /// Display total file sizes

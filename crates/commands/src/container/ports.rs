@@ -10,7 +10,7 @@ use client::{Error, Result};
 /// Flags of `port`.
 #[derive(Debug, Clone, Args)]
 pub struct PortArgs {
-    /// The container
+    /// Container name or ID
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// Show only this container port

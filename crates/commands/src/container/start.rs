@@ -42,7 +42,7 @@ pub struct RunArgs {
 /// Flags of `start`.
 #[derive(Debug, Clone, Args)]
 pub struct StartArgs {
-    /// The containers
+    /// Container names or IDs
     #[arg(required = true, value_name = "CONTAINER")]
     containers: Vec<String>,
     /// Attach STDOUT/STDERR, forward signals, and exit with the container's exit code

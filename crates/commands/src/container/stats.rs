@@ -39,10 +39,10 @@ const LAYOUT: Layout = Layout {
 /// Flags of `stats`.
 #[derive(Debug, Clone, Args)]
 pub struct StatsArgs {
-    /// The containers (default: all running containers)
+    /// Container names or IDs (default: all running containers)
     #[arg(value_name = "CONTAINER")]
     containers: Vec<String>,
-    /// Show all containers (default shows just running)
+    /// Also show stopped containers
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

@@ -24,7 +24,7 @@ pub enum ManifestCommand {
     Push(PushArgs),
     /// Delete one or more manifest lists from local storage
     Rm {
-        /// The manifest lists
+        /// Manifest list names
         #[arg(required = true, value_name = "LIST")]
         lists: Vec<String>,
     },
@@ -48,7 +48,7 @@ pub struct CreateArgs {
 /// Flags of `manifest annotate`.
 #[derive(Debug, Clone, Args)]
 pub struct AnnotateArgs {
-    /// The manifest list
+    /// Manifest list name
     list: String,
     /// An image in the list
     #[arg(value_name = "MANIFEST")]
@@ -88,7 +88,7 @@ pub struct InspectArgs {
 /// Flags of `manifest push`.
 #[derive(Debug, Clone, Args)]
 pub struct PushArgs {
-    /// The manifest list
+    /// Manifest list name
     list: String,
     /// Remove the local manifest list after the push
     #[arg(short, long)]

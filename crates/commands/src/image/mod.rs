@@ -82,7 +82,7 @@ pub struct ListArgs {
 /// Flags of `image inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The images
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     pub images: Vec<String>,
     #[command(flatten)]
@@ -92,7 +92,7 @@ pub struct InspectArgs {
 /// Flags of `image rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// The images
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     pub images: Vec<String>,
     /// Force the removal of an image that has several tags
@@ -106,7 +106,7 @@ pub struct RmArgs {
 /// Flags of `image tag`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TagArgs {
-    /// The image
+    /// Image name or ID
     #[arg(value_name = "SOURCE[:TAG]")]
     pub source: String,
     /// The new tag
@@ -134,7 +134,7 @@ pub struct LoadArgs {
 /// Flags of `image save`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct SaveArgs {
-    /// The images
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     pub images: Vec<String>,
     /// Write to a file instead of STDOUT
@@ -174,7 +174,7 @@ pub struct ImportArgs {
     after_help = "Examples:\n  starling image pull nginx:1.27\n  starling image pull registry.local:5000/team/app@sha256:..."
 )]
 pub struct PullArgs {
-    /// The image
+    /// Image name or ID
     #[arg(value_name = "NAME[:TAG|@DIGEST]")]
     pub image: String,
     /// Download all tags of the repository
@@ -191,7 +191,7 @@ pub struct PullArgs {
 /// Flags of `image history`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct HistoryArgs {
-    /// The image
+    /// Image name or ID
     #[arg(value_name = "IMAGE")]
     pub image: String,
     /// Print sizes and dates in human readable format

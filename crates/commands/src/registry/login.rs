@@ -19,7 +19,7 @@ const MAX_PASSWORD_BYTES: u64 = 1 << 20;
     after_help = "Examples:\n  starling login -u ann registry.example.com\n  starling login -u ann --password-stdin registry.example.com < password.txt"
 )]
 pub struct LoginArgs {
-    /// The registry (default: Docker Hub)
+    /// Registry address (default: Docker Hub)
     #[arg(value_name = "SERVER")]
     pub server: Option<String>,
     /// Username
@@ -41,7 +41,7 @@ pub struct LoginArgs {
 /// Flags of `logout`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct LogoutArgs {
-    /// The registry (default: Docker Hub)
+    /// Registry address (default: Docker Hub)
     #[arg(value_name = "SERVER")]
     pub server: Option<String>,
 }

@@ -43,7 +43,7 @@ pub(super) struct UpdateFlags {
     /// Action on update failure (default pause)
     #[arg(long, value_name = "ACTION", value_parser = ["pause", "continue", "rollback"])]
     pub update_failure_action: Option<String>,
-    /// Failure rate tolerated during an update, from 0 to 1 (default 0)
+    /// Fraction of tasks that may fail during an update, from 0 to 1 (default 0)
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub update_max_failure_ratio: Option<f32>,
     /// Update order (default stop-first)
@@ -61,7 +61,7 @@ pub(super) struct UpdateFlags {
     /// Action on rollback failure (default pause)
     #[arg(long, value_name = "ACTION", value_parser = ["pause", "continue"])]
     pub rollback_failure_action: Option<String>,
-    /// Failure rate tolerated during a rollback, from 0 to 1 (default 0)
+    /// Fraction of tasks that may fail during a rollback, from 0 to 1 (default 0)
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub rollback_max_failure_ratio: Option<f32>,
     /// Rollback order (default stop-first)

@@ -86,7 +86,7 @@ pub struct ListArgs {
 /// Flags of `service ps`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PsArgs {
-    /// The services
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
     #[command(flatten)]
@@ -96,7 +96,7 @@ pub struct PsArgs {
 /// Flags of `service inspect`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectArgs {
-    /// The services
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
     /// Print the information in a human friendly format
@@ -120,7 +120,7 @@ pub struct ScaleArgs {
 /// Flags of `service rm`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RmArgs {
-    /// The services
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
 }

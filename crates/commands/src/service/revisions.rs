@@ -19,7 +19,7 @@ use notation::units::human_duration;
     after_help = "Examples:\n  starling service rollback web           to the spec before the last update\n  starling service rollback --to 3 web    to revision 3, see 'service history'"
 )]
 pub struct RollbackArgs {
-    /// The service
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     pub service: String,
     /// Roll back to this revision (default: the spec before the last update)
@@ -38,7 +38,7 @@ pub struct RollbackArgs {
 /// Flags of `service history`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct HistoryArgs {
-    /// The service
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     pub service: String,
     /// Do not truncate output

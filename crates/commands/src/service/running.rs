@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
     after_help = "Examples:\n  starling service restart web                 every task, as an update does\n  starling service restart --task 9x2m4c7k1q   only this one"
 )]
 pub struct RestartArgs {
-    /// The services
+    /// Service names or IDs
     #[arg(value_name = "SERVICE", required_unless_present = "task")]
     pub services: Vec<String>,
     /// Restart only these tasks, by ID
@@ -35,7 +35,7 @@ pub struct RestartArgs {
 /// Flags of `service stop` and `service start`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RunArgs {
-    /// The services
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub struct RunArgs {
 /// Flags of `service rebalance`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RebalanceArgs {
-    /// The services (default: all)
+    /// Service names or IDs (default: all)
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
     /// Only show which tasks would move

@@ -20,7 +20,7 @@ use client::{DRY_RUN, Error, Result};
     after_help = "Examples:\n  starling service update -f web         restart every task, one after the other\n  starling service update --image nginx:1.28 web\n  starling service update --update-order start-first -f web\n  starling service update --env-add LEVEL=debug --env-rm OLD web\n  starling service update --image nginx:1.28 --dry-run web"
 )]
 pub struct UpdateArgs {
-    /// The service
+    /// Service name or ID
     #[arg(value_name = "SERVICE")]
     pub service: String,
     /// Force the update and replace every task, even if nothing has changed

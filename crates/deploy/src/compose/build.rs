@@ -31,7 +31,7 @@ pub(super) struct BuildArgs {
     /// Only the default builder exists
     #[arg(long = "builder", hide = true, value_parser = ["default"])]
     _builder: Option<String>,
-    /// Attestations are not supported
+    /// Not supported
     #[arg(long = "provenance", alias = "sbom", hide = true, value_parser = ["false"])]
     _attestation: Option<String>,
     /// Not supported

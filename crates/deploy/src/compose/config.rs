@@ -61,7 +61,7 @@ pub(crate) struct Config {
     /// Print an override file that pins images to their digests
     #[arg(long, group = "what", conflicts_with_all = UNFINISHED)]
     lock_image_digests: bool,
-    /// Do not check the model for consistency
+    /// Do not check for conflicting keys, undefined references and dependency cycles
     #[arg(long)]
     no_consistency: bool,
     /// Do not resolve relative paths

@@ -55,7 +55,7 @@ pub(super) struct PullArgs {
     /// Ignore images that can be built
     #[arg(long)]
     ignore_buildable: bool,
-    /// Pull what can be pulled, and ignore failures
+    /// Continue if a pull fails
     #[arg(long)]
     ignore_pull_failures: bool,
     /// Override pull_policy
@@ -67,7 +67,7 @@ pub(super) struct PullArgs {
 pub(super) struct PushArgs {
     #[command(flatten)]
     transfer: Transfer,
-    /// Push what can be pushed, and ignore failures
+    /// Continue if a push fails
     #[arg(long)]
     ignore_push_failures: bool,
 }

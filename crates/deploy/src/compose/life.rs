@@ -33,7 +33,7 @@ pub(super) struct StopArgs {
 pub(super) struct RestartArgs {
     #[command(flatten)]
     stop: StopArgs,
-    /// Do not restart services that depend on these with restart: true
+    /// Do not restart dependent services, even if their depends_on has 'restart: true'
     #[arg(long)]
     no_deps: bool,
 }
@@ -52,10 +52,10 @@ pub(super) struct KillArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct WaitArgs {
-    /// The services
+    /// Service names
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
-    /// Take the project down afterwards
+    /// Run 'compose down' after the containers stop
     #[arg(long)]
     down_project: bool,
 }

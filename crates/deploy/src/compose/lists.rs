@@ -56,7 +56,7 @@ pub(super) struct PsArgs {
     /// Filter by state
     #[arg(long, value_parser = ["created", "running", "paused", "restarting", "removing", "exited", "dead"])]
     status: Vec<String>,
-    /// Filter by status=
+    /// Filter by status=STATE, the same as --status
     #[arg(long, value_name = "NAME=VALUE")]
     filter: Vec<String>,
     /// Only display service names

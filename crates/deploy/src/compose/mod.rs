@@ -90,7 +90,7 @@ enum ComposeCommand {
     Build(build::BuildArgs),
     /// Pull service images
     Pull(images::PullArgs),
-    /// Push the service images that are built
+    /// Push the images of services that have a build section
     Push(images::PushArgs),
     /// Create containers without starting them
     Create(up::CreateArgs),
@@ -146,7 +146,7 @@ enum ComposeCommand {
 
 #[derive(Debug, Clone, Default, Args)]
 struct Services {
-    /// The services (default: all)
+    /// Service names (default: all)
     #[arg(value_name = "SERVICE")]
     names: Vec<String>,
 }

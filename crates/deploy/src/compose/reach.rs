@@ -77,7 +77,7 @@ pub(super) struct ExecArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct AttachArgs {
-    /// The service
+    /// Service name
     service: String,
     #[command(flatten)]
     which: Which,
@@ -104,7 +104,7 @@ pub(super) struct CopyArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct PortArgs {
-    /// The service
+    /// Service name
     service: String,
     /// The port in the container
     private_port: u16,
@@ -119,7 +119,7 @@ pub(super) struct PortArgs {
 pub(super) struct StatsArgs {
     #[command(flatten)]
     services: Services,
-    /// Show all containers (default shows just running)
+    /// Also show stopped containers
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

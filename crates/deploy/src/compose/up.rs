@@ -16,7 +16,7 @@ use compose::containers::{Templates, UpOptions, plan, templates};
 pub(super) struct CreateArgs {
     #[command(flatten)]
     services: Services,
-    /// Only show what would change, and why
+    /// Show what would change and why, without changing anything; the same as --dry-run
     #[arg(long)]
     plan: bool,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub(super) struct CreateArgs {
     /// Remove containers of services not defined in the Compose file
     #[arg(long)]
     remove_orphans: bool,
-    /// Take over the containers created from another directory with the same name
+    /// Take over the containers of a project with the same name in another directory
     #[arg(long)]
     adopt: bool,
     /// Scale SERVICE to N containers, overriding the Compose file
@@ -70,7 +70,7 @@ pub(super) struct UpArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct ScaleArgs {
-    /// The services, each with its number of containers
+    /// Service name and number of containers, e.g. web=3
     #[arg(required = true, value_name = "SERVICE=N", value_parser = scale)]
     scale: Vec<(String, u64)>,
     /// Do not start dependencies

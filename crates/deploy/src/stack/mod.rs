@@ -36,7 +36,7 @@ pub enum StackCommand {
     },
     /// List the tasks of a stack
     Ps {
-        /// The stack
+        /// Stack name
         stack: String,
         /// The filters and output format
         #[command(flatten)]
@@ -44,7 +44,7 @@ pub enum StackCommand {
     },
     /// List the services of a stack
     Services {
-        /// The stack
+        /// Stack name
         stack: String,
         /// The filters and output format
         #[command(flatten)]
@@ -53,19 +53,19 @@ pub enum StackCommand {
     /// Remove one or more stacks, but keep their volumes
     #[command(visible_aliases = ["remove", "down"])]
     Rm {
-        /// The stacks
+        /// Stack names
         #[arg(required = true, value_name = "STACK")]
         stacks: Vec<String>,
         /// Exit immediately (default); with --detach=false, wait until the tasks have stopped
         #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
         detach: Option<bool>,
     },
-    /// Print the final config file, after merging and interpolation
+    /// Print the final Compose file, after merging and interpolation
     Config {
         /// The Compose files
         #[command(flatten)]
         files: FileFlags,
-        /// Skip interpolation and print only the merged config
+        /// Skip interpolation and print only the merged Compose file
         #[arg(long)]
         skip_interpolation: bool,
     },
@@ -91,14 +91,14 @@ pub struct FileFlags {
     after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop"
 )]
 pub struct DeployArgs {
-    /// The stack
+    /// Stack name
     stack: String,
     #[command(flatten)]
     files: FileFlags,
     /// Exit immediately (default); with --detach=false, wait for the services to converge
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
     detach: Option<bool>,
-    /// Prune services that are no longer referenced
+    /// Remove services that are no longer in the Compose file
     #[arg(long)]
     prune: bool,
     /// Suppress progress output

@@ -24,10 +24,10 @@ pub(crate) struct ChangeableFlags {
     /// Limit the CPU CFS quota
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_quota: Option<i64>,
-    /// Limit the CPU real-time period
+    /// Not supported
     #[arg(long, value_name = "MICROSECONDS", hide = true)]
     cpu_rt_period: Option<i64>,
-    /// Limit the CPU real-time runtime
+    /// Not supported
     #[arg(long, value_name = "MICROSECONDS", hide = true)]
     cpu_rt_runtime: Option<i64>,
     /// CPUs in which to allow execution, e.g. 0-3 or 0,2
@@ -67,7 +67,7 @@ pub(super) struct LimitFlags {
     /// Parent cgroup for the container
     #[arg(long, value_name = "GROUP")]
     cgroup_parent: Option<String>,
-    /// Block IO relative weight for a device
+    /// Not supported
     #[arg(long, value_name = "DEVICE:N", value_parser = weight)]
     blkio_weight_device: Vec<WeightDevice>,
     /// Limit read rate (bytes per second) from a device, e.g. /dev/sda:10m

@@ -51,7 +51,7 @@ pub(super) struct Options {
     /// Logging driver options, e.g. max-size=10m
     #[arg(long, value_name = "OPTION", value_parser = lists::key_value)]
     log_opt: Vec<(String, String)>,
-    /// Runtime to use, for daemons that have several
+    /// Container runtime; only starling (alias runc) is supported
     #[arg(long, value_name = "NAME", hide = true)]
     runtime: Option<String>,
     #[command(flatten)]

@@ -21,8 +21,8 @@ pub(super) struct NetworkFlags {
     /// Expose a port in addition to those of the image
     #[arg(long, value_name = "PORT", value_parser = expose)]
     expose: Vec<Published>,
-    /// Connect to a network: its name, host, none or container:NAME; or name=NETWORK with alias=, ip=, ip6=,
-    /// mac-address=, link-local-ip=, driver-opt=, gw-priority=
+    /// Connect to a network: NETWORK, host, none or container:NAME. The long form is name=NETWORK[,KEY=VALUE...], with
+    /// the keys alias, ip, ip6, mac-address, link-local-ip, driver-opt and gw-priority
     #[arg(long, value_name = "NETWORK", alias = "net", value_parser = endpoint)]
     network: Vec<(String, EndpointSettings)>,
     /// Add an alias on the first network

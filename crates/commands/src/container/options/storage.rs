@@ -15,7 +15,7 @@ pub(super) struct StorageFlags {
     /// Mount volumes from another container; append :ro for read only
     #[arg(long, value_name = "CONTAINER")]
     volumes_from: Vec<String>,
-    /// Volume driver for the volumes created for the container
+    /// Driver for the container's new volumes; only local is supported
     #[arg(long, value_name = "DRIVER")]
     volume_driver: Option<String>,
     /// Mount a tmpfs directory, e.g. /tmp:size=64m
@@ -24,7 +24,7 @@ pub(super) struct StorageFlags {
     /// Size of /dev/shm (default 64m)
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     shm_size: Option<i64>,
-    /// Storage driver options
+    /// Not supported
     #[arg(long, value_name = "OPTION", hide = true, value_parser = lists::key_value)]
     storage_opt: Vec<(String, String)>,
 }
