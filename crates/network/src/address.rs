@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listen_address_that_is_not_all_is_advertised() {
+    fn a_specific_listen_address_is_advertised() {
         check_advertise("a=10.0.0.1 b=10.0.0.2", "10.0.0.2", "", "10.0.0.2:2377");
         check_advertise("a=10.0.0.1 b=10.0.0.2", "b:5", "", "10.0.0.2:5");
     }

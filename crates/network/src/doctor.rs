@@ -11,7 +11,7 @@ use crate::kernel::{KernelError, Link, Links, Namespace};
 use crate::plane::PlaneError;
 use crate::secure::QUESTION;
 use futures_util::future::join_all;
-use lab::Lab;
+use lab::ProbeNetwork;
 use model::doctor::{Examination, Reached, Tunnels};
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -46,7 +46,7 @@ pub(crate) async fn try_tunnels(
 ) -> Result<Tunnels, PlaneError> {
     let links = Links::open(host).await?;
     let uplink = uplink(&links, own).await?;
-    let lab = Lab::open(&links, &uplink, own, examination).await?;
+    let lab = ProbeNetwork::open(&links, &uplink, own, examination).await?;
     let talk = talk::open(&lab).await?;
     let heard = match start.elapsed() > LATE {
         true => Vec::new(),
@@ -61,7 +61,7 @@ pub(crate) async fn try_tunnels(
 }
 
 /// Sends probes to the encrypted tunnel port of `hosts`, and returns which of them probed this host.
-pub(crate) async fn ask_encrypted(
+pub(crate) async fn probe_encrypted(
     host: &Namespace,
     own: IpAddr,
     port: u16,

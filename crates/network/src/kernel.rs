@@ -18,7 +18,7 @@ pub(crate) mod sysctl;
 mod tcp;
 pub(crate) mod wireguard;
 
-pub(crate) use address::Owned;
+pub(crate) use address::AssignedAddress;
 pub(crate) use changes::{Changed, Changes};
 pub(crate) use device::{Veth, Vxlan, delete_now};
 pub(crate) use layer2::LAYER2_GROUP;
@@ -53,11 +53,11 @@ impl KernelError {
 }
 
 /// Adds the attempted operation to an error.
-pub(crate) trait Tried<T> {
+pub(crate) trait KernelContext<T> {
     fn tried(self, what: impl FnOnce() -> String) -> Result<T, KernelError>;
 }
 
-impl<T, E: Cause> Tried<T> for Result<T, E> {
+impl<T, E: Cause> KernelContext<T> for Result<T, E> {
     fn tried(self, what: impl FnOnce() -> String) -> Result<T, KernelError> {
         self.map_err(|error| KernelError {
             tried: what(),

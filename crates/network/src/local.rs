@@ -93,13 +93,13 @@ struct Shared {
     links: Links,
     upstreams: Upstreams,
     /// Changed only while `state` is locked. It can be read without waiting for the kernel.
-    shown: Mutex<Shown>,
+    shown: Mutex<Snapshot>,
     state: tokio::sync::Mutex<State>,
     events: broadcast::Sender<NetworkEvent>,
 }
 
 #[derive(Default)]
-struct Shown {
+struct Snapshot {
     /// By network ID.
     networks: BTreeMap<String, Arc<Network>>,
     /// By container ID.
@@ -133,7 +133,7 @@ struct Sandbox {
     namespace: Namespace,
     resolver: Option<names::Resolver>,
     /// The resources held for `place.bindings`.
-    held: Vec<ports::Held>,
+    held: Vec<ports::BoundPort>,
     /// The error from adopting this sandbox from an earlier daemon, if any.
     fault: Option<String>,
 }
@@ -154,7 +154,7 @@ impl LocalNetworks {
         self.0.events.subscribe()
     }
 
-    fn shown(&self) -> MutexGuard<'_, Shown> {
+    fn shown(&self) -> MutexGuard<'_, Snapshot> {
         self.0.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

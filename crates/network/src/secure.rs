@@ -14,7 +14,7 @@ pub(crate) use driver::Peers;
 pub(crate) use key::address_of;
 
 use crate::kernel::wireguard::{self, Peer};
-use crate::kernel::{KernelError, Kind, Link, Links, Namespace, Tried, sysctl};
+use crate::kernel::{KernelContext, KernelError, Kind, Link, Links, Namespace, sysctl};
 use crate::plane::{LEAST_OF_TUNNELS, PlaneError};
 use driver::Driver;
 use ipnet::IpNet;
@@ -42,7 +42,7 @@ pub(crate) struct Secure {
     /// `None` if this host cannot have encrypted tunnels.
     key: Option<Key>,
     /// Whether the kernel has WireGuard. Known after the first attempt.
-    kernel_can: OnceLock<bool>,
+    kernel_has_wireguard: OnceLock<bool>,
     running: Mutex<Option<Running>>,
     /// The senders of [`QUESTION`] probes.
     questions: broadcast::Sender<IpAddr>,
@@ -50,22 +50,22 @@ pub(crate) struct Secure {
 
 struct Running {
     port: u16,
-    by: By,
+    by: Implementation,
 }
 
 /// The WireGuard implementation in use.
-enum By {
+enum Implementation {
     /// The kernel's, with these peers and this device index.
     Kernel(Peers, u32),
-    Us(Driving),
+    Us(DriverHandle),
 }
 
-struct Driving {
+struct DriverHandle {
     peers: watch::Sender<Peers>,
     driver: JoinHandle<()>,
 }
 
-impl Drop for Driving {
+impl Drop for DriverHandle {
     fn drop(&mut self) {
         self.driver.abort();
     }
@@ -76,12 +76,12 @@ impl Secure {
     pub(crate) async fn open(dir: &Path, links: &Links) -> Result<Secure, KernelError> {
         let mut secure = Secure {
             key: None,
-            kernel_can: OnceLock::new(),
+            kernel_has_wireguard: OnceLock::new(),
             running: Mutex::default(),
             questions: broadcast::Sender::new(QUESTIONS),
         };
         let has = |path| Path::new(path).exists();
-        if has(IPV6) && (has(TUN) || secure.kernel_can(links).await.unwrap_or(false)) {
+        if has(IPV6) && (has(TUN) || secure.kernel_has_wireguard(links).await.unwrap_or(false)) {
             let key = Key::in_directory(dir);
             let key = key.tried(|| "generate a key for encrypted networks".to_owned())?;
             secure.key = Some(key);
@@ -102,8 +102,8 @@ impl Secure {
         let running = self.running.lock().await;
         let Running { port, by } = running.as_ref()?;
         let questions = match by {
-            By::Us(_) => self.questions.subscribe(),
-            By::Kernel(..) => {
+            Implementation::Us(_) => self.questions.subscribe(),
+            Implementation::Kernel(..) => {
                 let heard = broadcast::Sender::new(QUESTIONS);
                 let questions = heard.subscribe();
                 let listening = listening::listen(host, *port, heard);
@@ -128,9 +128,9 @@ impl Secure {
         let mut running = self.running.lock().await;
         match self.device_of_kernel(links).await? {
             Some(device) => {
-                let now = By::Kernel(peers.clone(), device.index);
+                let now = Implementation::Kernel(peers.clone(), device.index);
                 let goes_on = running.as_ref().is_some_and(|running| {
-                    let By::Kernel(known, index) = &running.by else {
+                    let Implementation::Kernel(known, index) = &running.by else {
                         return false;
                     };
                     (running.port, known, *index) == (port, &peers, device.index)
@@ -159,7 +159,7 @@ impl Secure {
         let inside =
             IpNet::new(address, key::PREFIX_LENGTH).map_err(|_| PlaneError::NoEncryption)?;
         let owned = links.addresses().await?;
-        let has_it = |owned: &crate::kernel::Owned| {
+        let has_it = |owned: &crate::kernel::AssignedAddress| {
             owned.device == device.index && owned.address.addr() == address
         };
         if !device.up || !owned.iter().any(has_it) {
@@ -172,14 +172,14 @@ impl Secure {
 
     /// The kernel's WireGuard device, if the kernel supports it.
     async fn device_of_kernel(&self, links: &Links) -> Result<Option<Link>, KernelError> {
-        if self.kernel_can.get() == Some(&false) {
+        if self.kernel_has_wireguard.get() == Some(&false) {
             return Ok(None);
         }
         let there = links.some([NAME.to_owned()]).await?.remove(NAME);
         if let Some(device) = there.as_ref().filter(|d| d.kind == Kind::WireGuard) {
             return Ok(Some(device.clone()));
         }
-        if !self.kernel_can(links).await? {
+        if !self.kernel_has_wireguard(links).await? {
             return Ok(None);
         }
         // The previous daemon ran on a kernel without WireGuard.
@@ -191,9 +191,9 @@ impl Secure {
     }
 
     /// Whether the kernel has WireGuard, tested by creating and removing a device.
-    async fn kernel_can(&self, links: &Links) -> Result<bool, KernelError> {
+    async fn kernel_has_wireguard(&self, links: &Links) -> Result<bool, KernelError> {
         const TRIAL: &str = "starling-try";
-        if let Some(can) = self.kernel_can.get() {
+        if let Some(can) = self.kernel_has_wireguard.get() {
             return Ok(*can);
         }
         // A daemon that was killed may have left it.
@@ -202,13 +202,13 @@ impl Secure {
         for device in links.some([TRIAL.to_owned()]).await?.values() {
             links.delete(device).await?;
         }
-        Ok(*self.kernel_can.get_or_init(|| can))
+        Ok(*self.kernel_has_wireguard.get_or_init(|| can))
     }
 
     /// Forces the userspace implementation, as on a kernel without WireGuard.
     #[cfg(test)]
     pub(crate) fn force_userspace(&self) {
-        self.kernel_can
+        self.kernel_has_wireguard
             .set(false)
             .expect("called before the first tunnel is set up");
     }
@@ -226,7 +226,7 @@ impl Secure {
         let there = links.some([NAME.to_owned()]).await?;
         if let Some(Running {
             port: now,
-            by: By::Us(driving),
+            by: Implementation::Us(driving),
         }) = running
             && *now == port
             && !driving.driver.is_finished()
@@ -241,7 +241,7 @@ impl Secure {
         }
         // The device and the port can only be open once.
         if let Some(Running {
-            by: By::Us(mut old),
+            by: Implementation::Us(mut old),
             ..
         }) = running.take()
         {
@@ -267,7 +267,7 @@ impl Secure {
             self.questions.clone(),
         );
         let driver = driver.tried(|| format!("use the device {NAME}"))?;
-        let by = By::Us(Driving {
+        let by = Implementation::Us(DriverHandle {
             peers: sender,
             driver: tokio::spawn(driver.run()),
         });

@@ -59,7 +59,7 @@ fn question(text: &str) -> Vec<u8> {
         "TXT" => 16,
         "SRV" => SRV,
         "HTTPS" => 65,
-        kind => panic!("{kind} has no number here"),
+        kind => panic!("unknown record type {kind}"),
     };
     let datagram: Option<u16> = words.next().map(|word| word.parse().unwrap());
     let mut message = vec![
@@ -89,7 +89,7 @@ fn question(text: &str) -> Vec<u8> {
 
 /// Formats a reply to [`question`]: its code, `TC` if it is truncated, and its records in order.
 fn text(reply: &[u8]) -> String {
-    assert_eq!(reply[..2], [0xab, 0xcd], "the question's number");
+    assert_eq!(reply[..2], [0xab, 0xcd], "the query ID");
     assert_eq!(reply[2] & 0x80, 0x80, "a reply");
     let codes = [
         "NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED",
@@ -122,7 +122,7 @@ fn text(reply: &[u8]) -> String {
     assert_eq!(
         left.len(),
         usize::from(reply[11]) * 11,
-        "options and no more"
+        "only the OPT record remains"
     );
     records.sort();
     words.extend(records);
@@ -141,7 +141,7 @@ fn name(mut wire: &[u8]) -> (String, &[u8]) {
     }
 }
 
-fn answered(message: &[u8], zone: &Zone, transport: Transport) -> String {
+fn response(message: &[u8], zone: &Zone, transport: Transport) -> String {
     match answer(message, zone, transport, 7) {
         Answer::Reply(reply) => text(&reply),
         Answer::Upstream(_) => "upstream".to_owned(),
@@ -149,9 +149,9 @@ fn answered(message: &[u8], zone: &Zone, transport: Transport) -> String {
     }
 }
 
-fn check(asked: &str, expected: &str) {
-    let answered = answered(&question(asked), &zone(ZONE), Transport::Udp);
-    assert_eq!(answered, expected, "{asked}");
+fn check(query: &str, expected: &str) {
+    let response = response(&question(query), &zone(ZONE), Transport::Udp);
+    assert_eq!(response, expected, "{query}");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn queries_for_a_known_name_are_never_forwarded() {
 }
 
 #[test]
-fn names_are_known_with_their_network_and_the_first_one_counts() {
+fn names_resolve_by_network_suffix_or_on_the_first_network() {
     let of = |network: &str, text: &str| {
         let mut names = Names::clone(&zone(text).0[0]);
         names.network = network.to_owned();
@@ -185,15 +185,15 @@ fn names_are_known_with_their_network_and_the_first_one_counts() {
         of("front", "web 10.0.1.2"),
         of("back", "web 10.0.2.2"),
     ]);
-    for (asked, expected) in [
+    for (query, expected) in [
         ("web A", "NOERROR 10.0.1.2"),
         ("web.front A", "NOERROR 10.0.1.2"),
         ("WEB.Back A", "NOERROR 10.0.2.2"),
         ("webfront A", "upstream"),
         ("web.front.back A", "upstream"),
     ] {
-        let answered = answered(&question(asked), &zone, Transport::Udp);
-        assert_eq!(answered, expected, "{asked}");
+        let response = response(&question(query), &zone, Transport::Udp);
+        assert_eq!(response, expected, "{query}");
     }
 }
 
@@ -216,7 +216,7 @@ fn other_names_go_upstream() {
 }
 
 #[test]
-fn addresses_have_names() {
+fn reverse_lookups_are_answered() {
     let v6 = "5.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa";
     check("5.1.0.10.in-addr.arpa PTR", "NOERROR web.1.x7.front");
     check("5.1.0.10.IN-ADDR.ARPA PTR", "NOERROR web.1.x7.front");
@@ -235,8 +235,8 @@ fn invalid_queries_are_dropped_or_rejected() {
     let check = |at: usize, byte: u8, expected: &str| {
         let mut message = good.clone();
         message[at] = byte;
-        let answered = answered(&message, &zone(ZONE), Transport::Udp);
-        assert_eq!(answered, expected, "{byte} at {at}");
+        let response = response(&message, &zone(ZONE), Transport::Udp);
+        assert_eq!(response, expected, "{byte} at {at}");
     };
     check(2, 0x81, "nothing");
     check(2, 0x29, "NOTIMP");
@@ -253,12 +253,12 @@ fn invalid_queries_are_dropped_or_rejected() {
 
 #[test]
 fn long_answers_are_truncated() {
-    let check = |known: usize, asked: &str, transport, expected: usize| {
+    let check = |known: usize, query: &str, transport, expected: usize| {
         let addresses = (0..known).map(|it| format!(" 10.0.{}.{}", it / 250, it % 250));
         let zone = zone(&format!("many{}", addresses.collect::<String>()));
-        let answered = answered(&question(asked), &zone, transport);
-        assert_eq!(answered.matches("10.0.").count(), expected, "{asked}");
-        assert_eq!(answered.contains(" TC "), expected < known, "{asked}");
+        let response = response(&question(query), &zone, transport);
+        assert_eq!(response.matches("10.0.").count(), expected, "{query}");
+        assert_eq!(response.contains(" TC "), expected < known, "{query}");
     };
     // 22 bytes of header and question, 16 for each record, 11 for options.
     check(30, "many A", Transport::Udp, 30);
@@ -271,7 +271,7 @@ fn long_answers_are_truncated() {
 }
 
 #[test]
-fn each_address_is_the_first_at_times() {
+fn addresses_are_shuffled_evenly() {
     let (zone, question) = (zone(ZONE), question("tasks.web A"));
     let mut first = [0; 3];
     for seed in 0..3000_u64 {
@@ -290,7 +290,7 @@ fn each_address_is_the_first_at_times() {
 }
 
 #[test]
-fn servers_of_the_host() {
+fn nameservers_are_parsed_from_resolv_conf() {
     let check = |text: &str, expected: &[&str]| {
         let servers: Vec<_> = parse(text).iter().map(ToString::to_string).collect();
         assert_eq!(servers, expected, "{text}");

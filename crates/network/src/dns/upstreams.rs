@@ -80,7 +80,7 @@ impl Upstreams {
     }
 
     /// Sends the queries from another network namespace.
-    pub(crate) fn asked_from(self, namespace: Namespace) -> Upstreams {
+    pub(crate) fn in_namespace(self, namespace: Namespace) -> Upstreams {
         Upstreams {
             from: Some(namespace),
             ..self

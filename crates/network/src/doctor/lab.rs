@@ -16,7 +16,7 @@ const DEVICE: &str = "doctor";
 const AT_ONCE: usize = 32;
 
 /// This host's end of the probe network.
-pub(super) struct Lab {
+pub(super) struct ProbeNetwork {
     pub(super) namespace: Namespace,
     pub(super) own: Ipv4Addr,
     /// The addresses of all hosts, including this one, by host index.
@@ -26,13 +26,13 @@ pub(super) struct Lab {
     links: Links,
 }
 
-impl Lab {
+impl ProbeNetwork {
     pub(super) async fn open(
         host: &Links,
         uplink: &Link,
         own: IpAddr,
         examination: &Examination,
-    ) -> Result<Lab, PlaneError> {
+    ) -> Result<ProbeNetwork, PlaneError> {
         let namespace = Namespace::unnamed().await?;
         let addresses = (0..examination.hosts.len()).map(address);
         let addresses: Vec<Ipv4Addr> = addresses.collect();
@@ -47,7 +47,8 @@ impl Lab {
             mtu,
         };
         let own_mac = mac(address).ok_or(PlaneError::NoTunnelAddress)?;
-        host.make_vxlan_apart(&vxlan, own_mac, &namespace).await?;
+        host.make_isolated_vxlan(&vxlan, own_mac, &namespace)
+            .await?;
         let links = Links::open(&namespace).await?;
         let device = links.named(DEVICE).await?;
         let subnet = IpNet::new(address.into(), PREFIX_LENGTH);
@@ -62,7 +63,7 @@ impl Lab {
             let each = some.iter().map(|other| know(&links, &device, *other));
             try_join_all(each).await?;
         }
-        Ok(Lab {
+        Ok(ProbeNetwork {
             namespace,
             own: address,
             addresses,

@@ -1,8 +1,8 @@
 //! The probes that hosts exchange through the tunnels: repeated datagrams of each kind, and one TCP connection.
 
 use super::PERIOD;
-use super::lab::Lab;
-use crate::kernel::{KernelError, Tried};
+use super::lab::ProbeNetwork;
+use crate::kernel::{KernelContext, KernelError};
 use futures_util::future::join_all;
 use model::doctor::Heard;
 use std::io;
@@ -30,7 +30,7 @@ const SUMMED: u8 = 2;
 const LARGE: u8 = 3;
 
 /// The sockets on the probe network.
-pub(super) struct Talk {
+pub(super) struct ProbeSockets {
     own: Ipv4Addr,
     addresses: Vec<Ipv4Addr>,
     /// Receives all datagrams, and sends those with a checksum.
@@ -42,7 +42,7 @@ pub(super) struct Talk {
     large: Vec<u8>,
 }
 
-pub(super) async fn open(lab: &Lab) -> Result<Talk, KernelError> {
+pub(super) async fn open(lab: &ProbeNetwork) -> Result<ProbeSockets, KernelError> {
     let (own, count) = (lab.own, lab.addresses.len());
     let open = move || {
         let summed = UdpSocket::bind((own, PORT))?;
@@ -61,11 +61,11 @@ pub(super) async fn open(lab: &Lab) -> Result<Talk, KernelError> {
         Ok::<_, io::Error>((summed, plain, listener, clients))
     };
     let opened = lab.namespace.run(open).await?;
-    let here = || -> io::Result<Talk> {
+    let here = || -> io::Result<ProbeSockets> {
         let (summed, plain, listener, clients) = opened?;
         let mut large = vec![0; (lab.mtu as usize).saturating_sub(HEADERS).max(1)];
         large[0] = LARGE;
-        Ok(Talk {
+        Ok(ProbeSockets {
             own,
             addresses: lab.addresses.clone(),
             summed: tokio::net::UdpSocket::from_std(summed)?,
@@ -90,14 +90,14 @@ fn set(socket: &UdpSocket, level: i32, option: i32, value: libc::c_int) -> io::R
 }
 
 /// The probes received so far, by host index.
-struct Notes {
+struct ReceivedProbes {
     heard: Mutex<Vec<Heard>>,
     addresses: Vec<Ipv4Addr>,
     /// Which hosts are known to be reachable.
     there: watch::Sender<Vec<bool>>,
 }
 
-impl Notes {
+impl ReceivedProbes {
     fn note(&self, from: IpAddr, what: impl FnOnce(&mut Heard)) {
         let mut addresses = self.addresses.iter();
         let Some(index) = addresses.position(|address| IpAddr::from(*address) == from) else {
@@ -112,16 +112,16 @@ impl Notes {
     }
 }
 
-impl Talk {
+impl ProbeSockets {
     /// Sends and receives probes until `end`, and returns what arrived from each host.
     pub(super) async fn run(self, end: Instant) -> Vec<Heard> {
         let count = self.addresses.len();
-        let notes = Notes {
+        let probes = ReceivedProbes {
             heard: Mutex::new(vec![Heard::default(); count]),
             addresses: self.addresses.clone(),
             there: watch::Sender::new(vec![false; count]),
         };
-        let Talk {
+        let ProbeSockets {
             own,
             addresses,
             summed,
@@ -141,23 +141,23 @@ impl Talk {
             .count();
         // Each host starts with its successor, so that they do not all send to the same host at the same time.
         others.rotate_left(here);
-        let say = say(&others, &summed, &plain, &large);
+        let send_probes = send_probes(&others, &summed, &plain, &large);
         let clients = clients.into_iter().enumerate();
         let clients = clients.filter_map(|(index, client)| {
             let (_, to) = others.iter().find(|(other, _)| *other == index)?;
-            Some(call(client, *to, index, notes.there.subscribe()))
+            Some(call(client, *to, index, probes.there.subscribe()))
         });
         let all = async {
             tokio::join!(
-                say,
-                hear(&summed, &notes),
-                answer(&listener, &notes),
+                send_probes,
+                receive_probes(&summed, &probes),
+                answer(&listener, &probes),
                 join_all(clients)
             )
         };
         // Run for the full time: this host cannot know when the others have received enough.
         let _ = timeout_at(end, all).await;
-        notes
+        probes
             .heard
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner)
@@ -165,7 +165,7 @@ impl Talk {
 }
 
 /// Sends datagrams of each kind to all other hosts.
-async fn say(
+async fn send_probes(
     others: &[(usize, SocketAddr)],
     summed: &tokio::net::UdpSocket,
     plain: &tokio::net::UdpSocket,
@@ -184,7 +184,7 @@ async fn say(
     }
 }
 
-async fn hear(socket: &tokio::net::UdpSocket, notes: &Notes) {
+async fn receive_probes(socket: &tokio::net::UdpSocket, probes: &ReceivedProbes) {
     let mut packet = [0; 1];
     loop {
         // Only the first byte of a large datagram matters.
@@ -192,7 +192,7 @@ async fn hear(socket: &tokio::net::UdpSocket, notes: &Notes) {
             sleep(PAUSE).await;
             continue;
         };
-        notes.note(from.ip(), |heard| match packet[0] {
+        probes.note(from.ip(), |heard| match packet[0] {
             SMALL => heard.small = true,
             SUMMED => heard.summed = true,
             LARGE => heard.large = true,
@@ -202,7 +202,7 @@ async fn hear(socket: &tokio::net::UdpSocket, notes: &Notes) {
 }
 
 /// Accepts connections and reads each to its end.
-async fn answer(listener: &tokio::net::TcpListener, notes: &Notes) {
+async fn answer(listener: &tokio::net::TcpListener, probes: &ReceivedProbes) {
     let mut open = tokio::task::JoinSet::new();
     loop {
         tokio::select! {
@@ -219,7 +219,7 @@ async fn answer(listener: &tokio::net::TcpListener, notes: &Notes) {
             }
             Some(ended) = open.join_next() => {
                 if let Ok(Some(from)) = ended {
-                    notes.note(from, |heard| heard.stream = true);
+                    probes.note(from, |heard| heard.stream = true);
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Addresses of devices, and routes.
 
-use super::{KernelError, Link, Links, Tried};
+use super::{KernelContext, KernelError, Link, Links};
 use futures_util::TryStreamExt;
 use ipnet::IpNet;
 use netlink_packet_route::AddressFamily;
@@ -17,7 +17,7 @@ const LOCAL_TABLE: u8 = 255;
 
 /// An address assigned to a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Owned {
+pub(crate) struct AssignedAddress {
     pub(crate) device: u32,
     /// The address, with its prefix length.
     pub(crate) address: IpNet,
@@ -25,7 +25,7 @@ pub(crate) struct Owned {
 
 impl Links {
     /// All addresses of all devices.
-    pub(crate) async fn addresses(&self) -> Result<Vec<Owned>, KernelError> {
+    pub(crate) async fn addresses(&self) -> Result<Vec<AssignedAddress>, KernelError> {
         let all: Result<Vec<AddressMessage>, _> =
             self.handle.address().get().execute().try_collect().await;
         let all = all.tried(|| "list the addresses of this host".to_owned())?;
@@ -34,7 +34,7 @@ impl Links {
 
     /// Adds an address to a device.
     pub(crate) async fn add_address(&self, link: &Link, address: IpNet) -> Result<(), KernelError> {
-        self.note_made();
+        self.count_change();
         let request = self.handle.address();
         let mut request = request.add(link.index, address.addr(), address.prefix_len());
         // Addresses are allocated uniquely. Duplicate address detection would only make them unusable for a second.
@@ -93,7 +93,7 @@ impl Links {
 
     /// Adds a host route to an address on a device.
     pub(crate) async fn add_host_route(&self, link: &Link, to: IpAddr) -> Result<(), KernelError> {
-        self.note_made();
+        self.count_change();
         let request = self.handle.route().add(host_route(link, to));
         let done = request.replace().execute().await;
         done.tried(|| format!("add a route to {to} on {}", link.name))
@@ -191,7 +191,7 @@ fn host_route_target(message: &RouteMessage, device: u32) -> Option<IpAddr> {
     (is_single && !by_kernel).then_some(to)
 }
 
-fn owned(message: &AddressMessage) -> Option<Owned> {
+fn owned(message: &AddressMessage) -> Option<AssignedAddress> {
     let find = |local: bool| {
         message
             .attributes
@@ -204,7 +204,7 @@ fn owned(message: &AddressMessage) -> Option<Owned> {
     };
     // On a point-to-point link `Address` is the other end.
     let address: IpAddr = find(true).or_else(|| find(false))?;
-    Some(Owned {
+    Some(AssignedAddress {
         device: message.header.index,
         address: IpNet::new(address, message.header.prefix_len).ok()?,
     })

@@ -1,6 +1,6 @@
 //! A VXLAN device in a different namespace from its underlay.
 
-use super::{KernelError, Links, Mac, Namespace, Tried, Vxlan};
+use super::{KernelContext, KernelError, Links, Mac, Namespace, Vxlan};
 use netlink_packet_route::link::VxlanDf;
 use rtnetlink::LinkVxlan;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd as _;
 impl Links {
     /// Creates a VXLAN device in `inside` whose underlay traffic uses this namespace and the same port as all networks.
     /// The device is destroyed with `inside`. Its packets are never fragmented: those too large for the path are lost.
-    pub(crate) async fn make_vxlan_apart(
+    pub(crate) async fn make_isolated_vxlan(
         &self,
         vxlan: &Vxlan<'_>,
         mac: Mac,

@@ -1,7 +1,7 @@
 //! Watches a namespace for changes to devices, addresses, neighbours and nftables.
 
 use super::namespace::THREAD;
-use super::{KernelError, Namespace, Tried};
+use super::{KernelContext, KernelError, Namespace};
 use crate::netlink::{HEADER, find, u16_at, u32_at};
 use crate::plane::VETH_PREFIX;
 use nix::errno::Errno;
@@ -104,13 +104,13 @@ impl Changes {
             is_loss(kind, data)
         };
         let changed = tokio::select! {
-            changed = heard(&self.routes, routes) => changed.map(|is_whole| {
+            changed = read_until_relevant(&self.routes, routes) => changed.map(|is_whole| {
                 match is_whole && !entries.load(Ordering::Relaxed) {
                     true => Changed::Devices,
                     false => Changed::Entries,
                 }
             }),
-            changed = heard(&self.filters, filters) => changed.map(|_| Changed::Filter),
+            changed = read_until_relevant(&self.filters, filters) => changed.map(|_| Changed::Filter),
         };
         changed.tried(|| "receive network changes".to_owned())
     }
@@ -165,7 +165,10 @@ fn ignore_additions(socket: &OwnedFd) -> Result<(), Errno> {
 }
 
 /// Reads notifications until a relevant one arrives. Returns false if some were lost.
-async fn heard(socket: &AsyncFd<OwnedFd>, counts: impl Fn(u16, &[u8]) -> bool) -> io::Result<bool> {
+async fn read_until_relevant(
+    socket: &AsyncFd<OwnedFd>,
+    counts: impl Fn(u16, &[u8]) -> bool,
+) -> io::Result<bool> {
     let mut buffer = vec![0; LONGEST];
     let mut news = false;
     loop {

@@ -1,6 +1,6 @@
 //! Creates, changes and removes devices.
 
-use super::{KernelError, LAYER2_GROUP, Link, Links, Mac, Namespace, Tried, sysctl};
+use super::{KernelContext, KernelError, LAYER2_GROUP, Link, Links, Mac, Namespace, sysctl};
 use crate::netlink::{Attributes, Socket, message};
 use netlink_packet_route::link::{
     AfSpecInet6, AfSpecUnspec, BridgePortState, In6AddrGenMode, InfoData, InfoVeth, LinkAttribute,

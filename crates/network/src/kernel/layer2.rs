@@ -11,7 +11,7 @@ impl Links {
     /// Ignores IPv6 router advertisements on this device.
     pub(crate) async fn ignore_routers(&self, link: &Link) -> Result<(), KernelError> {
         let setting = format!("ipv6/conf/{}/accept_ra", link.name);
-        let set = move || sysctl::set_if_there(&setting, "0");
+        let set = move || sysctl::set_if_exists(&setting, "0");
         self.namespace.run(set).await?
     }
 
@@ -19,7 +19,7 @@ impl Links {
     pub(crate) async fn make_layer2(&self, link: &Link) -> Result<(), KernelError> {
         const NEVER_ANSWER: &str = "8";
         let setting = format!("ipv4/conf/{}/arp_ignore", link.name);
-        let set = move || sysctl::set_if_there(&setting, NEVER_ANSWER);
+        let set = move || sysctl::set_if_exists(&setting, NEVER_ANSWER);
         self.namespace.run(set).await??;
         let change = LinkUnspec::new_with_index(link.index).link_group(LAYER2_GROUP);
         self.change(change, || format!("set the group of {}", link.name))

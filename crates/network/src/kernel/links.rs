@@ -1,6 +1,6 @@
 //! An rtnetlink connection to one network namespace.
 
-use super::{KernelError, Mac, Namespace, Tried};
+use super::{KernelContext, KernelError, Mac, Namespace};
 use futures_util::TryStreamExt;
 use netlink_packet_route::link::{
     InfoBridge, InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoVxlan, LinkAttribute,
@@ -95,7 +95,7 @@ impl Links {
 
     /// The handle for requests that create or change devices.
     pub(super) fn changing(&self) -> rtnetlink::LinkHandle {
-        self.note_made();
+        self.count_change();
         self.removing()
     }
 
@@ -105,7 +105,7 @@ impl Links {
         self.handle.link()
     }
 
-    pub(super) fn note_made(&self) {
+    pub(super) fn count_change(&self) {
         self.made.fetch_add(1, Ordering::AcqRel);
     }
 

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoints_address_follows_from_its_ip_addresses() {
+    fn a_mac_address_is_derived_from_the_ip_addresses() {
         let check = |addresses: &[&str], mac: &str| {
             let addresses: Vec<IpAddr> = addresses.iter().map(|a| a.parse().unwrap()).collect();
             assert_eq!(Mac::of_endpoint(&addresses).unwrap().to_string(), mac);

@@ -1,6 +1,6 @@
 //! Network namespaces that outlive the process that created them.
 
-use super::{KernelError, Tried};
+use super::{KernelContext, KernelError};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};

@@ -1,6 +1,6 @@
 //! Neighbour entries (IP address to MAC address) and forwarding entries (MAC address to port or host).
 
-use super::{KernelError, Links, Mac, Tried};
+use super::{KernelContext, KernelError, Links, Mac};
 use futures_util::TryStreamExt;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::neighbour::{
@@ -50,7 +50,7 @@ impl Links {
 
     /// Adds a neighbour entry, replacing any other for the same address.
     pub(crate) async fn put_neighbour(&self, new: Neighbour) -> Result<(), KernelError> {
-        self.note_made();
+        self.count_change();
         let request = self.handle.neighbours().add(new.device, new.address);
         let request = request.link_layer_address(&new.mac.0).replace();
         let done = request.execute().await;
@@ -71,7 +71,7 @@ impl Links {
 
     /// Adds a forwarding entry, replacing any other for the same MAC address.
     pub(crate) async fn put_forwarding(&self, new: Forwarding) -> Result<(), KernelError> {
-        self.note_made();
+        self.count_change();
         let request = self.handle.neighbours().add_bridge(new.device, &new.mac.0);
         let request = match new.host {
             Some(host) => request.flags(NeighbourFlags::Own).destination(host),

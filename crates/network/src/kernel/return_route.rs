@@ -1,6 +1,6 @@
 //! Return routes: replies to a client of a published port go through the host that the client connected to.
 
-use super::{KernelError, Link, Links, Mac, Tried};
+use super::{KernelContext, KernelError, Link, Links, Mac};
 use futures_util::TryStreamExt;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};

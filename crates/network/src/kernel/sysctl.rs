@@ -1,6 +1,6 @@
 //! Settings under `/proc/sys/net`, which belong to the network namespace of the thread that writes them.
 
-use super::{KernelError, Tried};
+use super::{KernelContext, KernelError};
 use std::fs;
 
 const DIR: &str = "/proc/sys/net";
@@ -15,7 +15,7 @@ pub(crate) fn set(name: &str, value: &str) -> Result<(), KernelError> {
 }
 
 /// Like [`set`], but does nothing if the kernel lacks the setting.
-pub(crate) fn set_if_there(name: &str, value: &str) -> Result<(), KernelError> {
+pub(crate) fn set_if_exists(name: &str, value: &str) -> Result<(), KernelError> {
     match set(name, value) {
         Err(error) if error.is(libc::ENOENT) => Ok(()),
         done => done,
@@ -23,7 +23,7 @@ pub(crate) fn set_if_there(name: &str, value: &str) -> Result<(), KernelError> {
 }
 
 /// Raises a setting to `least`, if it exists. Some settings exist only in the host's initial namespace.
-pub(crate) fn raise_if_there(name: &str, least: u32) -> Result<(), KernelError> {
+pub(crate) fn raise_if_exists(name: &str, least: u32) -> Result<(), KernelError> {
     let now = fs::read_to_string(format!("{DIR}/{name}"));
     let now: Option<u32> = now.ok().and_then(|now| now.trim().parse().ok());
     match now {
@@ -44,9 +44,9 @@ pub(crate) fn answer_with_marks() -> Result<(), KernelError> {
     set("ipv4/tcp_fwmark_accept", "1")?;
     // A client may use one port for connections through several hosts. Kernels before 6.6 look up a packet's socket
     // before they translate the port of the second connection, and do not repeat the lookup.
-    set_if_there("ipv4/tcp_early_demux", "0")?;
+    set_if_exists("ipv4/tcp_early_demux", "0")?;
     // For resets, which belong to no connection.
-    set_if_there("ipv6/fwmark_reflect", "1")
+    set_if_exists("ipv6/fwmark_reflect", "1")
 }
 
 /// Enables IPv6 forwarding while still accepting router advertisements, which the kernel would otherwise ignore on a
@@ -62,16 +62,16 @@ pub(crate) fn forward_v6() -> Result<(), KernelError> {
         for device in devices.flatten() {
             let setting = format!("ipv6/conf/{}/accept_ra", device.file_name().display());
             if now(&setting).is_ok_and(|now| now.trim() == ACCEPT_RA) {
-                set_if_there(&setting, ACCEPT_RA_WHEN_FORWARDING)?;
+                set_if_exists(&setting, ACCEPT_RA_WHEN_FORWARDING)?;
             }
         }
     }
-    set_if_there(FORWARDING, "1")
+    set_if_exists(FORWARDING, "1")
 }
 
 /// Enables IPv6 on a device, even if it is disabled by default.
 pub(crate) fn allow_v6(device: &str) -> Result<(), KernelError> {
-    set_if_there(&format!("ipv6/conf/{device}/disable_ipv6"), "0")
+    set_if_exists(&format!("ipv6/conf/{device}/disable_ipv6"), "0")
 }
 
 /// Whether this host has IPv6 at all.

@@ -1,6 +1,6 @@
 //! Queries the state of TCP sockets in a network namespace through `sock_diag`.
 
-use super::{KernelError, Namespace, Tried};
+use super::{KernelContext, KernelError, Namespace};
 use crate::netlink::{ALL, Attributes, Socket, find, message, u32_at};
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ impl Tcp {
         let mut busy = false;
         let note = |socket: &[u8]| {
             let incoming = port(socket).is_some_and(|port| ports.contains(&port));
-            busy |= incoming && is_at_work(socket);
+            busy |= incoming && is_busy_socket(socket);
         };
         let open = ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT;
         self.ask(open, WANT_INFO, note).tried(tried)?;
@@ -109,7 +109,7 @@ fn port(socket: &[u8]) -> Option<u16> {
     port.try_into().ok().map(u16::from_be_bytes)
 }
 
-fn is_at_work(socket: &[u8]) -> bool {
+fn is_busy_socket(socket: &[u8]) -> bool {
     let waits = |at| u32_at(socket, at).is_some_and(|bytes| bytes > 0);
     if waits(UNREAD) || waits(UNCONFIRMED) {
         return true;

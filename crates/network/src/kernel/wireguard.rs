@@ -1,6 +1,6 @@
 //! Configures the kernel's WireGuard tunnels.
 
-use super::{KernelError, Link, Links, Namespace, Tried};
+use super::{KernelContext, KernelError, Link, Links, Namespace};
 use crate::netlink::{ACKNOWLEDGE, ALL, Attributes, Socket, find, message, read, u16_at};
 use nix::sys::socket::SockProtocol;
 use rtnetlink::LinkWireguard;

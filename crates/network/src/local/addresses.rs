@@ -195,12 +195,12 @@ pub(super) fn any(v4: bool) -> IpAddr {
     }
 }
 
-/// The first subnet of a family that overlaps nothing. Without an IPv6 pool, one is derived from `chance` (RFC 4193).
+/// The first subnet of a family that overlaps nothing. Without an IPv6 pool, one is derived from `random` (RFC 4193).
 pub(crate) fn choose(
     pools: &[AddressPool],
     v4: bool,
     taken: &[IpNet],
-    chance: u64,
+    random: u64,
 ) -> Option<IpNet> {
     let pools = pools.iter().filter(|pool| pool.base.addr().is_ipv4() == v4);
     let mut pools: Vec<(IpNet, u8)> = pools.map(|pool| (*pool.base, pool.size)).collect();
@@ -211,7 +211,7 @@ pub(crate) fn choose(
                 .filter_map(|(base, size)| Some((base.parse().ok()?, *size))),
         );
     } else if pools.is_empty() {
-        let base = Ipv6Addr::from(0xfd << 120 | u128::from(chance >> 24) << 80);
+        let base = Ipv6Addr::from(0xfd << 120 | u128::from(random >> 24) << 80);
         pools.push((IpNet::new(base.into(), 48).ok()?, 64));
     }
     let subnets = pools

@@ -179,7 +179,7 @@ impl LocalNetworks {
     async fn check_device(&self, network: &Network) -> Result<bool> {
         let options = Options::of(network)?;
         let name = &options.device;
-        if let Some(other) = self.sharer(network, name) {
+        if let Some(other) = self.other_network_on(network, name) {
             if network.driver == other.driver && network.driver != Driver::Bridge {
                 return Ok(other.borrows_device);
             }
@@ -230,7 +230,7 @@ impl LocalNetworks {
     }
 
     /// Another network with this device.
-    fn sharer(&self, network: &Network, device: &str) -> Option<Arc<Network>> {
+    fn other_network_on(&self, network: &Network, device: &str) -> Option<Arc<Network>> {
         let mut others = self
             .all()
             .into_iter()
@@ -252,7 +252,8 @@ impl LocalNetworks {
                 .map(|pool| *pool.subnet);
             let subnet = preferred.find(|subnet| !taken.iter().any(|other| overlap(subnet, other)));
             let pools = &self.0.settings.defaults.pools;
-            let Some(subnet) = subnet.or_else(|| choose(pools, v4, &taken, store::chance())) else {
+            let Some(subnet) = subnet.or_else(|| choose(pools, v4, &taken, store::random_u64()))
+            else {
                 return Err(NetworkError::Invalid("all predefined address pools have been fully subnetted: remove a network, specify a subnet, or set the daemon's default-address-pools".into()));
             };
             network.pools.push(Pool::of(subnet));
@@ -286,7 +287,7 @@ impl LocalNetworks {
         }
         // Remove the file last: as long as it exists, the rest can be found.
         let device = Options::of(&network)?.device;
-        if !network.borrows_device && self.sharer(&network, &device).is_none() {
+        if !network.borrows_device && self.other_network_on(&network, &device).is_none() {
             self.delete_device(device).await?;
         }
         state.names.remove(id);

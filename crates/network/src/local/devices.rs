@@ -6,7 +6,7 @@ use super::options::{Mode, Options};
 use super::recovery::USED;
 use super::{Driver, LocalNetworks, Network, Pool, Shared, State};
 use crate::firewall;
-use crate::kernel::{Changed, Changes, Link, Mac, Tried, delete_now, sysctl};
+use crate::kernel::{Changed, Changes, KernelContext, Link, Mac, delete_now, sysctl};
 use crate::nft::{Bridge, LOCAL_TABLE, LocalRules};
 use crate::plane::{parts, prepare_host};
 use ipnet::IpNet;
@@ -153,7 +153,7 @@ impl LocalNetworks {
             }
             if is_own {
                 // No container may pose as the host's router.
-                sysctl::set_if_there(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
+                sysctl::set_if_exists(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
             }
             sysctl::enable_route_localnet(&name)
         };

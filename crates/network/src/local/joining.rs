@@ -4,7 +4,7 @@ use super::error::{NetworkError, Result, note};
 use super::network::GATEWAY_BRIDGE;
 use super::options::Options;
 use super::succession::Duty;
-use super::veths::Inside;
+use super::veths::NamespaceHandle;
 use super::{
     Cidr, Driver, Endpoint, EndpointConfig, Joining, Lease, LocalNetworks, Network, NetworkSandbox,
     Request, Sandbox, State, addresses, store,
@@ -56,7 +56,7 @@ impl LocalNetworks {
             request,
             ..NetworkSandbox::default()
         };
-        let inside = Inside::make(&place.namespace).await;
+        let inside = NamespaceHandle::make(&place.namespace).await;
         let inside = inside.inspect_err(|_| self.sweep_later(place.clone()))?;
         let mut sandbox = Sandbox {
             place,
@@ -86,7 +86,7 @@ impl LocalNetworks {
         let mut state = self.0.state.lock().await;
         let sandbox = state.sandbox(container)?;
         let old = sandbox.place.endpoints.clone();
-        let inside = Inside::of(sandbox.namespace.clone()).await?;
+        let inside = NamespaceHandle::of(sandbox.namespace.clone()).await?;
         let joined = self
             .extend(&mut state, container, vec![joining], &inside)
             .await;
@@ -105,7 +105,7 @@ impl LocalNetworks {
         state: &mut State,
         container: &str,
         networks: Vec<Joining>,
-        inside: &Inside,
+        inside: &NamespaceHandle,
     ) -> Result<Arc<NetworkSandbox>> {
         let old = state.sandbox(container)?.place.clone();
         let requested: Vec<String> = networks

@@ -1,7 +1,7 @@
 //! Disconnects containers. Addresses, names and ports are released immediately; slow kernel work runs later.
 
 use super::error::{Result, note};
-use super::veths::Inside;
+use super::veths::NamespaceHandle;
 use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State, store};
 use crate::kernel::Namespace;
 use std::fs;
@@ -96,7 +96,7 @@ impl LocalNetworks {
         goes: impl Fn(&Endpoint) -> bool,
     ) -> Result<Arc<NetworkSandbox>> {
         let sandbox = state.sandbox(container)?;
-        let inside = Inside::of(sandbox.namespace.clone()).await?;
+        let inside = NamespaceHandle::of(sandbox.namespace.clone()).await?;
         let (old, place) = (sandbox.place.clone(), &mut sandbox.place);
         place.endpoints.retain(|endpoint| !goes(endpoint));
         if !place.needs_gateway_bridge() {

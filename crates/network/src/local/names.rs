@@ -154,7 +154,7 @@ impl LocalNetworks {
                     .map(|server| SocketAddr::new(*server, DNS_PORT));
                 let upstreams = match asks_host {
                     true => self.0.upstreams.clone(),
-                    false => Upstreams::given(servers).asked_from(namespace.clone()),
+                    false => Upstreams::given(servers).in_namespace(namespace.clone()),
                 };
                 let names = parts::Names::start(parts::Names::open(namespace).await?, upstreams)?;
                 let filter = old.map(|old| old.filter).unwrap_or_default();

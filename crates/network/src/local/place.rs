@@ -93,7 +93,7 @@ impl NetworkSandbox {
     }
 
     /// The endpoint that receives traffic for published ports of a family.
-    pub(super) fn entrance(&self, v4: bool) -> Option<&Endpoint> {
+    pub(super) fn port_endpoint(&self, v4: bool) -> Option<&Endpoint> {
         let mut ranked = self.ranked().into_iter();
         ranked.find(|endpoint| endpoint.driver == Driver::Bridge && endpoint.gateway(v4).is_some())
     }

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 const FREE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 
 /// A host port that this daemon has bound.
-pub(super) struct Held {
+pub(super) struct BoundPort {
     binding: Binding,
     _reservation: Option<Reservation>,
     listener: Option<RelayListener>,
@@ -27,9 +27,9 @@ pub(super) struct Held {
     relay: Option<(SocketAddr, AbortOnDropHandle<()>)>,
 }
 
-impl Held {
+impl BoundPort {
     /// Binds the port in the current thread's network namespace.
-    fn take(binding: Binding) -> io::Result<Held> {
+    fn take(binding: Binding) -> io::Result<BoundPort> {
         let (protocol, place) = (binding.port.protocol, binding.host);
         let (_reservation, listener) = match place {
             SocketAddr::V4(_) => (Some(reserve(protocol, place)?), None),
@@ -39,7 +39,7 @@ impl Held {
                 Some(RelayListener::of(protocol, listen(protocol, place)?)?),
             ),
         };
-        Ok(Held {
+        Ok(BoundPort {
             binding,
             _reservation,
             listener,
@@ -61,13 +61,19 @@ impl Binding {
     }
 
     fn target(&self, place: &NetworkSandbox, v4: bool) -> Option<SocketAddr> {
-        Some((place.entrance(v4)?.address(v4)?.addr(), self.port.number).into())
+        Some(
+            (
+                place.port_endpoint(v4)?.address(v4)?.addr(),
+                self.port.number,
+            )
+                .into(),
+        )
     }
 }
 
 impl Sandbox {
     pub(super) fn forwards(&self) -> impl Iterator<Item = Forward> {
-        self.held.iter().filter_map(|Held { binding, .. }| {
+        self.held.iter().filter_map(|BoundPort { binding, .. }| {
             let to = binding.target(&self.place, binding.host.is_ipv4())?;
             Some(Forward {
                 protocol: binding.port.protocol,
@@ -78,7 +84,7 @@ impl Sandbox {
     }
 
     /// Hands over the sockets that the successor needs, so that they are never closed.
-    fn hand_over(&mut self, wanted: &mut [Held]) {
+    fn hand_over(&mut self, wanted: &mut [BoundPort]) {
         let mut kept = Vec::new();
         for own in self.held.drain(..) {
             match wanted
@@ -86,7 +92,7 @@ impl Sandbox {
                 .find(|new| new.binding.has_socket_of(&own.binding))
             {
                 Some(new) => {
-                    *new = Held {
+                    *new = BoundPort {
                         binding: new.binding,
                         ..own
                     }
@@ -124,7 +130,7 @@ struct Search {
 }
 
 impl Search {
-    fn all(&mut self, mut configs: Vec<PortConfig>) -> std::result::Result<Vec<Held>, String> {
+    fn all(&mut self, mut configs: Vec<PortConfig>) -> std::result::Result<Vec<BoundPort>, String> {
         // Bind the most constrained ports first, so that a range does not take a port that another mapping requires.
         configs.sort_by_key(|config| {
             config
@@ -141,7 +147,7 @@ impl Search {
         Ok(all)
     }
 
-    fn one(&mut self, config: &PortConfig) -> std::result::Result<Vec<Held>, String> {
+    fn one(&mut self, config: &PortConfig) -> std::result::Result<Vec<BoundPort>, String> {
         let (range, last) = (config.published.clone().unwrap_or(FREE_PORTS), self.last);
         let has_choice = range.len() > 1;
         for number in range
@@ -166,7 +172,7 @@ impl Search {
         ))
     }
 
-    fn take(&self, config: &PortConfig, number: u16) -> io::Result<Vec<Held>> {
+    fn take(&self, config: &PortConfig, number: u16) -> io::Result<Vec<BoundPort>> {
         let addresses = config
             .address
             .as_ref()
@@ -182,14 +188,14 @@ impl Search {
                 return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
             }
             if self.inherited.iter().any(|old| old.has_socket_of(&binding)) {
-                return Ok(Held {
+                return Ok(BoundPort {
                     binding,
                     _reservation: None,
                     listener: None,
                     relay: None,
                 });
             }
-            Held::take(binding).map_err(|error| {
+            BoundPort::take(binding).map_err(|error| {
                 let (protocol, why) = (
                     config.port.protocol.name(),
                     error.to_string().to_lowercase(),
@@ -209,7 +215,7 @@ impl LocalNetworks {
     pub(super) async fn bind(&self, state: &mut State, container: &str) -> Result<()> {
         let sandbox = state.sandbox(container)?;
         let place = &sandbox.place;
-        let Some(entrance) = place.entrance(true).or(place.entrance(false)) else {
+        let Some(port_endpoint) = place.port_endpoint(true).or(place.port_endpoint(false)) else {
             sandbox.release().await;
             return Ok(());
         };
@@ -217,13 +223,13 @@ impl LocalNetworks {
         {
             return Ok(());
         }
-        let addresses = match Options::of(&*self.get(&entrance.network_id)?)?.binding {
+        let addresses = match Options::of(&*self.get(&port_endpoint.network_id)?)?.binding {
             Some(address) => vec![address],
-            None if entrance.address(true).is_none() => vec![any(false)],
+            None if port_endpoint.address(true).is_none() => vec![any(false)],
             None if sysctl::has_v6() => vec![any(true), any(false)],
             None => vec![any(true)],
         };
-        let whose = format!("{} ({})", place.request.name, entrance.id);
+        let whose = format!("{} ({})", place.request.name, port_endpoint.id);
         let configs = place.request.ports.clone();
         let predecessor = place.request.succeeds.clone();
         let inherited = state
@@ -262,7 +268,7 @@ impl LocalNetworks {
         if !bindings.is_empty() {
             let take = |binding: Binding| {
                 let lost = |error: &io::Error| tracing::warn!(%error, "{} is not published any more", binding.host);
-                Held::take(binding).inspect_err(lost).ok()
+                BoundPort::take(binding).inspect_err(lost).ok()
             };
             hold(
                 sandbox,
@@ -324,7 +330,7 @@ impl LocalNetworks {
     }
 }
 
-fn hold(sandbox: &mut Sandbox, held: Vec<Held>) {
+fn hold(sandbox: &mut Sandbox, held: Vec<BoundPort>) {
     sandbox.place.bindings = held.iter().map(|held| held.binding).collect();
     sandbox.held = held;
 }

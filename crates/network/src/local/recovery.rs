@@ -47,7 +47,7 @@ impl LocalNetworks {
             networks.put(network);
         }
         let mut state = networks.0.state.lock().await;
-        networks.find_places(&mut state).await?;
+        networks.recover_sandboxes(&mut state).await?;
         for id in BUILT_IN {
             note(networks.find_subnets(&state, id).await);
         }
@@ -57,7 +57,7 @@ impl LocalNetworks {
         Ok(networks)
     }
 
-    async fn find_places(&self, state: &mut State) -> Result<()> {
+    async fn recover_sandboxes(&self, state: &mut State) -> Result<()> {
         let dir = &self.0.settings.run_dir;
         let mut left: Vec<NetworkSandbox> = store::load(dir, store::LEFT)?;
         for place in store::load::<NetworkSandbox>(dir, store::PRESENT)? {

@@ -1,6 +1,6 @@
 //! Stores each network and sandbox in its own file, which is replaced atomically.
 
-use crate::kernel::{KernelError, Tried};
+use crate::kernel::{KernelContext, KernelError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File};
@@ -22,13 +22,13 @@ struct Stored<T> {
 }
 
 /// A random number. It is not cryptographically secure.
-pub(super) fn chance() -> u64 {
+pub(super) fn random_u64() -> u64 {
     RandomState::new().hash_one(())
 }
 
 /// 64 hexadecimal digits.
 pub(super) fn new_id() -> String {
-    [(); 4].map(|()| format!("{:016x}", chance())).concat()
+    [(); 4].map(|()| format!("{:016x}", random_u64())).concat()
 }
 
 pub(super) fn file(dir: &Path, id: &str) -> PathBuf {

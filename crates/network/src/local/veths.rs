@@ -9,23 +9,23 @@ use crate::kernel::{
 use ipnet::IpNet;
 
 /// A handle for configuring a container's namespace.
-pub(super) struct Inside {
+pub(super) struct NamespaceHandle {
     pub(super) namespace: Namespace,
     links: Links,
 }
 
-impl Inside {
+impl NamespaceHandle {
     /// Creates a namespace and brings up its loopback device.
-    pub(super) async fn make(path: &std::path::Path) -> Result<Inside> {
+    pub(super) async fn make(path: &std::path::Path) -> Result<NamespaceHandle> {
         let namespace = Namespace::make(path).await?;
         let links = Links::open_after(&namespace, settings).await?;
         links.bring_up(&links.named("lo").await?).await?;
-        Ok(Inside { namespace, links })
+        Ok(NamespaceHandle { namespace, links })
     }
 
-    pub(super) async fn of(namespace: Namespace) -> Result<Inside> {
+    pub(super) async fn of(namespace: Namespace) -> Result<NamespaceHandle> {
         let links = Links::open(&namespace).await?;
-        Ok(Inside { namespace, links })
+        Ok(NamespaceHandle { namespace, links })
     }
 
     /// Sets the default routes that differ from those of `old`.
@@ -86,7 +86,7 @@ fn settings() -> std::result::Result<(), KernelError> {
     // Neighbours may have cached another MAC address for the container's IP address.
     sysctl::set("ipv4/conf/all/arp_notify", "1")?;
     // A device has no IPv6 address unless it is assigned one.
-    sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
+    sysctl::set_if_exists("ipv6/conf/default/disable_ipv6", "1")
 }
 
 impl NetworkSandbox {
@@ -103,7 +103,7 @@ impl LocalNetworks {
         place: &NetworkSandbox,
         endpoint: &Endpoint,
         to: &Link,
-        inside: &Inside,
+        inside: &NamespaceHandle,
     ) -> Result<()> {
         let (links, name) = (&self.0.links, endpoint.veth_name());
         let mac = Mac::parse(&endpoint.mac);

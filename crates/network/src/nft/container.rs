@@ -75,7 +75,7 @@ impl Default for Services {
         add_keep(&mut table, "output");
         table.base_chain("forward", "filter", Hook::Forward, 0);
         for family in Family::BOTH {
-            let name = deserted(family);
+            let name = empty_services_set(family);
             table.set(&name, address_kind(family, false), None);
             for chain in ["output", "forward"] {
                 table.rule(
@@ -131,9 +131,12 @@ impl Services {
             };
             spread.change(&mut self.table, &key, added, removed);
             let is_deserted = change.new.is_some() && !spread.has(&key);
-            let deserted = deserted(family);
-            self.table
-                .element(&deserted, key, is_deserted.then_some(Value::Nothing));
+            let empty_services_set = empty_services_set(family);
+            self.table.element(
+                &empty_services_set,
+                key,
+                is_deserted.then_some(Value::Nothing),
+            );
         }
     }
 
@@ -151,7 +154,7 @@ impl Services {
 }
 
 /// The name of the set of virtual IPs without members.
-fn deserted(family: Family) -> String {
+fn empty_services_set(family: Family) -> String {
     format!("deserted{family}")
 }
 

@@ -8,7 +8,7 @@ use super::expressions::{
 };
 use super::published::Ports;
 use super::spread::address_kind;
-use super::table::{Hook, Kind, Shown, Table, Value};
+use super::table::{DisplayType, Hook, Kind, Table, Value};
 use super::{
     HostRules, NftError, ONCE_AND_AGAIN, SEEN, UDP, add_keep, device, isolation, octets,
     protocol_number,
@@ -25,7 +25,7 @@ pub(super) const SOURCE_NAT: i32 = 100;
 pub(super) const LOOPBACK: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8));
 
 /// A protocol and a port, as [`port_key`] writes them.
-pub(super) const PORT_KIND: Kind = Kind(2, Shown::PROTOCOL.and(Shown::PORT));
+pub(super) const PORT_KIND: Kind = Kind(2, DisplayType::PROTOCOL.and(DisplayType::PORT));
 
 pub(super) fn table(rules: &HostRules, ports: &Ports) -> Result<Table, NftError> {
     let mut table = Table::default();
@@ -183,7 +183,9 @@ fn add_bound(table: &mut Table, rules: &HostRules) {
         let key = [port.as_slice(), &address.octets()].concat();
         Some((key, member_octets(published.members.iter().next()?)))
     });
-    let address = Shown::PROTOCOL.and(Shown::PORT).and(Shown::IPV4);
+    let address = DisplayType::PROTOCOL
+        .and(DisplayType::PORT)
+        .and(DisplayType::IPV4);
     let kinds = (Kind(3, address), address_kind(family, true));
     table.set(NAME, kinds.0, Some(kinds.1));
     for (key, member) in members {

@@ -8,7 +8,7 @@ use super::expressions::{
 };
 use super::host::{PORT_KIND, port_key};
 use super::spread::address_kind;
-use super::table::{Hook, Kind, Shown, Table, Value};
+use super::table::{DisplayType, Hook, Kind, Table, Value};
 use super::{
     DESTINATION_NAT, HostRules, Ingress, NftError, Senders, UDP, add_keep, device, family_of,
     octets, protocol_number,
@@ -70,7 +70,7 @@ fn add_answers_only(table: &mut Table, chain: &str) {
 fn add_senders(table: &mut Table, senders: &Senders, gateways: &[DeviceName]) {
     let is_vxlan = || is_protocol(UDP).and(is_port(senders.port));
     let drop = || decide(&Verdict::Drop);
-    table.set("vnis", Kind(1, Shown::NUMBER), None);
+    table.set("vnis", Kind(1, DisplayType::NUMBER), None);
     for vni in &senders.vnis {
         let key = (vni << 8).to_be_bytes().to_vec();
         table.element("vnis", key, Some(Value::Nothing));

@@ -7,7 +7,7 @@ use super::expressions::{
 };
 use super::host::{LOOPBACK, RAW, SOURCE_NAT, add_outbound_nat, member_octets, port_key};
 use super::spread::address_kind;
-use super::table::{Hook, Kind, Shown, Table, Value};
+use super::table::{DisplayType, Hook, Kind, Table, Value};
 use super::{DESTINATION_NAT, NftError, add_keep, device, family_of, octets, protocol_number};
 use ipnet::IpNet;
 use model::network::Protocol;
@@ -116,7 +116,7 @@ fn add_published(table: &mut Table, forwards: &[Forward]) {
         "not for ::1",
         [is_to(&own), decide(&Verdict::Accept)],
     );
-    let port = Shown::PROTOCOL.and(Shown::PORT);
+    let port = DisplayType::PROTOCOL.and(DisplayType::PORT);
     for family in Family::BOTH {
         let Kind(words, address) = address_kind(family, false);
         for (of_all, key) in [

@@ -1,7 +1,7 @@
 //! Load balancing for both tables: each connection to a key goes to a random member of that key.
 
 use super::expressions::{Family, dispatch, is_family, load_from, load_random, redirect};
-use super::table::{Kind, Shown, Table, Value};
+use super::table::{DisplayType, Kind, Table, Value};
 use crate::Shards;
 use crate::netlink::Attributes;
 use std::collections::BTreeMap;
@@ -49,10 +49,10 @@ impl Spread {
             numbers: Shards::default(),
         };
         let Kind(words, shown) = key;
-        let numbered = Kind(words + 1, shown.and(Shown::NUMBER));
+        let numbered = Kind(words + 1, shown.and(DisplayType::NUMBER));
         let member = address_kind(family, ports);
         table.set(&spread.members(), numbered, Some(member));
-        table.set(&spread.name, key, Some(Kind(0, Shown::VERDICT)));
+        table.set(&spread.name, key, Some(Kind(0, DisplayType::VERDICT)));
         for chain in chains {
             table.rule(
                 chain,
@@ -167,11 +167,11 @@ impl Spread {
 /// The type of an address, with or without a port.
 pub(super) fn address_kind(family: Family, port: bool) -> Kind {
     let shown = match family {
-        Family::V4 => Shown::IPV4,
-        Family::V6 => Shown::IPV6,
+        Family::V4 => DisplayType::IPV4,
+        Family::V6 => DisplayType::IPV6,
     };
     if port {
-        Kind(family.words() + 1, shown.and(Shown::PORT))
+        Kind(family.words() + 1, shown.and(DisplayType::PORT))
     } else {
         Kind(family.words(), shown)
     }

@@ -7,27 +7,27 @@ use std::sync::Arc;
 
 /// The data type that `nft list` uses to display a key or a value. The kernel ignores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Shown(pub(super) u32);
+pub(super) struct DisplayType(pub(super) u32);
 
-impl Shown {
-    pub(super) const IPV4: Shown = Shown(7);
-    pub(super) const IPV6: Shown = Shown(8);
-    pub(super) const PROTOCOL: Shown = Shown(12);
-    pub(super) const PORT: Shown = Shown(13);
+impl DisplayType {
+    pub(super) const IPV4: DisplayType = DisplayType(7);
+    pub(super) const IPV6: DisplayType = DisplayType(8);
+    pub(super) const PROTOCOL: DisplayType = DisplayType(12);
+    pub(super) const PORT: DisplayType = DisplayType(13);
     /// A number in the host's byte order.
-    pub(super) const NUMBER: Shown = Shown(19);
+    pub(super) const NUMBER: DisplayType = DisplayType(19);
     /// The only type that the kernel interprets.
-    pub(super) const VERDICT: Shown = Shown(0xffff_ff00);
+    pub(super) const VERDICT: DisplayType = DisplayType(0xffff_ff00);
 
     /// The concatenation of this type and `next`.
-    pub(super) const fn and(self, next: Shown) -> Shown {
-        Shown(self.0 << 6 | next.0)
+    pub(super) const fn and(self, next: DisplayType) -> DisplayType {
+        DisplayType(self.0 << 6 | next.0)
     }
 }
 
 /// The type of a set's key or value: its length in words, and its display type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Kind(pub(super) u32, pub(super) Shown);
+pub(super) struct Kind(pub(super) u32, pub(super) DisplayType);
 
 /// A netfilter hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,13 +11,13 @@ type Targets = BTreeSet<(Protocol, u16)>;
 
 #[derive(Default)]
 pub(super) struct Access {
-    networks: BTreeMap<NetworkId, Known>,
+    networks: BTreeMap<NetworkId, NetworkAccess>,
     /// How many members each host has.
     hosts: BTreeMap<Host, usize>,
 }
 
 #[derive(Default)]
-struct Known {
+struct NetworkAccess {
     network: Option<Arc<Network>>,
     /// Each member's host, and its service if the member is on this host.
     members: BTreeMap<TaskId, (Host, Option<ServiceId>)>,
@@ -75,7 +75,7 @@ impl Access {
         }
     }
 
-    fn on(&mut self, network: &NetworkId) -> &mut Known {
+    fn on(&mut self, network: &NetworkId) -> &mut NetworkAccess {
         self.networks.entry(network.clone()).or_default()
     }
 

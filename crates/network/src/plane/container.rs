@@ -314,7 +314,7 @@ impl Container {
         let servers = nameservers.iter();
         let servers = servers.map(|server| SocketAddr::new(*server, DNS_PORT));
         // A server may be a container, too.
-        Upstreams::given(servers).asked_from(self.namespace.clone())
+        Upstreams::given(servers).in_namespace(self.namespace.clone())
     }
 
     /// The veth pairs to all existing bridges. A missing bridge means its network is gone; the container is next.
@@ -399,10 +399,10 @@ fn settings() -> Result<(), KernelError> {
     sysctl::set("ipv4/ip_unprivileged_port_start", "0")?;
     sysctl::set("ipv4/ping_group_range", "0 2147483647")?;
     // This also covers addresses that the container adds itself: duplicate address detection delays them by a second.
-    sysctl::set_if_there("ipv6/conf/all/accept_dad", "0")?;
-    sysctl::set_if_there("ipv6/conf/default/accept_dad", "0")?;
+    sysctl::set_if_exists("ipv6/conf/all/accept_dad", "0")?;
+    sysctl::set_if_exists("ipv6/conf/default/accept_dad", "0")?;
     // A device has no IPv6 address unless it is assigned one.
-    sysctl::set_if_there("ipv6/conf/default/disable_ipv6", "1")
+    sysctl::set_if_exists("ipv6/conf/default/disable_ipv6", "1")
 }
 
 /// Connects a container to a bridge. Returns false if the container's end also needs to be configured.

@@ -91,7 +91,7 @@ impl DataPlane {
     pub async fn try_encrypted(&self, examination: &Examination) -> Option<Vec<bool>> {
         let own = self.0.tunnels().ok()?.address;
         let (port, questions) = self.0.secure.questions(&self.0.host).await?;
-        doctor::ask_encrypted(&self.0.host, own, port, questions, &examination.hosts).await
+        doctor::probe_encrypted(&self.0.host, own, port, questions, &examination.hosts).await
     }
 
     /// Queries the resolvers from inside some containers. Returns how many were queried, and those that did not reply.

@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 /// Requests that arrive within this time are batched.
 const PAUSE: Duration = Duration::from_millis(200);
 
-pub(crate) struct FlowCleaner(mpsc::UnboundedSender<Gone>);
+pub(crate) struct FlowCleaner(mpsc::UnboundedSender<RemovedMembers>);
 
-struct Gone {
+struct RemovedMembers {
     from: Namespace,
     members: Vec<IpAddr>,
 }
@@ -22,7 +22,7 @@ struct Gone {
 impl FlowCleaner {
     /// Starts the background task, which stops when the result is dropped.
     pub(crate) fn start() -> FlowCleaner {
-        let (queue, mut waiting) = mpsc::unbounded_channel::<Gone>();
+        let (queue, mut waiting) = mpsc::unbounded_channel::<RemovedMembers>();
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
                 tokio::time::sleep(PAUSE).await;
@@ -33,7 +33,7 @@ impl FlowCleaner {
                         None => all.push(next),
                     }
                 }
-                for Gone { from, members } in all {
+                for RemovedMembers { from, members } in all {
                     if let Err(error) = parts::forget(&from, members).await {
                         let source = &error as &dyn Error;
                         tracing::debug!(
@@ -60,7 +60,7 @@ impl FlowCleaner {
     pub(crate) fn forget(&self, from: Namespace, members: Vec<IpAddr>) {
         if !members.is_empty() {
             // The receiver is closed only when the runtime shuts down.
-            let _ = self.0.send(Gone { from, members });
+            let _ = self.0.send(RemovedMembers { from, members });
         }
     }
 }

@@ -62,11 +62,11 @@ pub(crate) async fn prepare(
         // apply NAT a second time. But other software may rely on this for its own bridges.
         for family in ["iptables", "ip6tables", "arptables"] {
             if !has_others {
-                sysctl::set_if_there(&format!("bridge/bridge-nf-call-{family}"), "0")?;
+                sysctl::set_if_exists(&format!("bridge/bridge-nf-call-{family}"), "0")?;
             }
         }
         for (limit, least) in NEIGHBOURS {
-            sysctl::raise_if_there(&format!("ipv4/neigh/default/{limit}"), least)?;
+            sysctl::raise_if_exists(&format!("ipv4/neigh/default/{limit}"), least)?;
         }
         if passes_v6 {
             sysctl::forward_v6()?;

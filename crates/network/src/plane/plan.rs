@@ -1,6 +1,6 @@
 //! The desired state of this host's overlay networks.
 
-use super::ports::Opening;
+use super::ports::PublishedPort;
 use crate::dns::Names;
 use crate::kernel::{Mac, ReturnRoute};
 use crate::nft::Balanced;
@@ -58,7 +58,7 @@ pub(crate) struct Segment {
     pub(crate) services: Balanced,
     pub(crate) names: Arc<Names>,
     /// Ports that hosts publish, by service.
-    pub(crate) openings: BTreeMap<ServiceId, Vec<Opening>>,
+    pub(crate) openings: BTreeMap<ServiceId, Vec<PublishedPort>>,
     pub(super) secure: Option<SecurePlan>,
 }
 
@@ -112,7 +112,7 @@ impl Segment {
 
 impl HostPlan {
     /// Ports that hosts publish.
-    pub(crate) fn openings(&self) -> impl Iterator<Item = &Opening> {
+    pub(crate) fn openings(&self) -> impl Iterator<Item = &PublishedPort> {
         let networks = self.networks.values();
         networks.flat_map(|segment| segment.openings.values().flatten())
     }

@@ -2,7 +2,7 @@
 //! services. The cost of a service change is proportional to its tasks.
 
 use super::plan::{HostPlan, SecurePlan, Segment};
-use super::share::{Change, Shares, Users};
+use super::share::{Change, RefCounts, Shares};
 use crate::dns::Names;
 use crate::kernel::ReturnRoute;
 use crate::secure::Peers;
@@ -26,21 +26,21 @@ const HOSTS: &str = "";
 pub(crate) struct Planner {
     here: NodeId,
     facts: BTreeMap<FactKey, Fact>,
-    networks: BTreeMap<NetworkId, Known>,
+    networks: BTreeMap<NetworkId, NetworkState>,
     plan: HostPlan,
 }
 
 /// What is known of a network.
 #[derive(Default)]
-struct Known {
+struct NetworkState {
     /// The tasks of each service.
     tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
-    users: Users,
+    users: RefCounts,
 }
 
 /// The changes on a network, each with its previous value, or `None` if it is new.
 #[derive(Default)]
-struct News {
+struct NetworkChanges {
     itself: bool,
     hosts: bool,
     services: BTreeMap<ServiceId, Option<ServiceFact>>,
@@ -90,7 +90,7 @@ impl Planner {
     /// Updates the plan from new facts.
     pub(crate) fn learn(&mut self, facts: Facts) {
         let changed = facts.update(&mut self.facts);
-        let mut news: BTreeMap<NetworkId, News> = BTreeMap::new();
+        let mut news: BTreeMap<NetworkId, NetworkChanges> = BTreeMap::new();
         for (key, old) in changed {
             let news = news.entry(key.network().clone()).or_default();
             let new = self.facts.get(&key);
@@ -125,11 +125,11 @@ impl Planner {
         self.plan.secure = self.secure();
     }
 
-    fn follow(&mut self, id: NetworkId, news: &News) {
+    fn follow(&mut self, id: NetworkId, news: &NetworkChanges) {
         let known = self.networks.entry(id.clone()).or_default();
         let Some(Fact::Network(network)) = self.facts.get(&FactKey::Network(id.clone())) else {
             self.plan.networks.remove(&id);
-            known.users = Users::default();
+            known.users = RefCounts::default();
             if known.tasks.is_empty() {
                 self.networks.remove(&id);
             }
@@ -148,7 +148,7 @@ impl Planner {
             // The host's addresses determine which tasks a published port can reach.
             rebuild |= host_endpoint != segment.host_endpoint;
             if rebuild {
-                (*segment, known.users) = (empty(network), Users::default());
+                (*segment, known.users) = (empty(network), RefCounts::default());
             }
             segment.host_endpoint = host_endpoint;
             segment.return_routes = match network.spec.ingress && !network.spec.hides_clients() {
@@ -181,7 +181,7 @@ impl Planner {
     }
 }
 
-impl Known {
+impl NetworkState {
     fn forget(&mut self, task: &TaskId, service: &ServiceId) {
         if let Some(tasks) = self.tasks.get_mut(service) {
             tasks.remove(task);
@@ -215,7 +215,7 @@ impl OnNetwork<'_> {
     }
 
     /// Replaces old contributions with new ones. All old ones are removed first, because an address may have moved.
-    fn replace(&self, news: &News, shares: &mut Shares<'_>) {
+    fn replace(&self, news: &NetworkChanges, shares: &mut Shares<'_>) {
         let unchanged = |task: &&MemberFact| !news.members.contains_key(&task.task);
         for old in news.members.values().flatten() {
             let service = match news.services.get(&old.service) {

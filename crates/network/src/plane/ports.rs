@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// A port that hosts publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Opening {
+pub(crate) struct PublishedPort {
     network: NetworkId,
     protocol: Protocol,
     published: u16,
@@ -24,7 +24,7 @@ pub(crate) struct Opening {
     members: Bag<SocketAddr>,
 }
 
-impl Opening {
+impl PublishedPort {
     /// The protocol and the published port.
     pub(crate) fn port(&self) -> (Protocol, u16) {
         (self.protocol, self.published)
@@ -50,8 +50,8 @@ impl Opening {
 }
 
 /// The published ports of a service, without backends.
-pub(crate) fn openings(service: &ServiceFact) -> Vec<Opening> {
-    let opening = |port: &Port| Opening {
+pub(crate) fn openings(service: &ServiceFact) -> Vec<PublishedPort> {
+    let opening = |port: &Port| PublishedPort {
         network: service.network.clone(),
         protocol: port.protocol,
         published: port.published,
@@ -127,7 +127,7 @@ pub(crate) fn host_rules(
         has_overlays: !plan.networks.is_empty(),
         hidden: hidden
             .flat_map(|segment| segment.openings.values().flatten())
-            .map(Opening::port)
+            .map(PublishedPort::port)
             .collect(),
         host_endpoints: host_endpoints
             .map(|(network, segment)| HostEndpoint {

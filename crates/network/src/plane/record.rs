@@ -3,7 +3,7 @@
 //! The format is one `KIND VALUE...` entry per line. Unknown kinds are ignored.
 
 use super::Joining;
-use crate::kernel::{KernelError, Namespace, Tried};
+use crate::kernel::{KernelContext, KernelError, Namespace};
 use ipnet::{IpNet, Ipv4Net};
 use model::TaskId;
 use model::network::{Attachment, Port, Protocol, PublishMode};

@@ -149,7 +149,7 @@ impl Relays {
     }
 
     /// Whether another process has bound a published port.
-    pub(crate) fn lacks_some(&self) -> bool {
+    pub(crate) fn has_port_conflict(&self) -> bool {
         !self.busy.is_empty()
     }
 
@@ -210,7 +210,7 @@ pub(crate) fn listen(protocol: Protocol, address: SocketAddr) -> io::Result<Sock
 /// A listening socket whose clients are relayed.
 pub(crate) enum RelayListener {
     Streams(Arc<tokio::net::TcpListener>),
-    Datagrams(Arc<datagrams::Asked>),
+    Datagrams(Arc<datagrams::RelaySocket>),
 }
 
 impl RelayListener {
@@ -222,7 +222,7 @@ impl RelayListener {
                 RelayListener::Streams(tokio::net::TcpListener::from_std(socket.into())?.into())
             }
             Protocol::Udp | Protocol::Sctp => {
-                RelayListener::Datagrams(datagrams::Asked::of(socket.into())?.into())
+                RelayListener::Datagrams(datagrams::RelaySocket::of(socket.into())?.into())
             }
         })
     }

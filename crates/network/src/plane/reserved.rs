@@ -129,7 +129,7 @@ impl Reserved {
         })
     }
 
-    pub(crate) fn lacks_some(&self) -> bool {
+    pub(crate) fn has_port_conflict(&self) -> bool {
         !self.busy.is_empty()
     }
 

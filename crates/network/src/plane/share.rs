@@ -27,7 +27,7 @@ pub(super) enum Change {
 
 /// Reference counts for the entries that several shares can have in common.
 #[derive(Default)]
-pub(super) struct Users {
+pub(super) struct RefCounts {
     /// A name exists as long as it has a user, with or without addresses.
     names: BTreeMap<String, u32>,
     listeners: BTreeMap<String, u32>,
@@ -43,7 +43,7 @@ pub(super) struct Shares<'a> {
     pub(super) network: &'a Network,
     pub(super) here: &'a NodeId,
     pub(super) segment: &'a mut Segment,
-    pub(super) users: &'a mut Users,
+    pub(super) users: &'a mut RefCounts,
 }
 
 impl Shares<'_> {

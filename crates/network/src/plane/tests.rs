@@ -17,7 +17,7 @@ use super::{DataPlane, Joining};
 use crate::kernel::{Links, Namespace};
 use crate::nft::Services;
 use facts::Facts;
-use hosts::{Lab, connect, inside, lab, listen};
+use hosts::{Switch, connect, inside, listen, with_switch};
 use model::TaskId;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -78,8 +78,8 @@ fn the_plan_follows_from_the_facts() {
 
 #[test]
 fn containers_of_two_hosts_reach_one_another() {
-    lab(async |lab: &Lab| {
-        let [one, two] = [lab.host(1).await, lab.host(2).await];
+    with_switch(async |switch: &Switch| {
+        let [one, two] = [switch.host(1).await, switch.host(2).await];
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
@@ -97,9 +97,13 @@ fn containers_of_two_hosts_reach_one_another() {
 }
 
 #[test]
-fn members_come_and_go() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
+fn members_are_added_moved_and_removed() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [
+            switch.host(1).await,
+            switch.host(2).await,
+            switch.host(3).await,
+        ];
         let two = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
@@ -139,8 +143,8 @@ fn members_come_and_go() {
 
 #[test]
 fn a_new_daemon_breaks_no_connection() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
@@ -159,11 +163,11 @@ fn a_new_daemon_breaks_no_connection() {
         drop(first);
 
         let second = one.open().await;
-        talk(&mut client, &mut served);
+        assert_connected(&mut client, &mut served);
         second.apply(facts.all()).await.unwrap();
-        talk(&mut client, &mut served);
+        assert_connected(&mut client, &mut served);
         assert_eq!(second.attach(&joining).await.unwrap(), a);
-        talk(&mut client, &mut served);
+        assert_connected(&mut client, &mut served);
         assert_eq!(one.links().await.all().await.unwrap(), before);
 
         // The new daemon knows which addresses are in use.
@@ -185,8 +189,8 @@ fn a_new_daemon_breaks_no_connection() {
 
 #[test]
 fn manually_removed_devices_are_restored() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
@@ -214,7 +218,7 @@ fn manually_removed_devices_are_restored() {
             let begin = Instant::now();
             let mut last = String::new();
             // A connection that was started earlier does not use the new route.
-            while begin.elapsed() < 2 * hosts::PATIENCE {
+            while begin.elapsed() < 2 * hosts::TIMEOUT {
                 let client = connect(&a, "10.0.1.3:80").await;
                 // A full accept queue would look like a missing route.
                 while server.accept().is_ok() {}
@@ -229,7 +233,7 @@ fn manually_removed_devices_are_restored() {
                 last = format!("{client:?}, {outside}");
             }
             assert_eq!(last, "", "without {name}");
-            timeout(hosts::PATIENCE, repairs.changed())
+            timeout(hosts::TIMEOUT, repairs.changed())
                 .await
                 .expect(name)
                 .unwrap();
@@ -238,10 +242,10 @@ fn manually_removed_devices_are_restored() {
 }
 
 #[test]
-fn rules_neighbours_and_routes_that_were_removed_by_hand_are_back() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+fn manually_removed_rules_neighbours_and_routes_are_restored() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let facts = Facts::ingress("10.0.0.0/24")
             .published()
             .member("b", "10.0.0.5", 2)
@@ -274,8 +278,8 @@ fn rules_neighbours_and_routes_that_were_removed_by_hand_are_back() {
 
 #[test]
 fn a_busy_server_is_detected() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 1);
@@ -285,45 +289,45 @@ fn a_busy_server_is_detected() {
         let b = plane.attach(&facts.joining("b")).await.unwrap();
         let (ports, b_task) = (BTreeSet::from([80]), TaskId::from("b"));
         // Wait long for an expected event, and briefly for an unexpected one.
-        let within = |is_so| match is_so {
-            true => hosts::PATIENCE,
+        let within = |is_expected| match is_expected {
+            true => hosts::TIMEOUT,
             false => Duration::from_millis(300),
         };
-        let waits = async |what: &str, is_at_rest: bool| {
-            let is_there = what != "nobody listens";
-            let listens = timeout(within(is_there), plane.listens(&b_task, &ports)).await;
-            let rests = timeout(within(is_at_rest), plane.rests(&b_task)).await;
+        let check_state = async |what: &str, is_idle: bool| {
+            let has_listener = what != "no listener";
+            let listens = timeout(within(has_listener), plane.listens(&b_task, &ports)).await;
+            let rests = timeout(within(is_idle), plane.rests(&b_task)).await;
             let seen = (listens.is_ok(), rests.is_ok());
-            assert_eq!(seen, (is_there, is_at_rest), "{what}");
+            assert_eq!(seen, (has_listener, is_idle), "{what}");
         };
-        waits("nobody listens", true).await;
+        check_state("no listener", true).await;
         let server = listen(&b, "10.0.1.3:80").await;
-        waits("nobody asks", true).await;
+        check_state("no client", true).await;
         let mut client = connect(&a, "10.0.1.3:80").await.unwrap();
-        waits("somebody is connected", true).await;
+        check_state("an idle client", true).await;
         client.write_all(b"?").unwrap();
-        waits("somebody asks", false).await;
+        check_state("an unread request", false).await;
         let mut served = server.accept().unwrap().0;
         served.read_exact(&mut [0]).unwrap();
-        waits("the answer is awaited", false).await;
+        check_state("an unanswered request", false).await;
         served.write_all(b"!").unwrap();
-        waits("it is answered", true).await;
+        check_state("an answered request", true).await;
         // Several times, since it depends on the kernel's clock.
         for _ in 0..5 {
             let mut client = connect(&a, "10.0.1.3:80").await.unwrap();
             client.write_all(b"?").unwrap();
             let mut served = server.accept().unwrap().0;
             served.read_exact(&mut [0]).unwrap();
-            waits("somebody has asked at once", false).await;
+            check_state("a request right after connecting", false).await;
         }
         assert!(plane.rests(&"never-there".into()).await.is_ok());
     });
 }
 
 #[test]
-fn the_next_container_has_the_address_of_one_that_ended() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+fn an_exited_containers_address_can_be_reused() {
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .client("b", "10.0.1.3", 1);
@@ -349,7 +353,10 @@ fn the_next_container_has_the_address_of_one_that_ended() {
             links.into_keys().any(|name| name.starts_with("sca-")) || a.exists()
         };
         while left().await {
-            assert!(begin.elapsed() < hosts::PATIENCE, "something is left of it");
+            assert!(
+                begin.elapsed() < hosts::TIMEOUT,
+                "its veth or namespace remains"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
@@ -357,8 +364,8 @@ fn the_next_container_has_the_address_of_one_that_ended() {
 
 #[test]
 fn a_detached_container_leaves_nothing_behind() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24").member("a", "10.0.1.2", 1);
         let plane = host.open().await;
         plane.apply(facts.all()).await.unwrap();
@@ -366,28 +373,28 @@ fn a_detached_container_leaves_nothing_behind() {
         joining.outside = true;
         plane.attach(&joining).await.unwrap();
         plane.detach(&"a".into()).await;
-        let there = async || {
+        let snapshot = async || {
             let links = host.links().await.all().await.unwrap();
             let files = host.files();
             let mounts = std::fs::read_to_string("/proc/thread-self/mountinfo").unwrap();
             (links, files, mounts)
         };
-        let before = there().await;
+        let before = snapshot().await;
         assert_eq!(before.1, 0);
         for _ in 0..50 {
             plane.attach(&joining).await.unwrap();
             plane.detach(&"a".into()).await;
         }
-        assert_eq!(there().await, before);
+        assert_eq!(snapshot().await, before);
         plane.detach(&"never-there".into()).await;
         plane.apply(Facts::default().all()).await.unwrap();
-        let names: Vec<String> = there().await.0.into_keys().collect();
+        let names: Vec<String> = snapshot().await.0.into_keys().collect();
         assert_eq!(names, ["eth0", "lo", "starling0"]);
 
         plane.apply(facts.all()).await.unwrap();
         plane.attach(&joining).await.unwrap();
         plane.clear().await.unwrap();
-        let (links, files, _) = there().await;
+        let (links, files, _) = snapshot().await;
         let names: Vec<String> = links.into_keys().collect();
         assert_eq!((names.join(" "), files), ("eth0 lo".to_owned(), 0));
         plane.clear().await.expect("clearing twice succeeds");
@@ -395,9 +402,9 @@ fn a_detached_container_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_container_may_be_alone() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+fn a_container_without_networks_has_only_loopback() {
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let plane = host.open().await;
         let alone = Facts::network("net1", "10.0.1.0/24").joining("a");
         assert!(alone.is_alone());
@@ -414,8 +421,8 @@ fn a_container_may_be_alone() {
 
 #[test]
 fn attach_failures_report_their_cause() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24").member("a", "10.0.1.2", 1);
         let plane = host.open().await;
         let mut joining = facts.joining("a");
@@ -432,9 +439,9 @@ fn attach_failures_report_their_cause() {
 }
 
 #[test]
-fn addresses_of_both_families_work_at_once() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+fn ipv4_and_ipv6_work_together() {
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2 fd00::2", 1)
             .member("b", "fd00::3", 2);
@@ -452,14 +459,14 @@ fn addresses_of_both_families_work_at_once() {
 
 #[test]
 fn packets_fit_into_tunnels() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         let v4 = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
         let v6 = v4.clone().over_v6();
-        let asks = |mtu| v4.clone().with_option(model::network::MTU, mtu);
-        let (less, more) = (asks("1300"), asks("9000"));
+        let with_mtu = |mtu| v4.clone().with_option(model::network::MTU, mtu);
+        let (less, more) = (with_mtu("1300"), with_mtu("9000"));
         for (facts, mtu) in [(v4, 1450), (v6, 1430), (less, 1300), (more, 1450)] {
             let address = match mtu {
                 1430 => hosts::v6_address_of_host,
@@ -475,16 +482,16 @@ fn packets_fit_into_tunnels() {
             let inside = Namespace::open(&a).unwrap().unwrap();
             let eth0 = Links::open(&inside).await.unwrap().named("eth0").await;
             assert_eq!(eth0.unwrap().mtu, mtu);
-            hears_much(&a, &b, "10.0.1.3:80").await;
+            send_bulk(&a, &b, "10.0.1.3:80").await;
         }
     });
 }
 
-/// As behind a VPN.
+/// The underlay has a small MTU, as it does behind a VPN.
 #[test]
-fn networks_with_ipv6_work_where_its_packets_do_not_fit_into_tunnels() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
+fn ipv6_networks_work_over_a_small_underlay_mtu() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
         let mut planes = Vec::new();
         for host in &hosts {
             host.run("ip link set eth0 mtu 1280").await;
@@ -505,7 +512,7 @@ fn networks_with_ipv6_work_where_its_packets_do_not_fit_into_tunnels() {
             let a = planes[0].attach(&facts.joining("a")).await.unwrap();
             let b = planes[1].attach(&facts.joining("b")).await.unwrap();
             for address in ["10.0.1.3:80", "[fd00::3]:80"] {
-                hears_much(&a, &b, address).await;
+                send_bulk(&a, &b, address).await;
             }
             for (plane, task) in planes.iter().zip(["a", "b"]) {
                 plane.detach(&task.into()).await;
@@ -515,27 +522,27 @@ fn networks_with_ipv6_work_where_its_packets_do_not_fit_into_tunnels() {
 }
 
 /// Sends a container more data than fits in any buffer.
-async fn hears_much(from: &Path, to: &Path, address: &str) {
+async fn send_bulk(from: &Path, to: &Path, address: &str) {
     const BYTES: usize = 8 << 20;
     let server = listen(to, address).await;
     let mut client = connect(from, address).await.unwrap();
     let mut served = server.accept().unwrap().0;
     let sender = std::thread::spawn(move || client.write_all(&vec![7; BYTES]).unwrap());
-    let mut heard = Vec::new();
-    served.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
-    let end = served.read_to_end(&mut heard);
+    let mut received = Vec::new();
+    served.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
+    let end = served.read_to_end(&mut received);
     assert!(
-        end.is_ok() && heard.len() == BYTES,
+        end.is_ok() && received.len() == BYTES,
         "{address}: {} bytes",
-        heard.len()
+        received.len()
     );
     sender.join().unwrap();
 }
 
 #[test]
-fn what_a_killed_daemon_or_an_earlier_boot_left_is_cleared() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+fn stale_files_are_removed_at_startup() {
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let dir = host.dir();
         std::fs::create_dir(&dir).unwrap();
         for name in ["a", "a.joined", "b.joined"] {
@@ -556,7 +563,7 @@ fn futures_move_between_threads(plane: &DataPlane, task: &Joining) {
 }
 
 /// Checks that data flows in both directions.
-fn talk(one: &mut std::net::TcpStream, other: &mut std::net::TcpStream) {
+fn assert_connected(one: &mut std::net::TcpStream, other: &mut std::net::TcpStream) {
     for turn in 0..2 {
         let (from, to) = if turn == 0 {
             (&mut *one, &mut *other)
@@ -564,9 +571,9 @@ fn talk(one: &mut std::net::TcpStream, other: &mut std::net::TcpStream) {
             (&mut *other, &mut *one)
         };
         from.write_all(b"hello").unwrap();
-        let mut heard = [0; 5];
-        to.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
-        to.read_exact(&mut heard).unwrap();
-        assert_eq!(&heard, b"hello");
+        let mut received = [0; 5];
+        to.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
+        to.read_exact(&mut received).unwrap();
+        assert_eq!(&received, b"hello");
     }
 }

@@ -18,21 +18,21 @@ pub(crate) struct View {
 }
 
 /// A network, if it is known.
-type Found = Option<Arc<Segment>>;
+type MaybeSegment = Option<Arc<Segment>>;
 
 impl View {
     /// The view from these networks. The first network that has a name resolves it.
     pub(crate) fn new(plan: &HostPlan, networks: &[NetworkId]) -> View {
         let new = segments(plan, networks);
-        View::made_of(networks, &new, Services::default(), &vec![None; new.len()])
+        View::from_segments(networks, &new, Services::default(), &vec![None; new.len()])
     }
 
     /// `services` must have been built from the `old` networks.
-    fn made_of(
+    fn from_segments(
         networks: &[NetworkId],
-        new: &[Found],
+        new: &[MaybeSegment],
         mut services: Services,
-        old: &[Found],
+        old: &[MaybeSegment],
     ) -> View {
         let none = Balanced::default();
         let balanced = old.iter().zip(new).map(|both| {
@@ -60,13 +60,13 @@ impl View {
 /// One shared view for all containers on the same networks. Its `Arc` changes only when its contents do, so a change
 /// costs work only for the affected containers.
 #[derive(Debug, Default)]
-pub(crate) struct Views(BTreeMap<Vec<NetworkId>, Made>);
+pub(crate) struct Views(BTreeMap<Vec<NetworkId>, CachedView>);
 
 #[derive(Debug)]
-struct Made {
+struct CachedView {
     view: Arc<View>,
     /// The segments that the view was built from.
-    of: Vec<Found>,
+    of: Vec<MaybeSegment>,
 }
 
 impl Views {
@@ -76,14 +76,14 @@ impl Views {
         self.0.retain(|_, made| Arc::strong_count(&made.view) > 1);
         for (networks, made) in &mut self.0 {
             let of = segments(plan, networks);
-            let is_same = |(old, new): (&Found, &Found)| {
+            let is_same = |(old, new): (&MaybeSegment, &MaybeSegment)| {
                 old.as_ref().map(Arc::as_ptr) == new.as_ref().map(Arc::as_ptr)
             };
             if made.of.iter().zip(&of).all(is_same) {
                 continue;
             }
             let services = made.view.services.clone();
-            let mut new = View::made_of(networks, &of, services, &made.of);
+            let mut new = View::from_segments(networks, &of, services, &made.of);
             if *made.view != new {
                 new.services.prepare_update(&made.view.services);
                 made.view = Arc::new(new);
@@ -96,7 +96,7 @@ impl Views {
     pub(crate) fn of(&mut self, plan: &HostPlan, networks: Vec<NetworkId>) -> Arc<View> {
         let entry = self.0.entry(networks);
         let networks = entry.key().clone();
-        let made = entry.or_insert_with(|| Made {
+        let made = entry.or_insert_with(|| CachedView {
             view: Arc::new(View::new(plan, &networks)),
             of: segments(plan, &networks),
         });
@@ -104,7 +104,7 @@ impl Views {
     }
 }
 
-fn segments(plan: &HostPlan, networks: &[NetworkId]) -> Vec<Found> {
+fn segments(plan: &HostPlan, networks: &[NetworkId]) -> Vec<MaybeSegment> {
     let networks = networks.iter();
     networks.map(|id| plan.networks.get(id).cloned()).collect()
 }

@@ -8,7 +8,7 @@ use super::outside::{self, Outside};
 use super::parts;
 use super::plan::{self, HostPlan};
 use super::planner::Planner;
-use super::ports::{Opening, host_rules, opened_udp};
+use super::ports::{PublishedPort, host_rules, opened_udp};
 use super::problems::{Failed, Problems, Topic};
 use super::record::{self, Record};
 use super::relays::Relays;
@@ -17,7 +17,7 @@ use super::subnet::SubnetRules;
 use super::view::Views;
 use super::{Joining, PlaneError, Settings};
 use crate::dns::{SocketStore, Upstreams};
-use crate::kernel::{Changes, KernelError, Link, Links, Namespace, Tried, sysctl};
+use crate::kernel::{Changes, KernelContext, KernelError, Link, Links, Namespace, sysctl};
 use crate::local::{LocalNetworks, Overlay};
 use crate::nft::{self, Filter, HostRules};
 use crate::secure::Secure;
@@ -114,7 +114,7 @@ impl State {
 
     /// Whether another process has bound a published port.
     pub(super) fn lacks_ports(&self) -> bool {
-        self.reserved.lacks_some() || self.relays.lacks_some()
+        self.reserved.has_port_conflict() || self.relays.has_port_conflict()
     }
 
     /// One of the task's ports that is already published for something else, if any.
@@ -123,7 +123,7 @@ impl State {
         let others = others.flat_map(|(_, container)| &container.record.joining.ports);
         let others = others.map(|port| (port.protocol, port.published));
         let openings = self.plan.iter().flat_map(HostPlan::openings);
-        let taken: BTreeSet<_> = others.chain(openings.map(Opening::port)).collect();
+        let taken: BTreeSet<_> = others.chain(openings.map(PublishedPort::port)).collect();
         let mut ports = task.ports.iter();
         ports.find(|port| taken.contains(&(port.protocol, port.published)))
     }

@@ -23,13 +23,13 @@ proptest! {
     }
 
     #[test]
-    fn questions_with_wrong_bytes(
-        asked in prop::sample::select(vec!["web A", "tasks.web A 1232", "5.1.0.10.in-addr.arpa PTR 512"]),
+    fn corrupted_queries_are_handled(
+        query in prop::sample::select(vec!["web A", "tasks.web A 1232", "5.1.0.10.in-addr.arpa PTR 512"]),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         length in any::<prop::sample::Index>(),
         cut in any::<bool>(),
     ) {
-        let mut message = question(asked);
+        let mut message = question(query);
         for (at, byte) in changes {
             let at = at.index(message.len());
             message[at] = byte;

@@ -6,19 +6,19 @@ use crate::nft::expressions::{
     Family, dispatch, is_protocol, is_redirected, is_to_local, load_destination, load_from,
     load_random, masquerade, redirect,
 };
-use crate::nft::table::{Hook, Kind, Shown, Table, Value};
+use crate::nft::table::{DisplayType, Hook, Kind, Table, Value};
 
-fn check(made: &[u8], expected: &str) {
-    let made: String = made.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(made, expected);
+fn check(encoded: &[u8], expected: &str) {
+    let encoded: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(encoded, expected);
 }
 
 #[test]
 fn attributes_are_padded_and_nested() {
     let inner = Attributes::new().bytes(1, &[6]);
-    let made = Attributes::new().text(1, "t").number(2, 7).nested(3, inner);
+    let encoded = Attributes::new().text(1, "t").number(2, 7).nested(3, inner);
     check(
-        made.as_bytes(),
+        encoded.as_bytes(),
         "060001007400000008000200000000070c0003800500010006000000",
     );
 }
@@ -53,12 +53,12 @@ fn expressions() {
 }
 
 #[test]
-fn a_batch() {
+fn a_batch_is_encoded() {
     let mut table = Table::default();
     table.base_chain("out", "nat", Hook::Output, -100);
     table.chain("web");
-    let address = Kind(1, Shown::IPV4);
-    table.set("vips", address, Some(Kind(0, Shown::VERDICT)));
+    let address = Kind(1, DisplayType::IPV4);
+    table.set("vips", address, Some(Kind(0, DisplayType::VERDICT)));
     let web = Value::Chain("web".to_owned());
     table.element("vips", vec![10, 0, 9, 200], Some(web));
     let load = load_destination(Family::V4, 0);

@@ -1,6 +1,6 @@
 //! A container and a neighbour that has the addresses of all members.
 
-use super::lab::{PATIENCE, Space};
+use super::lab::{Netns, TIMEOUT};
 use crate::nft::{ContainerRules, Filter, Services, forget};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use test_support::expect_within;
 
 /// Longer than the kernel takes to refuse a connection, and shorter than any timeout.
-const AT_ONCE: Duration = Duration::from_millis(200);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 const WEB: &str = "10.0.1.100";
 const WEB6: &str = "fd00:1::100";
 
 /// The container, and the members' namespace.
-fn container() -> (Space, Space) {
-    let (container, members) = (Space::new(), Space::new());
+fn container() -> (Netns, Netns) {
+    let (container, members) = (Netns::new(), Netns::new());
     container.add_veth(
         ("eth0", &["10.0.1.2/24", "fd00:1::2/64"]),
         &members,
@@ -44,7 +44,7 @@ fn web(address: &str, members: &[&str]) -> (IpAddr, Vec<IpAddr>) {
     (address.parse().unwrap(), members.collect())
 }
 
-fn apply(space: &Space, filter: &mut Filter, services: &[(IpAddr, Vec<IpAddr>)]) {
+fn apply(netns: &Netns, filter: &mut Filter, services: &[(IpAddr, Vec<IpAddr>)]) {
     let rules = ContainerRules {
         services: Services::new(
             &services
@@ -54,11 +54,11 @@ fn apply(space: &Space, filter: &mut Filter, services: &[(IpAddr, Vec<IpAddr>)])
         ),
         ..ContainerRules::default()
     };
-    space.run(|| filter.follow_container(&rules)).unwrap();
+    netns.run(|| filter.follow_container(&rules)).unwrap();
 }
 
 /// How many of 60 new connections each member gets.
-fn spread(from: &Space, to: &str) -> BTreeMap<IpAddr, usize> {
+fn spread(from: &Netns, to: &str) -> BTreeMap<IpAddr, usize> {
     let mut spread = BTreeMap::new();
     for _ in 0..60 {
         let seen = from.connect(to).unwrap().ask();
@@ -108,7 +108,7 @@ fn a_container_reaches_itself_by_its_service() {
 }
 
 #[test]
-fn connections_outlive_their_member_in_the_rules() {
+fn connections_survive_the_removal_of_their_member() {
     let mut filter = Filter::default();
     let (container, _members) = container();
     apply(
@@ -118,7 +118,7 @@ fn connections_outlive_their_member_in_the_rules() {
     );
     let mut connections =
         ["10.0.1.100:80", "[fd00:1::100]:80"].map(|to| container.connect(to).unwrap());
-    let mut live = |when: &str| {
+    let mut assert_connected = |when: &str| {
         for connection in &mut connections {
             let member = connection.ask().member.to_string();
             assert!(
@@ -127,24 +127,24 @@ fn connections_outlive_their_member_in_the_rules() {
             );
         }
     };
-    live("at first");
+    assert_connected("at first");
 
     apply(
         &container,
         &mut filter,
         &[web(WEB, &["10.0.1.12"]), web(WEB6, &["fd00:1::12"])],
     );
-    live("with another member");
+    assert_connected("with another member");
     assert_eq!(spread(&container, "10.0.1.100:80").len(), 1);
 
     apply(&container, &mut filter, &[web(WEB, &[]), web(WEB6, &[])]);
-    live("without members");
+    assert_connected("without members");
     apply(&container, &mut filter, &[]);
-    live("without services");
+    assert_connected("without services");
 }
 
 #[test]
-fn services_without_members_refuse_at_once() {
+fn services_without_members_refuse_immediately() {
     let mut filter = Filter::default();
     let (container, _members) = container();
     apply(
@@ -156,16 +156,16 @@ fn services_without_members_refuse_at_once() {
         let begin = Instant::now();
         let refused = container.connect(to).err().map(|error| error.kind());
         assert_eq!(refused, Some(ErrorKind::ConnectionRefused), "{to}");
-        expect_within("the refusal", begin.elapsed(), AT_ONCE);
-        // The kernel does not even send it.
+        expect_within("the refusal", begin.elapsed(), SHORT_TIMEOUT);
+        // The kernel rejects a datagram without sending it.
         let refused = container.datagram(to).err().map(|error| error.kind());
         assert_eq!(refused, Some(ErrorKind::PermissionDenied), "{to} by UDP");
-        expect_within("the refusal", begin.elapsed(), AT_ONCE);
+        expect_within("the refusal", begin.elapsed(), SHORT_TIMEOUT);
     }
 }
 
 #[test]
-fn datagrams_leave_a_member_that_is_forgotten() {
+fn udp_flows_move_when_their_conntrack_entry_is_deleted() {
     let mut filter = Filter::default();
     let (container, members) = container();
     for (service, first, second) in [
@@ -177,7 +177,7 @@ fn datagrams_leave_a_member_that_is_forgotten() {
             members.ip(&format!("address add {address}/{family} dev eth0 nodad"));
             let address: IpAddr = address.parse().unwrap();
             let member = members.run(|| UdpSocket::bind((address, 80))).unwrap();
-            member.set_read_timeout(Some(AT_ONCE)).unwrap();
+            member.set_read_timeout(Some(SHORT_TIMEOUT)).unwrap();
             member
         });
         let to: IpAddr = service.parse().unwrap();
@@ -191,18 +191,18 @@ fn datagrams_leave_a_member_that_is_forgotten() {
         apply(&container, &mut filter, &[web(service, &[first])]);
         assert!(reaches(&one));
         apply(&container, &mut filter, &[web(service, &[second])]);
-        assert!(reaches(&one), "a flow outlives its member in the rules");
+        assert!(reaches(&one), "the flow survives its member's removal");
         container
             .run(|| forget(&[second.parse().unwrap()]))
             .unwrap();
-        assert!(reaches(&one), "another member is forgotten");
+        assert!(reaches(&one), "only another member's flows were deleted");
         container.run(|| forget(&[first.parse().unwrap()])).unwrap();
         assert!(reaches(&two));
     }
 }
 
 #[test]
-fn a_client_that_tries_again_finds_another_member() {
+fn a_retransmitted_syn_reaches_another_member() {
     let mut filter = Filter::default();
     let (container, members) = container();
     let gone = "10.0.1.21";
@@ -214,8 +214,8 @@ fn a_client_that_tries_again_finds_another_member() {
     ));
     apply(&container, &mut filter, &[web(WEB, &[gone])]);
     std::thread::scope(|scope| {
-        let client = scope.spawn(|| container.connect_within("10.0.1.100:80", 2 * PATIENCE));
-        std::thread::sleep(AT_ONCE);
+        let client = scope.spawn(|| container.connect_within("10.0.1.100:80", 2 * TIMEOUT));
+        std::thread::sleep(SHORT_TIMEOUT);
         apply(&container, &mut filter, &[web(WEB, &["10.0.1.11"])]);
         container.run(|| forget(&[gone.parse().unwrap()])).unwrap();
         let seen = client.join().unwrap().expect("the second attempt").ask();
@@ -224,8 +224,8 @@ fn a_client_that_tries_again_finds_another_member() {
 }
 
 #[test]
-fn names_are_asked_at_the_port_of_the_resolver() {
-    let container = Space::new();
+fn dns_queries_are_redirected_to_the_resolver() {
+    let container = Netns::new();
     container.serve(&["127.0.0.11:5353"]);
     let rules = ContainerRules {
         resolver: Some(5353),
@@ -248,13 +248,13 @@ fn names_are_asked_at_the_port_of_the_resolver() {
 }
 
 #[test]
-fn no_connection_falls_between_two_tables() {
+fn no_connection_fails_during_a_rule_update() {
     const CLIENTS: usize = 3;
     let (container, _members) = container();
     let all = [&["10.0.1.11", "10.0.1.12"][..], &["10.0.1.12"]];
     let mut filter = Filter::default();
     apply(&container, &mut filter, &[web(WEB, all[0])]);
-    let end = Instant::now() + PATIENCE / 4;
+    let end = Instant::now() + TIMEOUT / 4;
     std::thread::scope(|scope| {
         for _ in 0..CLIENTS {
             scope.spawn(|| {
@@ -274,8 +274,8 @@ fn no_connection_falls_between_two_tables() {
 
 /// A connection that starts while a table is replaced may see neither the old nor the new one.
 #[test]
-fn a_change_leaves_the_table_where_it_is() {
-    let container = Space::new();
+fn an_update_does_not_recreate_the_table() {
+    let container = Netns::new();
     let mut filter = Filter::default();
     // Include the handle, which changes for each new table.
     let mut tables = BTreeSet::new();
@@ -288,11 +288,11 @@ fn a_change_leaves_the_table_where_it_is() {
 }
 
 #[test]
-fn a_table_that_was_changed_is_like_a_new_one() {
-    let (changed, new) = (Space::new(), Space::new());
+fn an_updated_table_equals_a_new_one() {
+    let (changed, new) = (Netns::new(), Netns::new());
     let mut filter = Filter::default();
-    let lists = |space: &Space| {
-        let listed = space.command("nft list table inet starling");
+    let lists = |netns: &Netns| {
+        let listed = netns.command("nft list table inet starling");
         let words = listed.split([' ', ',', '\n', '\t']);
         let mut words: Vec<String> = words.map(str::to_owned).collect();
         // The elements of a set have no order.
@@ -324,7 +324,7 @@ fn a_table_that_was_changed_is_like_a_new_one() {
 #[test]
 fn a_thousand_services_fit_in_one_batch() {
     let mut filter = Filter::default();
-    let container = Space::new();
+    let container = Netns::new();
     let services = (0..1000_u16).map(|number| {
         let [high, low] = number.to_be_bytes();
         let members = (0..10).map(|member| IpAddr::from([10, 10 + member, high, low]));

@@ -1,6 +1,6 @@
 //! A host between external clients and members on a bridge.
 
-use super::lab::Space;
+use super::lab::Netns;
 use crate::nft::{Filter, HostRules, Published};
 use model::network::Protocol;
 use std::cell::RefCell;
@@ -15,38 +15,38 @@ const CLIENT: &str = "192.0.2.9";
 const HOST: &str = "192.0.2.1";
 
 /// The namespaces of the external client, the host and a member.
-struct Lab {
-    world: Space,
-    host: Space,
-    member: Space,
+struct Fixture {
+    external: Netns,
+    host: Netns,
+    member: Netns,
     filter: RefCell<Filter>,
 }
 
-impl Lab {
-    fn new() -> Lab {
-        let lab = Lab {
-            world: Space::new(),
-            host: Space::new(),
-            member: Space::new(),
+impl Fixture {
+    fn new() -> Fixture {
+        let fixture = Fixture {
+            external: Netns::new(),
+            host: Netns::new(),
+            member: Netns::new(),
             filter: RefCell::default(),
         };
-        lab.world.add_veth(
+        fixture.external.add_veth(
             ("eth0", &["192.0.2.9/24", "2001:db8::9/64"]),
-            &lab.host,
+            &fixture.host,
             ("eth0", &["192.0.2.1/24", "2001:db8::1/64"]),
         );
-        lab.host.add_veth(
+        fixture.host.add_veth(
             ("sb0", &["10.0.2.1/24", "fd00:2::1/64"]),
-            &lab.member,
+            &fixture.member,
             ("eth0", &["10.0.2.5/24", "fd00:2::5/64"]),
         );
-        lab.member.ip("route add default via 10.0.2.1");
-        lab.member.ip("route add default via fd00:2::1");
-        lab.host.set("ipv4/ip_forward", "1");
-        lab.host.set("ipv6/conf/all/forwarding", "1");
-        lab.host.set("ipv4/conf/sb0/route_localnet", "1");
-        lab.member.serve(&["10.0.2.5:80", "[fd00:2::5]:80"]);
-        lab
+        fixture.member.ip("route add default via 10.0.2.1");
+        fixture.member.ip("route add default via fd00:2::1");
+        fixture.host.set("ipv4/ip_forward", "1");
+        fixture.host.set("ipv6/conf/all/forwarding", "1");
+        fixture.host.set("ipv4/conf/sb0/route_localnet", "1");
+        fixture.member.serve(&["10.0.2.5:80", "[fd00:2::5]:80"]);
+        fixture
     }
 
     fn publish(&self, members: &[&str], outside: &[&str]) {
@@ -77,16 +77,16 @@ impl Lab {
 const MEMBERS: &[&str] = &["10.0.2.5:80", "[fd00:2::5]:80"];
 
 #[test]
-fn published_ports_lead_to_members_that_see_the_host() {
-    let lab = Lab::new();
-    lab.publish(MEMBERS, &[]);
+fn published_ports_are_forwarded_and_masqueraded() {
+    let fixture = Fixture::new();
+    fixture.publish(MEMBERS, &[]);
     for (from, to, client) in [
-        (&lab.world, "192.0.2.1:8080", "10.0.2.1"),
-        (&lab.world, "[2001:db8::1]:8080", "fd00:2::1"),
-        (&lab.host, "192.0.2.1:8080", "10.0.2.1"),
-        (&lab.host, "127.0.0.1:8080", "10.0.2.1"),
-        (&lab.host, "[2001:db8::1]:8080", "fd00:2::1"),
-        (&lab.member, "192.0.2.1:8080", "10.0.2.1"),
+        (&fixture.external, "192.0.2.1:8080", "10.0.2.1"),
+        (&fixture.external, "[2001:db8::1]:8080", "fd00:2::1"),
+        (&fixture.host, "192.0.2.1:8080", "10.0.2.1"),
+        (&fixture.host, "127.0.0.1:8080", "10.0.2.1"),
+        (&fixture.host, "[2001:db8::1]:8080", "fd00:2::1"),
+        (&fixture.member, "192.0.2.1:8080", "10.0.2.1"),
     ] {
         let seen = from
             .connect(to)
@@ -95,7 +95,10 @@ fn published_ports_lead_to_members_that_see_the_host() {
         assert_eq!(seen.client.to_string(), client, "{to}");
         assert_eq!(from.datagram(to).unwrap(), format!("udp {client}"), "{to}");
     }
-    for (from, to) in [(&lab.world, "192.0.2.1:8081"), (&lab.host, "[::1]:8080")] {
+    for (from, to) in [
+        (&fixture.external, "192.0.2.1:8081"),
+        (&fixture.host, "[::1]:8080"),
+    ] {
         let refused = from.connect(to).err().map(|error| error.kind());
         assert_eq!(refused, Some(ErrorKind::ConnectionRefused), "{to}");
     }
@@ -103,14 +106,14 @@ fn published_ports_lead_to_members_that_see_the_host() {
 
 #[test]
 fn ports_without_members_are_refused() {
-    let lab = Lab::new();
-    lab.publish(&["10.0.2.5:80"], &[]);
-    let mut open = lab.world.connect("192.0.2.1:8080").unwrap();
+    let fixture = Fixture::new();
+    fixture.publish(&["10.0.2.5:80"], &[]);
+    let mut open = fixture.external.connect("192.0.2.1:8080").unwrap();
     open.ask();
-    lab.publish(&[], &[]);
+    fixture.publish(&[], &[]);
     open.ask();
-    let refused = lab
-        .world
+    let refused = fixture
+        .external
         .connect("192.0.2.1:8080")
         .err()
         .map(|error| error.kind());
@@ -119,14 +122,14 @@ fn ports_without_members_are_refused() {
 
 #[test]
 fn members_behind_the_gateway_bridge_see_their_client() {
-    let lab = Lab::new();
-    lab.publish(MEMBERS, &["10.0.2.0/24", "fd00:2::/64"]);
+    let fixture = Fixture::new();
+    fixture.publish(MEMBERS, &["10.0.2.0/24", "fd00:2::/64"]);
     for (from, to, client) in [
-        (&lab.world, "192.0.2.1:8080", CLIENT),
-        (&lab.world, "[2001:db8::1]:8080", "2001:db8::9"),
-        (&lab.host, "127.0.0.1:8080", "10.0.2.1"),
-        (&lab.member, "192.0.2.1:8080", "10.0.2.1"),
-        (&lab.member, "[2001:db8::1]:8080", "fd00:2::1"),
+        (&fixture.external, "192.0.2.1:8080", CLIENT),
+        (&fixture.external, "[2001:db8::1]:8080", "2001:db8::9"),
+        (&fixture.host, "127.0.0.1:8080", "10.0.2.1"),
+        (&fixture.member, "192.0.2.1:8080", "10.0.2.1"),
+        (&fixture.member, "[2001:db8::1]:8080", "fd00:2::1"),
     ] {
         let seen = from
             .connect(to)
@@ -137,59 +140,67 @@ fn members_behind_the_gateway_bridge_see_their_client() {
 }
 
 #[test]
-fn containers_go_out_with_the_address_of_the_host() {
-    let lab = Lab::new();
-    lab.world.serve(&["192.0.2.9:80", "[2001:db8::9]:80"]);
-    lab.host.serve(&["10.0.2.1:80"]);
-    lab.publish(&[], &["10.0.2.0/24", "fd00:2::/64"]);
+fn outbound_traffic_is_masqueraded() {
+    let fixture = Fixture::new();
+    fixture
+        .external
+        .serve(&["192.0.2.9:80", "[2001:db8::9]:80"]);
+    fixture.host.serve(&["10.0.2.1:80"]);
+    fixture.publish(&[], &["10.0.2.0/24", "fd00:2::/64"]);
     for (to, client) in [
         ("192.0.2.9:80", HOST),
         ("[2001:db8::9]:80", "2001:db8::1"),
         ("10.0.2.1:80", "10.0.2.5"),
     ] {
-        let seen = lab.member.connect(to).unwrap().ask();
+        let seen = fixture.member.connect(to).unwrap().ask();
         assert_eq!(seen.client.to_string(), client, "{to}");
     }
 }
 
 #[test]
-fn ports_that_are_not_published_are_not_for_neighbours() {
-    let lab = Lab::new();
-    lab.world.ip("route add 10.0.2.0/24 via 192.0.2.1");
-    lab.world.ip("route add fd00:2::/64 via 2001:db8::1");
+fn neighbours_cannot_reach_unpublished_ports() {
+    let fixture = Fixture::new();
+    fixture.external.ip("route add 10.0.2.0/24 via 192.0.2.1");
+    fixture.external.ip("route add fd00:2::/64 via 2001:db8::1");
     for to in ["10.0.2.5:80", "[fd00:2::5]:80"] {
-        lab.publish(&[], &[]);
-        lab.world.connect(to).unwrap().ask();
-        lab.publish(&[], &["10.0.2.0/24", "fd00:2::/64"]);
-        let refused = lab
-            .world
+        fixture.publish(&[], &[]);
+        fixture.external.connect(to).unwrap().ask();
+        fixture.publish(&[], &["10.0.2.0/24", "fd00:2::/64"]);
+        let refused = fixture
+            .external
             .connect_within(to, SHORT)
             .err()
             .map(|error| error.kind());
         assert_eq!(refused, Some(ErrorKind::TimedOut), "{to}");
-        lab.host.connect(to).unwrap().ask();
+        fixture.host.connect(to).unwrap().ask();
     }
 }
 
 #[test]
-fn loopback_addresses_are_not_for_neighbours() {
-    let lab = Lab::new();
-    lab.host.set("ipv4/conf/eth0/route_localnet", "1");
+fn neighbours_cannot_reach_loopback_addresses() {
+    let fixture = Fixture::new();
+    fixture.host.set("ipv4/conf/eth0/route_localnet", "1");
     // A neighbour that sends packets for 127.0.0.1 to the host.
-    lab.world.ip("route del local 127.0.0.1 table local");
-    lab.world.ip("route del local 127.0.0.0/8 table local");
-    lab.world
+    fixture.external.ip("route del local 127.0.0.1 table local");
+    fixture
+        .external
+        .ip("route del local 127.0.0.0/8 table local");
+    fixture
+        .external
         .ip("route add 127.0.0.1 via 192.0.2.1 src 192.0.2.9");
-    let service = lab.host.run(|| UdpSocket::bind("127.0.0.1:9")).unwrap();
+    let service = fixture.host.run(|| UdpSocket::bind("127.0.0.1:9")).unwrap();
     service.set_read_timeout(Some(SHORT)).unwrap();
-    let hears = |from: &Space| {
+    let is_received_from = |from: &Netns| {
         let client = from.run(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
         client.send_to(b"?", "127.0.0.1:9").unwrap();
         service.recv(&mut [0]).is_ok()
     };
-    assert!(hears(&lab.world), "the neighbour can try");
+    assert!(
+        is_received_from(&fixture.external),
+        "reachable without rules"
+    );
 
-    lab.publish(&[], &[]);
-    assert!(!hears(&lab.world));
-    assert!(hears(&lab.host));
+    fixture.publish(&[], &[]);
+    assert!(!is_received_from(&fixture.external));
+    assert!(is_received_from(&fixture.host));
 }

@@ -11,23 +11,23 @@ use std::thread;
 use std::time::Duration;
 
 /// The timeout for replies that normally arrive within milliseconds.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A network namespace.
-pub(super) struct Space(File);
+pub(super) struct Netns(File);
 
-impl Space {
+impl Netns {
     /// Creates a namespace with only a loopback device.
-    pub(super) fn new() -> Space {
+    pub(super) fn new() -> Netns {
         let file = thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).expect("tests of the network need root");
             File::open("/proc/thread-self/ns/net").unwrap()
         });
-        let space = Space(file.join().unwrap());
-        space.ip("link set lo up");
+        let netns = Netns(file.join().unwrap());
+        netns.ip("link set lo up");
         // Disable duplicate address detection, which would take a second.
-        space.set("ipv6/conf/default/accept_dad", "0");
-        space
+        netns.set("ipv6/conf/default/accept_dad", "0");
+        netns
     }
 
     /// Runs `work` in the namespace, on its own thread. Sockets that it creates stay in the namespace.
@@ -61,19 +61,19 @@ impl Space {
     pub(super) fn add_veth(
         &self,
         (name, addresses): (&str, &[&str]),
-        other: &Space,
+        other: &Netns,
         (there, theirs): (&str, &[&str]),
     ) {
         let path = format!("/proc/{}/fd/{}", std::process::id(), other.0.as_raw_fd());
         self.ip(&format!(
             "link add {name} type veth peer name {there} netns {path}"
         ));
-        for (space, name, addresses) in [(self, name, addresses), (other, there, theirs)] {
-            space.ip(&format!("link set {name} up"));
+        for (netns, name, addresses) in [(self, name, addresses), (other, there, theirs)] {
+            netns.ip(&format!("link set {name} up"));
             for address in addresses {
                 // Make the address usable immediately, as the kernel's own addresses nearly are.
                 let nodad = if address.contains(':') { "nodad" } else { "" };
-                space.ip(&format!("address add {address} dev {name} {nodad}"));
+                netns.ip(&format!("address add {address} dev {name} {nodad}"));
             }
         }
     }
@@ -103,13 +103,13 @@ impl Space {
     }
 
     pub(super) fn connect(&self, to: &str) -> std::io::Result<Client> {
-        self.connect_within(to, PATIENCE)
+        self.connect_within(to, TIMEOUT)
     }
 
-    pub(super) fn connect_within(&self, to: &str, patience: Duration) -> std::io::Result<Client> {
+    pub(super) fn connect_within(&self, to: &str, timeout: Duration) -> std::io::Result<Client> {
         let to: SocketAddr = to.parse().unwrap();
-        let stream = self.run(|| TcpStream::connect_timeout(&to, patience))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let stream = self.run(|| TcpStream::connect_timeout(&to, timeout))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Client(BufReader::new(stream)))
     }
 
@@ -118,7 +118,7 @@ impl Space {
         let to: SocketAddr = to.parse().unwrap();
         let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
         let socket = self.run(|| UdpSocket::bind(any))?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         socket.connect(to)?;
         socket.send(b"?")?;
         let mut buffer = [0; 100];
@@ -140,7 +140,7 @@ impl Space {
             )
         };
         let socket = UdpSocket::from(self.run(icmp).unwrap());
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.send_to(&REQUEST, (to, 0)).unwrap();
         let mut answer = [0xff; 8];
         socket.recv(&mut answer).unwrap();
@@ -160,23 +160,23 @@ fn answer(connection: TcpStream) {
     }
 }
 
-/// An open connection to a server started by [`Space::serve`].
+/// An open connection to a server started by [`Netns::serve`].
 pub(super) struct Client(BufReader<TcpStream>);
 
 /// The two ends of a connection as its server sees them.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct Endpoints {
     pub(super) member: IpAddr,
     pub(super) client: IpAddr,
 }
 
 impl Client {
-    pub(super) fn ask(&mut self) -> Seen {
+    pub(super) fn ask(&mut self) -> Endpoints {
         self.0.get_mut().write_all(b"?\n").unwrap();
         let mut line = String::new();
         self.0.read_line(&mut line).expect("the connection works");
         let (member, client) = line.trim().split_once(' ').unwrap();
-        Seen {
+        Endpoints {
             member: member.parse().unwrap(),
             client: client.parse().unwrap(),
         }

@@ -1,6 +1,6 @@
 //! The kernel rejects a bad batch as a whole, and the error names the bad part.
 
-use super::lab::Space;
+use super::lab::Netns;
 use crate::nft::batch::replace;
 use crate::nft::exchange::{self, exchange};
 use crate::nft::expressions::{Family, Verdict, decide, is_family};
@@ -8,12 +8,12 @@ use crate::nft::table::{Hook, Table};
 use crate::nft::{ContainerRules, Filter, HostRules, NftError};
 
 #[test]
-fn the_first_part_that_is_wrong_is_named_and_nothing_is_done() {
-    let space = Space::new();
-    space
+fn a_bad_batch_changes_nothing_and_reports_its_first_error() {
+    let netns = Netns::new();
+    netns
         .run(|| Filter::default().follow_container(&ContainerRules::default()))
         .unwrap();
-    let before = space.command("nft list ruleset");
+    let before = netns.command("nft list ruleset");
     assert!(before.contains("keeps connections"), "{before}");
 
     let mut table = Table::default();
@@ -22,13 +22,13 @@ fn the_first_part_that_is_wrong_is_named_and_nothing_is_done() {
     table.rule("output", "leads nowhere", rule());
     table.rule("second", "leads nowhere, too", rule());
     let message = replace("starling", &table);
-    let error = space
+    let error = netns
         .run(|| exchange(&exchange::open()?, &message))
         .unwrap_err()
         .to_string();
     let expected = "the kernel rejected the rule \"leads nowhere\" of chain output: No such file";
     assert!(error.starts_with(expected), "{error}");
-    assert_eq!(space.command("nft list ruleset"), before);
+    assert_eq!(netns.command("nft list ruleset"), before);
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn invalid_device_names_are_rejected() {
             ..HostRules::default()
         };
         // The name is rejected before anything is sent to the kernel.
-        let refused = Space::new().run(|| Filter::default().follow_host(&rules));
+        let refused = Netns::new().run(|| Filter::default().follow_host(&rules));
         assert!(matches!(refused, Err(NftError::Device(bad)) if bad == name));
     }
 }

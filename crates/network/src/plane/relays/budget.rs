@@ -67,7 +67,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        lock().give_back(self.0);
+        lock().release(self.0);
     }
 }
 
@@ -95,7 +95,7 @@ impl Budget {
         has_room
     }
 
-    fn give_back(&mut self, client: Ipv6Addr) {
+    fn release(&mut self, client: Ipv6Addr) {
         self.open -= 1;
         for (length, _) in SHARES {
             let key = prefix(client, length);
@@ -130,9 +130,7 @@ mod tests {
             ask((2..2000).map(|subnet| client(subnet, 1)).collect()),
             1000
         );
-        taken
-            .into_iter()
-            .for_each(|client| budget.give_back(client));
+        taken.into_iter().for_each(|client| budget.release(client));
         assert_eq!((budget.open, budget.clients.len()), (0, 0));
     }
 }

@@ -28,7 +28,7 @@ const LARGEST: usize = 65_535;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// The socket that clients send to. It replies from the host address that each client used.
-pub(crate) struct Asked(UdpSocket);
+pub(crate) struct RelaySocket(UdpSocket);
 
 /// A client's address, and the host address that it sent to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -46,10 +46,10 @@ struct Flow {
     _answers: AbortOnDropHandle<()>,
 }
 
-impl Asked {
-    pub(super) fn of(socket: std::net::UdpSocket) -> io::Result<Asked> {
+impl RelaySocket {
+    pub(super) fn of(socket: std::net::UdpSocket) -> io::Result<RelaySocket> {
         setsockopt(&socket, Ipv6RecvPacketInfo, &true)?;
-        Ok(Asked(UdpSocket::from_std(socket)?))
+        Ok(RelaySocket(UdpSocket::from_std(socket)?))
     }
 
     async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Client)> {
@@ -96,7 +96,7 @@ impl Asked {
     }
 }
 
-pub(super) async fn serve(host: Namespace, socket: Arc<Asked>, to: SocketAddr) {
+pub(super) async fn serve(host: Namespace, socket: Arc<RelaySocket>, to: SocketAddr) {
     let mut flows: HashMap<Client, Flow> = HashMap::new();
     let mut buffer = vec![0; LARGEST];
     loop {
@@ -173,7 +173,7 @@ async fn connect(host: &Namespace, to: SocketAddr) -> io::Result<UdpSocket> {
 
 /// Relays a member's replies to its client, until both have been idle for too long.
 async fn answer(
-    socket: Arc<Asked>,
+    socket: Arc<RelaySocket>,
     client: Client,
     server: Arc<UdpSocket>,
     used: Arc<Mutex<Instant>>,

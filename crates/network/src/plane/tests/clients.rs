@@ -2,7 +2,8 @@
 
 use super::facts::Facts;
 use super::hosts::{
-    self, Lab, PATIENCE, attach, connect, hears, inside, lab, listen, look_up, publish, run, udp,
+    self, Switch, TIMEOUT, assert_delivery, attach, connect, inside, listen, look_up, publish, run,
+    udp, with_switch,
 };
 use crate::plane::PATROL_PERIOD;
 use model::network::{Port, Protocol, PublishMode};
@@ -30,10 +31,10 @@ fn own_port(protocol: Protocol, published: u16) -> Port {
 }
 
 #[test]
-fn a_sender_that_keeps_its_socket_reaches_the_first_task_of_a_port() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let sender = lab.host(3).await.inside(udp(0)).await;
+fn an_existing_udp_flow_reaches_a_newly_published_port() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let sender = switch.host(3).await.inside(udp(0)).await;
         let empty = Facts::ingress("10.0.0.0/24")
             .host("10.0.0.2", 1)
             .host("10.0.0.3", 2);
@@ -54,7 +55,7 @@ fn a_sender_that_keeps_its_socket_reaches_the_first_task_of_a_port() {
         let server = inside(&planes[1].attach(&joining).await.unwrap(), udp(80)).await;
         for port in ports {
             sender.send_to(b"later", port).unwrap();
-            hears(&server, true);
+            assert_delivery(&server, true);
         }
     });
 }
@@ -62,9 +63,9 @@ fn a_sender_that_keeps_its_socket_reaches_the_first_task_of_a_port() {
 /// The test hosts are in 10.99.0.0/24. Their clients are also in 10.0.1.0/24, like the overlay network.
 #[test]
 fn a_client_whose_address_is_in_an_overlays_subnet_is_answered() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         client.run("ip address add 10.0.1.77/32 dev eth0").await;
         client
             .run("ip route replace 10.99.0.0/24 dev eth0 src 10.0.1.77")
@@ -75,7 +76,7 @@ fn a_client_whose_address_is_in_an_overlays_subnet_is_answered() {
         for (ingress, seen) in [
             (Facts::ingress("10.0.0.0/24"), ["10.0.1.77"; 3]),
             (
-                Facts::hiding("10.0.0.0/24"),
+                Facts::ingress_hiding_clients("10.0.0.0/24"),
                 ["10.0.0.2", "172.18.0.1", "10.0.1.77"],
             ),
         ] {
@@ -88,20 +89,20 @@ fn a_client_whose_address_is_in_an_overlays_subnet_is_answered() {
             (joining.outside, joining.ports) = (true, protocols.map(|p| own_port(p, 8081)).into());
             let b = planes[1].attach(&joining).await.unwrap();
             let (streams, datagrams) = (listen(&b, "0.0.0.0:80").await, inside(&b, udp(80)).await);
-            datagrams.set_read_timeout(Some(PATIENCE)).unwrap();
+            datagrams.set_read_timeout(Some(TIMEOUT)).unwrap();
             for (to, seen) in ["10.99.0.1:8080", "10.99.0.2:8080", "10.99.0.2:8081"]
                 .into_iter()
                 .zip(seen)
             {
                 client.connect(to).await;
                 assert_eq!(streams.accept().unwrap().1.ip().to_string(), seen, "{to}");
-                let asks = client.inside(udp(0)).await;
-                asks.connect(to).unwrap();
-                asks.send(b"?").unwrap();
+                let requester = client.inside(udp(0)).await;
+                requester.connect(to).unwrap();
+                requester.send(b"?").unwrap();
                 let (_, from) = datagrams.recv_from(&mut [0]).expect(to);
                 assert_eq!(from.ip().to_string(), seen, "{to}");
                 datagrams.send_to(b"!", from).unwrap();
-                hears(&asks, true);
+                assert_delivery(&requester, true);
             }
             for plane in planes {
                 plane.clear().await.unwrap();
@@ -112,8 +113,8 @@ fn a_client_whose_address_is_in_an_overlays_subnet_is_answered() {
 
 #[test]
 fn a_container_routes_others_to_virtual_addresses_also_after_a_flush() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let facts = Facts::network("net1", "10.0.1.0/24")
             .service("10.0.1.9")
             .member("b", "10.0.1.3", 1)
@@ -140,7 +141,7 @@ fn a_container_routes_others_to_virtual_addresses_also_after_a_flush() {
         let mut repairs = plane.repairs();
         run(&gw, "nft flush ruleset").await;
         run(&gw, masquerade).await;
-        let repaired = tokio::time::timeout(PATROL_PERIOD + PATIENCE, repairs.changed());
+        let repaired = tokio::time::timeout(PATROL_PERIOD + TIMEOUT, repairs.changed());
         repaired.await.unwrap().unwrap();
         connect(&c, "10.0.1.9:80").await.unwrap();
         assert_eq!(look_up(&gw, "web").await, ["10.0.1.9"]);
@@ -154,9 +155,9 @@ fn tasks_reach_their_hosts_published_ports_where_bridged_frames_are_filtered() {
         test_support::not_checked("this kernel has not loaded br_netfilter");
         return;
     }
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         for host in &hosts {
             host.run("ip link add virbr0 type bridge").await;
         }
@@ -185,10 +186,10 @@ fn tasks_reach_their_hosts_published_ports_where_bridged_frames_are_filtered() {
 }
 
 #[test]
-fn a_rule_before_routing_holds_for_clients_of_both_families() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+fn a_prerouting_rule_applies_to_ipv4_and_ipv6_clients() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let (_planes, b) = publish(
             &hosts,
             &published(Facts::ingress("10.0.0.0/24"), &[Protocol::Tcp]),
@@ -217,9 +218,9 @@ fn idle_connections_over_ipv6_block_no_client() {
         return;
     }
     setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let (_planes, b) = publish(
             &hosts,
             &published(Facts::ingress("10.0.0.0/24"), &[Protocol::Tcp]),
@@ -227,7 +228,7 @@ fn idle_connections_over_ipv6_block_no_client() {
         .await;
         let server: TcpListener = listen(&b, "0.0.0.0:80").await;
         socket2::SockRef::from(&server)
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(TIMEOUT))
             .unwrap();
         let idle = client.inside(move || {
             let one = |_| {

@@ -2,19 +2,19 @@
 
 use super::super::DataPlane;
 use super::facts::Facts;
-use super::hosts::{Host, Lab, address_of_host, connect, lab, listen};
+use super::hosts::{Host, Switch, address_of_host, connect, listen, with_switch};
 use futures_util::future::join_all;
 use model::doctor::{Examination, Heard};
 
-const ALL: Heard = Heard {
+const ALL_RECEIVED: Heard = Heard {
     small: true,
     summed: true,
     large: true,
     stream: true,
 };
 
-/// Makes all hosts probe at the same time. Returns what the second host of each pair received from the first.
-async fn examine(planes: &[DataPlane]) -> Vec<Vec<Heard>> {
+/// Makes all hosts probe at the same time. The result is indexed as `[receiver][sender]`.
+async fn probe_all(planes: &[DataPlane]) -> Vec<Vec<Heard>> {
     let count = u8::try_from(planes.len()).unwrap();
     let hosts: Vec<_> = (1..=count).map(address_of_host).collect();
     let each = planes.iter().enumerate().map(async |(place, plane)| {
@@ -34,16 +34,16 @@ async fn examine(planes: &[DataPlane]) -> Vec<Vec<Heard>> {
 }
 
 /// What the last host received from the first, and vice versa.
-async fn between(planes: &[DataPlane]) -> [Heard; 2] {
-    let heard = examine(planes).await;
+async fn probe_first_and_last(planes: &[DataPlane]) -> [Heard; 2] {
+    let heard = probe_all(planes).await;
     let last = planes.len() - 1;
     [heard[last][0], heard[0][last]]
 }
 
-async fn hosts<const N: usize>(lab: &Lab) -> (Vec<Host>, Vec<DataPlane>) {
+async fn hosts<const N: usize>(switch: &Switch) -> (Vec<Host>, Vec<DataPlane>) {
     let (mut hosts, mut planes) = (Vec::new(), Vec::new());
     for number in 1..=N {
-        let host = lab.host(u8::try_from(number).unwrap()).await;
+        let host = switch.host(u8::try_from(number).unwrap()).await;
         planes.push(host.open().await);
         hosts.push(host);
     }
@@ -51,18 +51,22 @@ async fn hosts<const N: usize>(lab: &Lab) -> (Vec<Host>, Vec<DataPlane>) {
 }
 
 #[test]
-fn tunnels_are_tried_where_there_is_no_network_and_where_there_is_one() {
-    lab(async |lab: &Lab| {
-        let (hosts, planes) = hosts::<3>(lab).await;
+fn probes_work_with_and_without_an_overlay() {
+    with_switch(async |switch: &Switch| {
+        let (hosts, planes) = hosts::<3>(switch).await;
         let devices = async || hosts[0].links().await.all().await.unwrap();
         let before = devices().await;
-        for (place, heard) in examine(&planes).await.iter().enumerate() {
+        for (place, heard) in probe_all(&planes).await.iter().enumerate() {
             for (from, heard) in heard.iter().enumerate() {
-                let expected = if from == place { Heard::default() } else { ALL };
+                let expected = if from == place {
+                    Heard::default()
+                } else {
+                    ALL_RECEIVED
+                };
                 assert_eq!(*heard, expected, "from {from} to {place}");
             }
         }
-        assert_eq!(devices().await, before, "something is left");
+        assert_eq!(devices().await, before, "the probe left devices behind");
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
@@ -72,7 +76,7 @@ fn tunnels_are_tried_where_there_is_no_network_and_where_there_is_one() {
         let a = planes[0].attach(&facts.joining("a")).await.unwrap();
         let b = planes[1].attach(&facts.joining("b")).await.unwrap();
         let server = listen(&b, "10.0.1.3:80").await;
-        assert_eq!(between(&planes).await, [ALL; 2]);
+        assert_eq!(probe_first_and_last(&planes).await, [ALL_RECEIVED; 2]);
         connect(&a, "10.0.1.3:80").await.unwrap();
         server.accept().unwrap();
         assert_eq!(planes[0].silent_resolvers().await, (1, Vec::new()));
@@ -81,8 +85,8 @@ fn tunnels_are_tried_where_there_is_no_network_and_where_there_is_one() {
 
 #[test]
 fn lost_probes_are_reported_only_by_their_receiver() {
-    lab(async |lab: &Lab| {
-        let (hosts, planes) = hosts::<2>(lab).await;
+    with_switch(async |switch: &Switch| {
+        let (hosts, planes) = hosts::<2>(switch).await;
         hosts[1].run("nft add table inet test").await;
         hosts[1]
             .run("nft add chain inet test input { type filter hook input priority 0 ; }")
@@ -90,27 +94,28 @@ fn lost_probes_are_reported_only_by_their_receiver() {
         let rule = "nft add rule inet test input udp dport 4789 drop";
         hosts[1].run(rule).await;
         assert_eq!(
-            between(&planes).await,
+            probe_first_and_last(&planes).await,
             [
                 Heard::default(),
                 Heard {
                     stream: false,
-                    ..ALL
+                    ..ALL_RECEIVED
                 }
             ]
         );
         hosts[1].run("nft flush chain inet test input").await;
 
         // The switch has a smaller MTU than the hosts assume.
-        lab.on_the_wire(|| {
-            let mut command = std::process::Command::new("ip");
-            let done = command
-                .args(["link", "set", "host2", "mtu", "1400"])
-                .status();
-            assert!(done.unwrap().success());
-        })
-        .await;
-        let [there, back] = between(&planes).await;
+        switch
+            .run_inside(|| {
+                let mut command = std::process::Command::new("ip");
+                let done = command
+                    .args(["link", "set", "host2", "mtu", "1400"])
+                    .status();
+                assert!(done.unwrap().success());
+            })
+            .await;
+        let [there, back] = probe_first_and_last(&planes).await;
         for heard in [there, back] {
             assert!(heard.small && heard.summed && !heard.large, "{heard:?}");
         }

@@ -40,7 +40,7 @@ impl Facts {
     }
 
     /// An ingress network on which tasks see hosts instead of clients.
-    pub(super) fn hiding(subnet: &str) -> Facts {
+    pub(super) fn ingress_hiding_clients(subnet: &str) -> Facts {
         Facts::ingress(subnet).with_option("hide-clients", "")
     }
 

@@ -24,10 +24,10 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// Longer than any connection takes here, and shorter than the kernel's third SYN retry.
-pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A switch without an uplink.
-pub(super) struct Lab {
+pub(super) struct Switch {
     switch: Namespace,
 }
 
@@ -35,18 +35,18 @@ pub(super) struct Lab {
 pub(super) struct Host {
     namespace: Namespace,
     number: u8,
-    held: Arc<Held>,
+    held: Arc<FakeHolder>,
 }
 
 /// Sockets that outlive the host's daemons.
 #[derive(Default)]
-struct Held {
+struct FakeHolder {
     sockets: Mutex<BTreeMap<String, OwnedFd>>,
     /// Whether the holder fails to return the sockets.
     fails: AtomicBool,
 }
 
-impl Holder for Held {
+impl Holder for FakeHolder {
     fn keep<'a>(&'a self, name: &'a str, socket: BorrowedFd<'a>) -> BoxFuture<'a, io::Result<()>> {
         let socket = socket.try_clone_to_owned().unwrap();
         self.sockets.lock().unwrap().insert(name.to_owned(), socket);
@@ -79,8 +79,8 @@ pub(super) fn v6_address_of_host(number: u8) -> IpAddr {
 }
 
 /// Runs a test isolated from this machine's network, with a private `/tmp`. Nothing remains, whatever the outcome.
-pub(super) fn lab(test: impl AsyncFnOnce(&Lab) + Send + 'static) {
-    let apart = move || {
+pub(super) fn with_switch(test: impl AsyncFnOnce(&Switch) + Send + 'static) {
+    let isolated = move || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("this needs root");
         let none = None::<&str>;
         let private = MsFlags::MS_PRIVATE | MsFlags::MS_REC;
@@ -101,17 +101,17 @@ pub(super) fn lab(test: impl AsyncFnOnce(&Lab) + Send + 'static) {
                 .unwrap();
             let bridge = links.named("br0").await.unwrap();
             links.bring_up(&bridge).await.unwrap();
-            test(&Lab { switch }).await;
+            test(&Switch { switch }).await;
         });
     };
-    if let Err(panic) = thread::spawn(apart).join() {
+    if let Err(panic) = thread::spawn(isolated).join() {
         std::panic::resume_unwind(panic);
     }
 }
 
-impl Lab {
+impl Switch {
     /// Runs work in the switch's namespace, which all traffic between hosts passes through.
-    pub(super) async fn on_the_wire<T: Send + 'static>(
+    pub(super) async fn run_inside<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
@@ -157,7 +157,7 @@ impl Lab {
 
 impl Host {
     /// Withholds the held sockets from the next daemon.
-    pub(super) fn keep_sockets_back(&self) {
+    pub(super) fn withhold_sockets(&self) {
         self.held.fails.store(true, Ordering::Relaxed);
     }
 
@@ -201,7 +201,7 @@ impl Host {
     /// Connects from the host itself.
     pub(super) async fn connect(&self, address: &str) {
         let to = address.parse().unwrap();
-        let connect = move || TcpStream::connect_timeout(&to, PATIENCE);
+        let connect = move || TcpStream::connect_timeout(&to, TIMEOUT);
         let connected = self.namespace.run(connect).await.unwrap();
         connected.unwrap_or_else(|error| panic!("host {} to {address}: {error}", self.number));
     }
@@ -209,7 +209,7 @@ impl Host {
     /// Checks that the host itself cannot connect.
     pub(super) async fn cannot_connect(&self, address: &str) {
         let to = address.parse().unwrap();
-        let connect = move || TcpStream::connect_timeout(&to, PATIENCE / 4);
+        let connect = move || TcpStream::connect_timeout(&to, TIMEOUT / 4);
         let connected = self.namespace.run(connect).await.unwrap();
         assert!(connected.is_err(), "host {} to {address}", self.number);
     }
@@ -279,12 +279,14 @@ pub(super) async fn run(container: &Path, command: &str) {
 }
 
 /// How long to wait for traffic that must not arrive. Real traffic takes microseconds.
-pub(super) const SILENCE: Duration = Duration::from_millis(200);
+pub(super) const QUIET_PERIOD: Duration = Duration::from_millis(200);
 
 /// Checks that a client in a container cannot connect.
 pub(super) async fn cannot_connect(container: &Path, address: &str) {
     let to: SocketAddr = address.parse().unwrap();
-    let connected = inside(container, move || TcpStream::connect_timeout(&to, SILENCE));
+    let connected = inside(container, move || {
+        TcpStream::connect_timeout(&to, QUIET_PERIOD)
+    });
     assert!(connected.await.is_err(), "{address}");
 }
 
@@ -295,9 +297,9 @@ pub(super) fn udp(port: u16) -> impl FnOnce() -> UdpSocket + Send {
 
 /// Checks whether a datagram has arrived or arrives shortly.
 #[track_caller]
-pub(super) fn hears(socket: &UdpSocket, expected: bool) {
-    let patience = if expected { PATIENCE } else { SILENCE };
-    socket.set_read_timeout(Some(patience)).unwrap();
+pub(super) fn assert_delivery(socket: &UdpSocket, expected: bool) {
+    let wait = if expected { TIMEOUT } else { QUIET_PERIOD };
+    socket.set_read_timeout(Some(wait)).unwrap();
     assert_eq!(socket.recv(&mut [0; 64]).is_ok(), expected);
 }
 
@@ -329,7 +331,7 @@ pub(super) async fn listen(container: &Path, address: &str) -> TcpListener {
 pub(super) async fn connect(container: &Path, address: &str) -> io::Result<TcpStream> {
     let address: SocketAddr = address.parse().unwrap();
     inside(container, move || {
-        TcpStream::connect_timeout(&address, PATIENCE)
+        TcpStream::connect_timeout(&address, TIMEOUT)
     })
     .await
 }
@@ -355,7 +357,7 @@ pub(super) async fn look_up(container: &Path, name: &str) -> Vec<String> {
     let length = question.len();
     let ask = move || {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.send_to(&question, "127.0.0.11:53").unwrap();
         let mut reply = vec![0; 512];
         let length = socket.recv(&mut reply).unwrap();

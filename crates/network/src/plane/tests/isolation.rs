@@ -2,9 +2,10 @@
 
 use super::facts::Facts;
 use super::hosts::{
-    self, Host, Lab, attach, cannot_connect, connect, hears, inside, lab, listen, run, udp,
+    self, Host, Switch, assert_delivery, attach, cannot_connect, connect, inside, listen, run, udp,
+    with_switch,
 };
-use super::secrecy::intrusion;
+use super::secrecy::forged_vxlan_sender;
 use model::network::Protocol;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, sendto, socket};
@@ -12,7 +13,7 @@ use std::net::Ipv6Addr;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
-/// A frame with a router advertisement for a MAC address.
+/// An Ethernet frame, addressed to `to`, with an IPv6 router advertisement.
 fn advertisement(to: [u8; 6]) -> Vec<u8> {
     let addresses = ["fe80::1", "ff02::1"]
         .map(|a| a.parse::<Ipv6Addr>().unwrap().octets())
@@ -45,7 +46,7 @@ async fn routes_after_advertising(host: &Host, container: &Path) -> Vec<String> 
             let Some(device) = device.address.as_ref().and_then(|a| a.as_link_addr()) else {
                 continue;
             };
-            // A bridge passes frames for the second address up the stack on the port that received them.
+            // 01:80:c2:00:00:0e is link-local: a bridge delivers it to the host instead of forwarding it.
             for to in [[0x33, 0x33, 0, 0, 0, 1], [1, 0x80, 0xc2, 0, 0, 0x0e]] {
                 sendto(
                     socket.as_raw_fd(),
@@ -58,7 +59,7 @@ async fn routes_after_advertising(host: &Host, container: &Path) -> Vec<String> 
         }
     };
     inside(container, advertise).await;
-    tokio::time::sleep(hosts::SILENCE).await;
+    tokio::time::sleep(hosts::QUIET_PERIOD).await;
     let routes = host.inside(|| std::fs::read_to_string("/proc/thread-self/net/ipv6_route"));
     let routes = routes.await.unwrap();
     let by_router = routes
@@ -71,8 +72,8 @@ async fn routes_after_advertising(host: &Host, container: &Path) -> Vec<String> 
 
 #[test]
 fn no_task_becomes_the_hosts_router() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let facts = Facts::ingress("10.0.0.0/24")
             .member("a", "10.0.0.5", 1)
             .host("10.0.0.2", 1)
@@ -86,7 +87,7 @@ fn no_task_becomes_the_hosts_router() {
         host.run("nft flush ruleset").await;
         assert_eq!(routes_after_advertising(&host, &a).await, [""; 0]);
 
-        // As version 0.2 left them.
+        // Reset the devices to their settings in version 0.2, which accept advertisements.
         let devices = [
             "sbnet1",
             "sbingress",
@@ -100,8 +101,8 @@ fn no_task_becomes_the_hosts_router() {
             let setting = format!("/proc/sys/net/ipv6/conf/{device}/accept_ra");
             host.inside(|| std::fs::write(setting, "1")).await.unwrap();
         }
-        let open = routes_after_advertising(&host, &a).await;
-        assert!(open.iter().any(|device| device == "sbnet1"), "{open:?}");
+        let routed = routes_after_advertising(&host, &a).await;
+        assert!(routed.iter().any(|device| device == "sbnet1"), "{routed:?}");
         host.run("ip -6 route flush proto ra").await;
         host.open().await;
         assert_eq!(routes_after_advertising(&host, &a).await, [""; 0]);
@@ -110,8 +111,8 @@ fn no_task_becomes_the_hosts_router() {
 
 #[test]
 fn the_host_accepts_nothing_from_overlay_networks() {
-    lab(async |lab: &Lab| {
-        let (host, neighbour) = (lab.host(1).await, lab.host(2).await);
+    with_switch(async |switch: &Switch| {
+        let (host, neighbour) = (switch.host(1).await, switch.host(2).await);
         host.set("ipv4/conf/all/rp_filter", "0").await;
         host.set("ipv4/conf/default/rp_filter", "0").await;
         neighbour.run("ip route add default via 10.99.0.1").await;
@@ -138,7 +139,7 @@ fn the_host_accepts_nothing_from_overlay_networks() {
                     )
                     .await;
                     client.send_to(b"?", (to, 9)).unwrap();
-                    hears(server, expected);
+                    assert_delivery(server, expected);
                 }
             }
         };
@@ -150,28 +151,32 @@ fn the_host_accepts_nothing_from_overlay_networks() {
 }
 
 #[test]
-fn only_nodes_write_into_overlay_networks() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
+fn vxlan_packets_are_accepted_only_from_nodes() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [
+            switch.host(1).await,
+            switch.host(2).await,
+            switch.host(3).await,
+        ];
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
         let (planes, b) = hosts::publish(&hosts[..2], &facts).await;
         let server = inside(&b, udp(5000)).await;
-        let from = async |host: &Host, expected| {
-            host.inside(intrusion("10.99.0.2:4789")).await;
-            hears(&server, expected);
+        let inject_from = async |host: &Host, expected| {
+            host.inside(forged_vxlan_sender("10.99.0.2:4789")).await;
+            assert_delivery(&server, expected);
         };
-        from(&hosts[0], true).await;
-        from(&hosts[2], false).await;
+        inject_from(&hosts[0], true).await;
+        inject_from(&hosts[2], false).await;
         // A task that is not on the network, sending from its host's address.
         for (plane, task) in planes.iter().zip(["y", "z"]) {
             inside(
                 &attach(plane, &facts, task).await,
-                intrusion("10.99.0.2:4789"),
+                forged_vxlan_sender("10.99.0.2:4789"),
             )
             .await;
-            hears(&server, false);
+            assert_delivery(&server, false);
         }
 
         // A third-party VXLAN network on the same port is not affected.
@@ -186,23 +191,23 @@ fn only_nodes_write_into_overlay_networks() {
         let _other = hosts[1].listen("192.168.77.2:80").await.unwrap();
         hosts[2].connect("192.168.77.2:80").await;
 
-        // The source address of an older node is unknown.
+        // Older nodes do not report a source address, so any sender is accepted.
         planes[1]
             .apply(facts.clone().with_old_host(1).all())
             .await
             .unwrap();
-        from(&hosts[2], true).await;
+        inject_from(&hosts[2], true).await;
         planes[1].apply(facts.all()).await.unwrap();
-        from(&hosts[2], false).await;
+        inject_from(&hosts[2], false).await;
         hosts[1].run("nft add table inet mine { chain early { type filter hook prerouting priority -150 ; ip saddr 10.99.0.3 udp dport 4789 meta mark set 4789 ; } ; }").await;
-        from(&hosts[2], true).await;
+        inject_from(&hosts[2], true).await;
     });
 }
 
 #[test]
-fn a_host_with_several_addresses_sends_from_the_one_that_nodes_know() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+fn a_multihomed_host_sends_from_its_data_path_address() {
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         one.run("ip address add 10.99.0.11/24 dev eth0").await;
         let facts = Facts::network("net1", "10.0.1.0/24")
             .member("a", "10.0.1.2", 1)
@@ -221,9 +226,9 @@ fn a_host_with_several_addresses_sends_from_the_one_that_nodes_know() {
 }
 
 #[test]
-fn the_ingress_network_leads_to_published_ports_only() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
+fn the_ingress_network_reaches_only_published_ports() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
         let network = Facts::ingress("10.0.0.0/24")
             .with_subnet("fd00::/64")
             .client("a", "10.0.0.4 fd00::4", 1)
@@ -238,7 +243,7 @@ fn the_ingress_network_leads_to_published_ports_only() {
         for address in ["10.0.0.5:80", "[fd00::5]:80"] {
             cannot_connect(&a, address).await;
         }
-        // The receiver's rules hold whatever the sender does to its own.
+        // The receiver still filters after the sender flushes its own rules.
         for plane in planes {
             hosts::stop(plane).await;
         }
@@ -252,7 +257,7 @@ fn the_ingress_network_leads_to_published_ports_only() {
         }
         let client = inside(&a, udp(0)).await;
         client.send_to(b"?", "10.0.0.5:80").unwrap();
-        hears(&datagrams, false);
+        assert_delivery(&datagrams, false);
 
         // Ports that are published later are opened for running tasks.
         let plane = hosts[1].open().await;
@@ -262,7 +267,7 @@ fn the_ingress_network_leads_to_published_ports_only() {
             .await
             .unwrap();
         client.send_to(b"?", "10.0.0.5:80").unwrap();
-        hears(&datagrams, true);
+        assert_delivery(&datagrams, true);
         cannot_connect(&a, "10.0.0.5:80").await;
     });
 }

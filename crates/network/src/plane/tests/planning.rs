@@ -12,12 +12,12 @@ use std::net::IpAddr;
 
 /// The number of steps, each with one message of facts.
 const STEPS: usize = 1000;
-const HERE: &str = "node1";
+const LOCAL_NODE: &str = "node1";
 
 /// A deterministic pseudo-random generator (Knuth's).
-struct Chance(u64);
+struct Rng(u64);
 
-impl Chance {
+impl Rng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self
             .0
@@ -43,23 +43,23 @@ fn address(network: usize, number: u64) -> IpAddr {
     IpAddr::from([10, 0, u8::try_from(network).unwrap(), number])
 }
 
-fn any_fact(chance: &mut Chance) -> Fact {
+fn any_fact(rng: &mut Rng) -> Fact {
     let networks = networks();
-    let place = usize::try_from(chance.below(3)).unwrap();
-    let network = networks[place].key().network().clone();
-    let service = chance.below(5);
-    match chance.below(8) {
-        0 => networks[place].clone(),
+    let position = usize::try_from(rng.below(3)).unwrap();
+    let network = networks[position].key().network().clone();
+    let service = rng.below(5);
+    match rng.below(8) {
+        0 => networks[position].clone(),
         1 | 2 => Fact::Service(ServiceFact {
             service: format!("service{service}").into(),
             network,
             // Some services share a name.
-            names: vec![format!("Web{service}"), format!("alias{}", chance.below(3))],
-            mode: match chance.below(2) {
+            names: vec![format!("Web{service}"), format!("alias{}", rng.below(3))],
+            mode: match rng.below(2) {
                 0 => EndpointMode::Vip,
                 _ => EndpointMode::DnsRr,
             },
-            addresses: vec![address(place, 200 + service)],
+            addresses: vec![address(position, 200 + service)],
             ports: vec![Port {
                 name: "http".to_owned(),
                 protocol: Protocol::Tcp,
@@ -70,7 +70,7 @@ fn any_fact(chance: &mut Chance) -> Fact {
             }],
         }),
         kind => {
-            let (task, host) = (chance.below(20), chance.below(3));
+            let (task, host) = (rng.below(20), rng.below(3));
             let is_host = kind == 3;
             let node = format!("node{host}");
             Fact::Member(MemberFact {
@@ -89,19 +89,22 @@ fn any_fact(chance: &mut Chance) -> Fact {
                 } else {
                     vec![format!("task{task}")]
                 },
-                addresses: vec![address(place, if is_host { 100 + host } else { task + 2 })],
+                addresses: vec![address(
+                    position,
+                    if is_host { 100 + host } else { task + 2 },
+                )],
                 node: node.into(),
                 host: address_of_host(u8::try_from(host).unwrap()),
                 sends_from_host: true,
-                tunnel_key: (chance.below(2) == 0).then_some([u8::try_from(host).unwrap(); 32]),
-                serves: !is_host && chance.below(2) == 0,
+                tunnel_key: (rng.below(2) == 0).then_some([u8::try_from(host).unwrap(); 32]),
+                serves: !is_host && rng.below(2) == 0,
             })
         }
     }
 }
 
 fn from_scratch(known: &BTreeMap<FactKey, Fact>) -> HostPlan {
-    let mut planner = Planner::new(HERE.into());
+    let mut planner = Planner::new(LOCAL_NODE.into());
     planner.learn(Facts {
         complete: true,
         put: known.values().cloned().collect(),
@@ -111,23 +114,21 @@ fn from_scratch(known: &BTreeMap<FactKey, Fact>) -> HostPlan {
 }
 
 #[test]
-fn a_plan_that_was_changed_is_like_a_new_one() {
-    let mut chance = Chance(1);
-    let (mut planner, mut views) = (Planner::new(HERE.into()), Views::default());
+fn an_updated_plan_equals_a_new_one() {
+    let mut rng = Rng(1);
+    let (mut planner, mut views) = (Planner::new(LOCAL_NODE.into()), Views::default());
     let on: Vec<NetworkId> = vec!["net2".into(), "net1".into()];
     let mut known = BTreeMap::new();
     // Views are only renewed while they are held.
     let mut held = Vec::new();
     let mut most = 0;
     for step in 0..STEPS {
-        let put: Vec<Fact> = (0..chance.below(4))
-            .map(|_| any_fact(&mut chance))
-            .collect();
-        let removed = (0..chance.below(3)).map(|_| any_fact(&mut chance).key());
+        let put: Vec<Fact> = (0..rng.below(4)).map(|_| any_fact(&mut rng)).collect();
+        let removed = (0..rng.below(3)).map(|_| any_fact(&mut rng).key());
         let facts = Facts {
             removed: removed.collect(),
             // Occasionally the leader sends a complete set of facts.
-            complete: chance.below(50) == 0,
+            complete: rng.below(50) == 0,
             put,
             ..Facts::default()
         };
@@ -153,11 +154,11 @@ fn a_plan_that_was_changed_is_like_a_new_one() {
 }
 
 #[test]
-fn an_address_stays_when_its_last_owner_goes_after_the_next_has_come() {
+fn a_reassigned_address_survives_the_removal_of_its_old_owner() {
     let network = super::Facts::network("net1", "10.0.1.0/24");
     let first = network.clone().client("a", "10.0.1.2", 2);
     let second = network.clone().member("b", "10.0.1.2", 3);
-    let mut planner = Planner::new(HERE.into());
+    let mut planner = Planner::new(LOCAL_NODE.into());
     let [all] = first.all();
     planner.learn(all);
     let [all] = second.all();

@@ -1,12 +1,12 @@
 //! A host reports what it cannot set up.
 
 use super::facts::Facts;
-use super::hosts::{Lab, attach, lab, listen, publish};
+use super::hosts::{Switch, attach, listen, publish, with_switch};
 use crate::plane::DataPlane;
 use model::doctor::Problem;
 
 /// Checks that there is one problem with all these words, or none if `words` is empty.
-async fn tells(plane: &DataPlane, words: &[&str]) -> Option<Problem> {
+async fn assert_problem(plane: &DataPlane, words: &[&str]) -> Option<Problem> {
     let mut problems = plane.diagnostics().problems().await;
     assert_eq!(problems.len(), words.len().min(1), "{problems:?}");
     for word in words {
@@ -17,8 +17,8 @@ async fn tells(plane: &DataPlane, words: &[&str]) -> Option<Problem> {
 
 #[test]
 fn a_vxlan_id_in_use_is_reported_and_left_alone() {
-    lab(async |lab: &Lab| {
-        let (host, other) = (lab.host(1).await, lab.host(2).await);
+    with_switch(async |switch: &Switch| {
+        let (host, other) = (switch.host(1).await, switch.host(2).await);
         for (host, own, other) in [(&host, 1, 2), (&other, 2, 1)] {
             host.run(&format!(
                 "ip link add other up type vxlan id 4098 dstport 4789 remote 10.99.0.{other}"
@@ -30,20 +30,21 @@ fn a_vxlan_id_in_use_is_reported_and_left_alone() {
         let facts = Facts::network("net1", "10.0.1.0/24").and_network("net2", "10.0.2.0/24");
         let plane = host.open().await;
         plane.apply(facts.all()).await.unwrap_err();
-        let problem = tells(&plane, &["network net2", "id 4098", "--data-path-port"]).await;
+        let problem =
+            assert_problem(&plane, &["network net2", "id 4098", "--data-path-port"]).await;
         assert!(problem.unwrap().severe);
         let _server = host.listen("192.168.77.1:80").await.unwrap();
         other.connect("192.168.77.1:80").await;
         host.run("ip link delete other").await;
         plane.apply([]).await.unwrap();
-        tells(&plane, &[]).await;
+        assert_problem(&plane, &[]).await;
     });
 }
 
 #[test]
 fn a_port_in_use_is_served_where_free_and_reported_elsewhere() {
-    lab(async |lab: &Lab| {
-        let (hosts, client) = ([lab.host(1).await], lab.host(3).await);
+    with_switch(async |switch: &Switch| {
+        let (hosts, client) = ([switch.host(1).await], switch.host(3).await);
         let host = &hosts[0];
         let facts = Facts::ingress("10.0.0.0/24")
             .published()
@@ -52,7 +53,7 @@ fn a_port_in_use_is_served_where_free_and_reported_elsewhere() {
         let other = host.listen("0.0.0.0:8080").await.unwrap();
         let (planes, b) = publish(&hosts, &facts).await;
         let (plane, server) = (&planes[0], listen(&b, "0.0.0.0:80").await);
-        let problem = tells(plane, &["8080/tcp", "another program"]).await;
+        let problem = assert_problem(plane, &["8080/tcp", "another program"]).await;
         assert_eq!(problem.unwrap().port, Some(8080));
         drop(other);
 
@@ -63,7 +64,7 @@ fn a_port_in_use_is_served_where_free_and_reported_elsewhere() {
             plane.apply(Facts::default().all()).await.unwrap();
             let other = host.listen(address).await.unwrap();
             plane.apply(facts.all()).await.unwrap();
-            tells(plane, words).await;
+            assert_problem(plane, words).await;
             client.connect("10.99.0.1:8080").await;
             server.accept().unwrap();
             host.connect(address).await;
@@ -78,20 +79,20 @@ fn a_port_in_use_is_served_where_free_and_reported_elsewhere() {
             }
         }
         plane.apply([]).await.unwrap();
-        tells(plane, &[]).await;
+        assert_problem(plane, &[]).await;
     });
 }
 
 #[test]
-fn a_firewall_is_named_as_long_as_it_cuts_containers_off() {
-    lab(async |lab: &Lab| {
-        let (host, outside) = (lab.host(1).await, lab.host(2).await);
+fn a_firewall_is_reported_while_it_blocks_containers() {
+    with_switch(async |switch: &Switch| {
+        let (host, outside) = (switch.host(1).await, switch.host(2).await);
         host.run("ip route add default via 10.99.0.2").await;
         let _server = outside.listen("10.99.0.2:443").await.unwrap();
         let plane = host.open().await;
         plane.apply(Facts::default().all()).await.unwrap();
         let a = attach(&plane, &Facts::default(), "a").await;
-        // As firewalld writes them.
+        // Rules in the form that firewalld writes.
         let zones = |zone: &str| {
             format!(
                 "ct state {{ established, related }} accept ; ct status dnat accept ; ct state invalid drop ; {zone} ; reject with icmpx admin-prohibited"
@@ -116,11 +117,11 @@ fn a_firewall_is_named_as_long_as_it_cuts_containers_off() {
             host.run(&format!("nft add table inet wall {{ {chains} ; chain through {{ type filter hook forward priority 10 ; {rules} ; }} ; }}")).await;
             match blocks {
                 true => {
-                    tells(&plane, &["\"inet wall through\"", "starling0"]).await;
+                    assert_problem(&plane, &["\"inet wall through\"", "starling0"]).await;
                     super::hosts::cannot_connect(&a, "10.99.0.2:443").await;
                 }
                 false => {
-                    tells(&plane, &[]).await;
+                    assert_problem(&plane, &[]).await;
                     super::hosts::connect(&a, "10.99.0.2:443")
                         .await
                         .expect(&rules);
@@ -130,12 +131,12 @@ fn a_firewall_is_named_as_long_as_it_cuts_containers_off() {
         }
         // A rule that the operator added on purpose is not reported.
         host.run("nft add table ip wall { chain through { type filter hook forward priority 0 ; iifname starling0 drop ; } ; }").await;
-        tells(&plane, &[]).await;
+        assert_problem(&plane, &[]).await;
     });
 }
 
 #[test]
-fn rules_of_iptables_are_understood() {
+fn blocking_iptables_rules_are_detected() {
     if std::process::Command::new("iptables-nft")
         .arg("-V")
         .output()
@@ -144,8 +145,8 @@ fn rules_of_iptables_are_understood() {
         test_support::not_checked("iptables is not installed");
         return;
     }
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let plane = host.open().await;
         plane.apply(Facts::default().all()).await.unwrap();
         attach(&plane, &Facts::default(), "a").await;
@@ -169,7 +170,7 @@ fn rules_of_iptables_are_understood() {
             ("-A FORWARD -s 172.18.0.0/16 -j ACCEPT", &[]),
         ] {
             host.run(&format!("iptables-nft {rule}")).await;
-            tells(&plane, words).await;
+            assert_problem(&plane, words).await;
         }
     });
 }

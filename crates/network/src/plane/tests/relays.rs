@@ -1,7 +1,7 @@
 //! Published ports over IPv6 whose tasks have only IPv4.
 
 use super::facts::Facts;
-use super::hosts::{self, Lab, inside, lab, listen, publish};
+use super::hosts::{self, Switch, inside, listen, publish, with_switch};
 use model::network::Protocol;
 use socket2::{Domain, Socket, Type};
 use std::io::{self, Read as _, Write as _};
@@ -16,16 +16,16 @@ fn published(protocol: Protocol) -> Facts {
 }
 
 #[test]
-fn datagrams_reach_servers_of_ipv4_and_their_answers_come_back() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+fn ipv6_datagrams_are_relayed_to_ipv4_servers_and_back() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         hosts[0]
             .run("ip address add fd99::11/64 dev eth0 nodad")
             .await;
         let (_planes, b) = publish(&hosts, &published(Protocol::Udp)).await;
         let server = inside(&b, || UdpSocket::bind("0.0.0.0:80").unwrap()).await;
-        server.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
+        server.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
         for (from, host) in [
             (&client, "[fd99::1]:8080"),
             // The reply must come from the address that the client used, or the client would ignore it.
@@ -33,52 +33,52 @@ fn datagrams_reach_servers_of_ipv4_and_their_answers_come_back() {
             (&client, "[fd99::2]:8080"),
             (&hosts[0], "[::1]:8080"),
         ] {
-            let asks = from.inside(move || {
+            let requester = from.inside(move || {
                 let socket = UdpSocket::bind("[::]:0").unwrap();
-                socket.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
+                socket.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
                 socket.connect(host).unwrap();
                 socket
             });
-            let asks = asks.await;
-            let mut ways = Vec::new();
+            let requester = requester.await;
+            let mut sources = Vec::new();
             for question in [&b"one"[..], b"another"] {
-                asks.send(question).unwrap();
+                requester.send(question).unwrap();
                 let mut buffer = [0; 9];
-                let (length, way) = server.recv_from(&mut buffer).expect(host);
+                let (length, source) = server.recv_from(&mut buffer).expect(host);
                 assert_eq!(&buffer[..length], question);
-                server.send_to(&buffer[..length], way).unwrap();
-                let length = asks.recv(&mut buffer).expect(host);
+                server.send_to(&buffer[..length], source).unwrap();
+                let length = requester.recv(&mut buffer).expect(host);
                 assert_eq!(&buffer[..length], question);
-                ways.push(way);
+                sources.push(source);
             }
-            assert_eq!(ways[0], ways[1], "the server sees one client");
+            assert_eq!(sources[0], sources[1], "the server sees one client");
         }
     });
 }
 
 #[test]
 fn connections_wait_for_the_next_daemon() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let facts = published(Protocol::Tcp);
         let (mut planes, b) = publish(&hosts, &facts).await;
         let server = listen(&b, "0.0.0.0:80").await;
         drop(planes.remove(0));
         let ask = || {
             let mut stream = TcpStream::connect("[fd99::1]:8080")?;
-            stream.set_read_timeout(Some(hosts::PATIENCE))?;
+            stream.set_read_timeout(Some(hosts::TIMEOUT))?;
             stream.write_all(b"?")?;
             io::Result::Ok(stream)
         };
-        let mut asks = client.inside(ask).await.expect("it is only slow");
+        let mut requester = client.inside(ask).await.expect("the connection is queued");
         let next = hosts[0].open().await;
         next.apply(facts.all()).await.unwrap();
         server.accept().unwrap().0.write_all(b"!").unwrap();
-        asks.read_exact(&mut [0]).unwrap();
+        requester.read_exact(&mut [0]).unwrap();
         // Held sockets that are not returned must not block the port.
         drop(next);
-        hosts[0].keep_sockets_back();
+        hosts[0].withhold_sockets();
         let next = hosts[0].open().await;
         next.apply(facts.all()).await.unwrap();
         client.connect("[fd99::1]:8080").await;
@@ -94,9 +94,9 @@ fn connections_wait_for_the_next_daemon() {
 }
 
 #[test]
-fn a_port_that_another_program_has_for_ipv6_stays_its_own() {
-    lab(async |lab: &Lab| {
-        let (host, client) = (lab.host(1).await, lab.host(3).await);
+fn an_ipv6_port_of_another_process_is_not_taken_over() {
+    with_switch(async |switch: &Switch| {
+        let (host, client) = (switch.host(1).await, switch.host(3).await);
         let other = host.inside(|| {
             let socket = Socket::new(Domain::IPV6, Type::STREAM, None).unwrap();
             socket.set_only_v6(true).unwrap();

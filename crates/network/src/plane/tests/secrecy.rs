@@ -2,7 +2,7 @@
 
 use super::super::DataPlane;
 use super::facts::Facts;
-use super::hosts::{Host, Lab, PATIENCE, address_of_host, connect, inside, lab, listen};
+use super::hosts::{Host, Switch, TIMEOUT, address_of_host, connect, inside, listen, with_switch};
 use model::doctor::Examination;
 use model::network::TunnelKey;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const SECRET: &[u8] = b"nobody else may read this";
 
 /// Captures all traffic between hosts.
-async fn tap(lab: &Lab) -> OwnedFd {
+async fn tap(switch: &Switch) -> OwnedFd {
     let open = || {
         let flags = SockFlag::SOCK_NONBLOCK;
         socket(
@@ -25,10 +25,10 @@ async fn tap(lab: &Lab) -> OwnedFd {
             SockProtocol::EthAll,
         )
     };
-    lab.on_the_wire(open).await.unwrap()
+    switch.run_inside(open).await.unwrap()
 }
 
-fn hears_secret(tap: &OwnedFd) -> bool {
+fn captured_secret(tap: &OwnedFd) -> bool {
     let mut frame = vec![0; 65_535];
     let mut heard = 0;
     while let Ok(length) = recv(tap.as_raw_fd(), &mut frame, MsgFlags::empty()) {
@@ -40,16 +40,16 @@ fn hears_secret(tap: &OwnedFd) -> bool {
             return true;
         }
     }
-    assert!(heard > 0, "the wire is silent");
+    assert!(heard > 0, "no frames were captured");
     false
 }
 
-/// Sends a datagram for port 5000 of the container at 10.0.1.3 to a host, as if it came from another one.
-async fn intrude(from: &Host, to: &'static str) {
-    from.inside(intrusion(to)).await;
+/// Sends a host a forged VXLAN packet with a datagram for port 5000 of the container at 10.0.1.3.
+async fn inject(from: &Host, to: &'static str) {
+    from.inside(forged_vxlan_sender(to)).await;
 }
 
-pub(super) fn intrusion(to: &'static str) -> impl FnOnce() -> usize + Send {
+pub(super) fn forged_vxlan_sender(to: &'static str) -> impl FnOnce() -> usize + Send {
     let mut packet = vec![8, 0, 0, 0];
     packet.extend([0, 16, 1, 0]);
     packet.extend([2, 0x42, 10, 0, 1, 3, 2, 0x42, 10, 0, 1, 2, 8, 0]);
@@ -75,20 +75,20 @@ pub(super) fn intrusion(to: &'static str) -> impl FnOnce() -> usize + Send {
     }
 }
 
-async fn is_intruded(container: &Path, intrude: impl AsyncFnOnce()) -> bool {
+async fn is_injected(container: &Path, inject: impl AsyncFnOnce()) -> bool {
     let socket = inside(container, || UdpSocket::bind("10.0.1.3:5000").unwrap()).await;
     socket
         .set_read_timeout(Some(Duration::from_secs(1)))
         .unwrap();
-    intrude().await;
+    inject().await;
     socket.recv(&mut [0; 8]).is_ok()
 }
 
-async fn tell(a: &Path, b: &Path) {
+async fn send_secret(a: &Path, b: &Path) {
     let server = listen(b, "10.0.1.3:80").await;
     let mut client = connect(a, "10.0.1.3:80").await.unwrap();
     let (mut served, _) = server.accept().unwrap();
-    served.set_read_timeout(Some(PATIENCE)).unwrap();
+    served.set_read_timeout(Some(TIMEOUT)).unwrap();
     // Larger than any packet.
     client.write_all(&SECRET.repeat(400)).unwrap();
     let mut heard = vec![0; SECRET.len() * 400];
@@ -113,9 +113,9 @@ async fn join(planes: [&DataPlane; 2], facts: &Facts) -> [PathBuf; 2] {
 
 /// On a kernel with WireGuard, the two ends use different implementations.
 #[test]
-fn tunnels_of_the_kernel_and_ours_understand_one_another() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
+fn kernel_and_userspace_tunnels_interoperate() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
         let (one, two) = (hosts[0].open().await, hosts[1].open().await);
         two.0.secure.force_userspace();
         let keys = keys([&one, &two]);
@@ -123,7 +123,7 @@ fn tunnels_of_the_kernel_and_ours_understand_one_another() {
             .member("a", "10.0.1.2", 1)
             .member("b", "10.0.1.3", 2);
         let [a, b] = join([&one, &two], &facts).await;
-        tell(&a, &b).await;
+        send_secret(&a, &b).await;
         // `swarm doctor` probes the port in both directions.
         let examination = Examination {
             number: 1,
@@ -143,8 +143,12 @@ fn tunnels_of_the_kernel_and_ours_understand_one_another() {
 
 #[test]
 fn outsiders_cannot_read_or_write_encrypted_networks() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
+    with_switch(async |switch: &Switch| {
+        let hosts = [
+            switch.host(1).await,
+            switch.host(2).await,
+            switch.host(3).await,
+        ];
         let (one, two) = (hosts[0].open().await, hosts[1].open().await);
         let keys = keys([&one, &two]);
         let networks = [
@@ -156,14 +160,14 @@ fn outsiders_cannot_read_or_write_encrypted_networks() {
                 .member("a", "10.0.1.2", 1)
                 .member("b", "10.0.1.3", 2);
             let [a, b] = join([&one, &two], &facts).await;
-            let wire = tap(lab).await;
-            tell(&a, &b).await;
-            assert_eq!(hears_secret(&wire), !encrypted);
+            let wire = tap(switch).await;
+            send_secret(&a, &b).await;
+            assert_eq!(captured_secret(&wire), !encrypted);
             for (address, reaches) in [("10.99.0.2:4789", !encrypted), ("[fd99::2]:4791", false)] {
                 // Only nodes reach the plain port.
                 let from = &hosts[if reaches { 0 } else { 2 }];
-                let came = is_intruded(&b, async || intrude(from, address).await).await;
-                assert_eq!(came, reaches, "{address}, encrypted: {encrypted}");
+                let arrived = is_injected(&b, async || inject(from, address).await).await;
+                assert_eq!(arrived, reaches, "{address}, encrypted: {encrypted}");
             }
             for (plane, task) in [(&one, "a"), (&two, "b")] {
                 plane.detach(&task.into()).await;
@@ -177,8 +181,8 @@ fn outsiders_cannot_read_or_write_encrypted_networks() {
 
 #[test]
 fn a_new_daemon_breaks_no_encrypted_connection() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
         let (one, two) = (hosts[0].open().await, hosts[1].open().await);
         let keys = keys([&one, &two]);
         let facts = Facts::encrypted("net1", "10.0.1.0/24", &keys)
@@ -191,13 +195,13 @@ fn a_new_daemon_breaks_no_encrypted_connection() {
         drop(one);
         let one = hosts[0].open().await;
         // The device is free when the last daemon's tasks have ended.
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while let Err(error) = one.apply(facts.all()).await {
             assert!(Instant::now() < end, "{error:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         // The side that did not restart sends first, in a session that the other side no longer knows.
-        client.set_read_timeout(Some(PATIENCE)).unwrap();
+        client.set_read_timeout(Some(TIMEOUT)).unwrap();
         served.write_all(SECRET).unwrap();
         let mut heard = vec![0; SECRET.len()];
         client.read_exact(&mut heard).unwrap();
@@ -206,9 +210,13 @@ fn a_new_daemon_breaks_no_encrypted_connection() {
 }
 
 #[test]
-fn a_firewall_that_drops_what_was_decrypted_is_seen() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
+fn a_firewall_that_drops_decrypted_packets_is_detected() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [
+            switch.host(1).await,
+            switch.host(2).await,
+            switch.host(3).await,
+        ];
         let planes = [
             hosts[0].open().await,
             hosts[1].open().await,

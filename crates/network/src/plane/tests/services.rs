@@ -1,7 +1,7 @@
 //! Services: names, virtual addresses and published ports.
 
 use super::facts::Facts;
-use super::hosts::{self, Host, Lab, connect, inside, lab, listen, look_up, publish};
+use super::hosts::{self, Host, Switch, connect, inside, listen, look_up, publish, with_switch};
 use crate::kernel::{Link, sctp};
 use crate::plane::Joining;
 use crate::plane::ports::host_rules;
@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 #[test]
 fn a_service_is_found_by_name_and_balanced() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         let facts = Facts::network("net1", "10.0.1.0/24")
             .service("10.0.1.9")
             .member("b", "10.0.1.3", 1)
@@ -55,9 +55,9 @@ fn a_service_is_found_by_name_and_balanced() {
 }
 
 #[test]
-fn datagrams_find_the_next_member() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+fn udp_flows_move_to_a_replacement_member() {
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let without = Facts::network("net1", "10.0.1.0/24")
             .service("10.0.1.9")
             .client("a", "10.0.1.2", 1);
@@ -77,21 +77,21 @@ fn datagrams_find_the_next_member() {
         for (server, facts) in servers.iter().zip([first, then]) {
             plane.apply(facts.all()).await.unwrap();
             // The old conntrack entry is deleted shortly afterwards.
-            server.set_read_timeout(Some(hosts::PATIENCE / 20)).unwrap();
-            let heard = (0..20).any(|_| {
+            server.set_read_timeout(Some(hosts::TIMEOUT / 20)).unwrap();
+            let received = (0..20).any(|_| {
                 client.send_to(b"hello", "10.0.1.9:9").unwrap();
                 server.recv(&mut [0; 5]).is_ok()
             });
-            assert!(heard);
+            assert!(received);
         }
     });
 }
 
 #[test]
 fn published_ports_answer_on_every_host() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let facts = Facts::ingress("10.0.0.0/24")
             .published()
             .member("b", "10.0.0.5", 2)
@@ -100,26 +100,26 @@ fn published_ports_answer_on_every_host() {
         let (_planes, b) = publish(&hosts, &facts).await;
         let server = listen(&b, "0.0.0.0:80").await;
         // Through any host and from any client, the server sees the client's address and the client gets a reply.
-        let see = async |from: &Host, to: &str, seen: &str| {
+        let assert_source = async |from: &Host, to: &str, seen: &str| {
             from.connect(to).await;
             assert_eq!(server.accept().unwrap().1.ip().to_string(), seen, "{to}");
         };
         let (near, far) = ("10.99.0.2:8080", "10.99.0.1:8080");
         for address in [near, far] {
-            see(&client, address, "10.99.0.3").await;
+            assert_source(&client, address, "10.99.0.3").await;
         }
         // The host relays IPv6 clients to a task that has only IPv4.
-        see(&client, "[fd99::1]:8080", "10.0.0.2").await;
-        see(&hosts[1], far, "10.99.0.2").await;
-        see(&hosts[0], far, "10.99.0.1").await;
-        see(&hosts[0], "127.0.0.1:8080", "10.0.0.2").await;
-        see(&hosts[1], "127.0.0.1:8080", "172.18.0.1").await;
+        assert_source(&client, "[fd99::1]:8080", "10.0.0.2").await;
+        assert_source(&hosts[1], far, "10.99.0.2").await;
+        assert_source(&hosts[0], far, "10.99.0.1").await;
+        assert_source(&hosts[0], "127.0.0.1:8080", "10.0.0.2").await;
+        assert_source(&hosts[1], "127.0.0.1:8080", "172.18.0.1").await;
         // A neighbour with a route still cannot get in any other way.
         let route = "ip route add 10.0.0.0/24 via 10.99.0.1";
         client.run(route).await;
         listen(&b, "0.0.0.0:81").await;
         client.cannot_connect("10.0.0.5:81").await;
-        // The host is not a neighbour on any other network, not even with an address that it assigned itself.
+        // The host has no address on any other network, not even a self-assigned one.
         let links = hosts[1].links().await;
         let addresses = links.addresses().await.unwrap();
         let has_address = |link: &Link| addresses.iter().any(|owned| owned.device == link.index);
@@ -131,10 +131,10 @@ fn published_ports_answer_on_every_host() {
 }
 
 #[test]
-fn clients_are_seen_over_both_families_and_by_servers_of_datagrams() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+fn client_addresses_are_preserved_for_ipv6_and_udp() {
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let facts = Facts::ingress("10.0.0.0/24")
             .with_subnet("fd00::/64")
             .published_for(&[Protocol::Tcp, Protocol::Udp])
@@ -163,7 +163,7 @@ fn clients_are_seen_over_both_families_and_by_servers_of_datagrams() {
 
         // The server replies to every sender, without choosing a source address.
         let server = inside(&b, || UdpSocket::bind("[::]:80").unwrap()).await;
-        server.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
+        server.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
         for (from, to, seen) in [
             (&client, "10.99.0.1:8080", "::ffff:10.99.0.3"),
             (&client, "10.99.0.2:8080", "::ffff:10.99.0.3"),
@@ -175,33 +175,33 @@ fn clients_are_seen_over_both_families_and_by_servers_of_datagrams() {
             } else {
                 "0.0.0.0:0"
             };
-            let asks = from.inside(move || {
+            let requester = from.inside(move || {
                 let socket = UdpSocket::bind(any).unwrap();
                 socket.connect(to).unwrap();
                 socket.send(b"?").unwrap();
                 socket
             });
-            let asks = asks.await;
+            let requester = requester.await;
             let (_, client) = server.recv_from(&mut [0; 9]).unwrap();
             assert_eq!(client.ip().to_string(), seen, "{to}");
             server.send_to(b"!", client).unwrap();
-            asks.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
-            assert_eq!(asks.recv(&mut [0; 9]).expect(to), 1);
+            requester.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
+            assert_eq!(requester.recv(&mut [0; 9]).expect(to), 1);
         }
     });
 }
 
 #[test]
-fn ports_of_sctp_are_published_where_the_kernel_has_it() {
+fn sctp_ports_are_published_if_the_kernel_supports_them() {
     if sctp().is_err() {
         test_support::not_checked(
             "this kernel has no SCTP: scripts/try-kernel tries it on one that has",
         );
         return;
     }
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         let facts = Facts::ingress("10.0.0.0/24")
             .published_for(&[Protocol::Sctp])
             .member("b", "10.0.0.5", 2)
@@ -222,29 +222,29 @@ fn ports_of_sctp_are_published_where_the_kernel_has_it() {
             }
         });
         for host in 1..=2 {
-            let asks = client.inside(move || {
+            let requester = client.inside(move || {
                 let socket = sctp().unwrap();
                 let to = SocketAddr::from(([10, 99, 0, host], 8080));
                 socket.connect(&to.into()).unwrap();
                 let mut stream = TcpStream::from(socket);
                 stream.read_exact(&mut [0]).unwrap();
             });
-            timeout(hosts::PATIENCE, asks).await.expect("an answer");
+            timeout(hosts::TIMEOUT, requester).await.expect("an answer");
         }
         answers.join().unwrap();
     });
 }
 
 #[test]
-fn large_answers_and_questions_pass_by_another_host() {
+fn large_transfers_pass_through_another_host() {
     /// Much more than fits into buffers.
     const BYTES: usize = 8 << 20;
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await];
-        let client = lab.host(3).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [switch.host(1).await, switch.host(2).await];
+        let client = switch.host(3).await;
         for (facts, seen) in [
             (Facts::ingress("10.0.0.0/24"), "10.99.0.3"),
-            (Facts::hiding("10.0.0.0/24"), "10.0.0.2"),
+            (Facts::ingress_hiding_clients("10.0.0.0/24"), "10.0.0.2"),
         ] {
             let facts = facts
                 .published()
@@ -261,14 +261,14 @@ fn large_answers_and_questions_pass_by_another_host() {
             let server = listen(&b, "0.0.0.0:80").await;
             let echo = std::thread::spawn(move || {
                 let (mut stream, from) = server.accept().unwrap();
-                let mut asked = Vec::new();
-                stream.read_to_end(&mut asked).unwrap();
-                stream.write_all(&asked).unwrap();
+                let mut request = Vec::new();
+                stream.read_to_end(&mut request).unwrap();
+                stream.write_all(&request).unwrap();
                 from.ip().to_string()
             });
             let answer = client.inside(|| {
                 let mut stream = TcpStream::connect("10.99.0.1:8080").unwrap();
-                stream.set_read_timeout(Some(hosts::PATIENCE)).unwrap();
+                stream.set_read_timeout(Some(hosts::TIMEOUT)).unwrap();
                 stream.write_all(&vec![7; BYTES]).unwrap();
                 stream.shutdown(Shutdown::Write).unwrap();
                 let mut answer = Vec::new();
@@ -286,9 +286,13 @@ fn large_answers_and_questions_pass_by_another_host() {
 
 #[test]
 fn a_client_uses_one_port_for_several_hosts() {
-    lab(async |lab: &Lab| {
-        let hosts = [lab.host(1).await, lab.host(2).await, lab.host(3).await];
-        let client = lab.host(4).await;
+    with_switch(async |switch: &Switch| {
+        let hosts = [
+            switch.host(1).await,
+            switch.host(2).await,
+            switch.host(3).await,
+        ];
+        let client = switch.host(4).await;
         let facts = Facts::ingress("10.0.0.0/24")
             .published()
             .member("b", "10.0.0.5", 3)
@@ -302,15 +306,16 @@ fn a_client_uses_one_port_for_several_hosts() {
             let mut open = Vec::new();
             for host in 1..=3 {
                 let address = SocketAddr::from(([10, 99, 0, host], 8080));
-                let asked = connect_from(&client, 5000, address).await;
-                let mut asked = asked.unwrap_or_else(|e| panic!("round {round}, {address}: {e}"));
+                let request = connect_from(&client, 5000, address).await;
+                let mut request =
+                    request.unwrap_or_else(|e| panic!("round {round}, {address}: {e}"));
                 let (mut served, from) = server.accept().unwrap();
                 assert_eq!(from.ip().to_string(), "10.99.0.4");
                 served.write_all(&[host]).unwrap();
                 let mut answer = [0];
-                asked.read_exact(&mut answer).unwrap();
+                request.read_exact(&mut answer).unwrap();
                 assert_eq!(answer, [host]);
-                open.push((served, asked));
+                open.push((served, request));
             }
         }
     });
@@ -325,17 +330,17 @@ async fn connect_from(client: &Host, port: u16, to: SocketAddr) -> io::Result<Tc
         io::Result::Ok(socket)
     };
     let socket = client.inside(open).await?;
-    let stream = timeout(hosts::PATIENCE, socket.connect(to)).await??;
+    let stream = timeout(hosts::TIMEOUT, socket.connect(to)).await??;
     let stream = stream.into_std()?;
     stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(hosts::PATIENCE))?;
+    stream.set_read_timeout(Some(hosts::TIMEOUT))?;
     Ok(stream)
 }
 
 #[test]
-fn a_port_of_one_host_leads_to_one_task() {
-    lab(async |lab: &Lab| {
-        let (host, client) = (lab.host(1).await, lab.host(3).await);
+fn a_host_mode_port_reaches_its_task() {
+    with_switch(async |switch: &Switch| {
+        let (host, client) = (switch.host(1).await, switch.host(3).await);
         let plane = host.open().await;
         plane.apply(Facts::default().all()).await.unwrap();
         let facts = Facts::network("net1", "10.0.1.0/24");
@@ -395,9 +400,9 @@ fn a_port_of_one_host_leads_to_one_task() {
 }
 
 #[test]
-fn a_host_is_a_neighbour_where_ports_are_published() {
-    lab(async |lab: &Lab| {
-        let (one, two) = (lab.host(1).await, lab.host(2).await);
+fn a_host_has_an_endpoint_while_ports_are_published() {
+    with_switch(async |switch: &Switch| {
+        let (one, two) = (switch.host(1).await, switch.host(2).await);
         let facts = Facts::ingress("10.0.0.0/24")
             .published()
             .member("b", "10.0.0.5", 2)
@@ -427,7 +432,7 @@ fn a_host_is_a_neighbour_where_ports_are_published() {
 }
 
 #[test]
-fn published_ports_lead_to_near_and_far_tasks() {
+fn published_ports_reach_local_and_remote_tasks() {
     let facts = Facts::ingress("10.0.0.0/24")
         .published()
         .member("a", "10.0.0.4", 1)

@@ -1,7 +1,7 @@
 //! The host-local addresses that containers get.
 
 use super::facts::Facts;
-use super::hosts::{self, Host, Lab, attach, lab};
+use super::hosts::{self, Host, Switch, attach, with_switch};
 use crate::local::{AddressPool, EndpointConfig, Joining, LocalNetworks, Network, Pool, Request};
 use crate::plane::DataPlane;
 
@@ -42,9 +42,9 @@ async fn create(local: &LocalNetworks, name: &str, subnet: &str) {
 }
 
 #[test]
-fn the_gateway_bridge_keeps_out_of_routes_but_not_of_a_vpns_default_route() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+fn the_gateway_subnet_avoids_routes_except_a_vpns_default_route() {
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         for route in ["0.0.0.0/1", "128.0.0.0/1", "172.18.4.0/24"] {
             host.run(&format!("ip route add {route} via 10.99.0.9"))
                 .await;
@@ -57,8 +57,8 @@ fn the_gateway_bridge_keeps_out_of_routes_but_not_of_a_vpns_default_route() {
 
 #[test]
 fn the_gateway_bridge_follows_the_pools_and_docker_gwbridge() {
-    lab(async |lab: &Lab| {
-        let (host, none) = (lab.host(1).await, Facts::default());
+    with_switch(async |switch: &Switch| {
+        let (host, none) = (switch.host(1).await, Facts::default());
         let (plane, _) = open(&host, None).await;
         attach(&plane, &none, "a").await;
         let before = gateway(&host).await;
@@ -79,7 +79,7 @@ fn the_gateway_bridge_follows_the_pools_and_docker_gwbridge() {
         let (plane, local) = open(&host, pool).await;
         assert_eq!(gateway(&host).await, None);
         attach(&plane, &none, "a").await;
-        // The default bridge has the first one.
+        // The default bridge has the pool's first subnet.
         assert_eq!(gateway(&host).await.unwrap(), "192.168.129.1/24");
         assert_eq!(plane.diagnostics().problems().await, []);
 
@@ -92,8 +92,8 @@ fn the_gateway_bridge_follows_the_pools_and_docker_gwbridge() {
 
 #[test]
 fn a_reserved_address_is_assigned_only_on_request() {
-    lab(async |lab: &Lab| {
-        let host = lab.host(1).await;
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
         let local = host.open_local(Vec::new()).await;
         create(&local, "n", "172.30.0.0/24").await;
         let fixed = [172, 30, 0, 2].into();
@@ -114,9 +114,9 @@ fn a_reserved_address_is_assigned_only_on_request() {
                 lease: None,
                 reserved: [fixed].into(),
             };
-            let place = local.join(request, vec![joining]).await.unwrap();
+            let sandbox = local.join(request, vec![joining]).await.unwrap();
             assert_eq!(
-                place.endpoints().next().unwrap().ips()[0].to_string(),
+                sandbox.endpoints().next().unwrap().ips()[0].to_string(),
                 expected
             );
         }
