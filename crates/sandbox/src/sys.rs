@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_are_dockers() {
+    fn exit_codes_match_docker() {
         assert_eq!(super::exit_code(7 << 8), 7);
         assert_eq!(super::exit_code(libc::SIGKILL), 137);
         assert_eq!(super::exit_code(libc::SIGTERM), 143);

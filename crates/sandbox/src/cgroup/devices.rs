@@ -89,7 +89,7 @@ const fn usable(major: u32, minor: Option<u32>) -> Rule {
     }
 }
 
-const fn makeable(kind: u32) -> Rule {
+const fn allow_mknod(kind: u32) -> Rule {
     Rule {
         kind,
         major: None,
@@ -100,8 +100,8 @@ const fn makeable(kind: u32) -> Rule {
 
 /// Everything else is denied.
 pub(super) const ALLOWED: &[Rule] = &[
-    makeable(CHARACTER),
-    makeable(BLOCK),
+    allow_mknod(CHARACTER),
+    allow_mknod(BLOCK),
     usable(1, Some(3)), // null
     usable(1, Some(5)), // zero
     usable(1, Some(7)), // full

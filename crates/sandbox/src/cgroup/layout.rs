@@ -184,7 +184,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn pure_v2_hosts_have_everything_there() {
+    fn pure_v2_hosts_have_all_controllers_in_v2() {
         let layout = layout(PURE_V2, "cpuset cpu io memory pids\n");
         assert_eq!(layout.v1().count(), 0);
         assert_eq!(layout.v2_root(), Some(Path::new("/sys/fs/cgroup")));

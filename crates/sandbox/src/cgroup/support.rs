@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_version_2_lacks_is_discarded_with_a_warning() {
+    fn limits_that_v2_lacks_are_discarded_with_a_warning() {
         let mut resources = asked();
         resources.tuning.swappiness = Some(0);
         resources.tuning.oom_kill_disable = true;

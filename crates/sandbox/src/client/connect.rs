@@ -65,7 +65,7 @@ impl SupervisorConfig {
 pub(super) type Connected = (Link, Events);
 
 /// The supervisors of a host.
-pub(super) struct Found {
+pub(super) struct Supervisors {
     /// The supervisor that runs this daemon's executable.
     pub(super) current: Connected,
     /// The other supervisors and their containers.
@@ -73,7 +73,9 @@ pub(super) struct Found {
 }
 
 /// Connects to all running supervisors and starts one if needed. Retries while one is starting or exiting.
-pub(super) async fn connect_or_start(config: &SupervisorConfig) -> Result<Found, ConnectError> {
+pub(super) async fn connect_or_start(
+    config: &SupervisorConfig,
+) -> Result<Supervisors, ConnectError> {
     make_exec_root(&config.exec_root)?;
     let mut tries = 1;
     loop {
@@ -86,7 +88,7 @@ pub(super) async fn connect_or_start(config: &SupervisorConfig) -> Result<Found,
 }
 
 /// Scans all supervisor directories once.
-async fn find(config: &SupervisorConfig) -> Result<Found, Attempt> {
+async fn find(config: &SupervisorConfig) -> Result<Supervisors, Attempt> {
     let dirs = supervisor_dirs::taken(&config.exec_root).map_err(|source| {
         Attempt::Failed(ConnectError::Connect {
             path: config.exec_root.clone(),
@@ -138,7 +140,7 @@ async fn find(config: &SupervisorConfig) -> Result<Found, Attempt> {
             connected
         }
     };
-    Ok(Found { current, older })
+    Ok(Supervisors { current, older })
 }
 
 /// The supervisor exited during a request.

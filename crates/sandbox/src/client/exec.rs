@@ -37,7 +37,8 @@ impl Drop for End {
             && execs.remove(&self.seq).is_some()
         {
             // The caller no longer waits for the process.
-            self.link.send_soon(Request::KillExec { exec: self.seq });
+            self.link
+                .send_and_forget(Request::KillExec { exec: self.seq });
         }
     }
 }

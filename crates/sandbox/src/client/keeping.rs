@@ -95,7 +95,7 @@ impl Supervisor {
     }
 
     fn holding(&self) -> impl Iterator<Item = &Link> {
-        let older = self.0.older_ones().map(|older| &older.link);
+        let older = self.0.older_supervisors().map(|older| &older.link);
         let all = older.chain([&self.0.current]);
         all.filter(|link| link.hello.protocol >= KEEP_SOCKETS_PROTOCOL)
     }

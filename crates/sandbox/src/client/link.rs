@@ -144,7 +144,7 @@ impl Link {
     }
 
     /// Sends a request from a context that cannot wait, and ignores the reply.
-    pub(super) fn send_soon(&self, request: Request) {
+    pub(super) fn send_and_forget(&self, request: Request) {
         let seq = self.next_seq();
         let Ok(frame) = protocol::encode(&RequestFrame { seq, request }) else {
             return;

@@ -66,13 +66,13 @@ struct Inner {
     /// The supervisor that starts new containers.
     current: Link,
     /// Older supervisors, which keep their containers until those exit.
-    older: Vec<Older>,
+    older: Vec<OlderSupervisor>,
     /// The index in `older` of the supervisor that holds each container.
     holders: Mutex<HashMap<String, usize>>,
 }
 
 #[derive(Debug)]
-struct Older {
+struct OlderSupervisor {
     link: Link,
     /// Whether it has no containers left and was asked to shut down.
     retired: Arc<AtomicBool>,
@@ -97,7 +97,7 @@ impl Supervisor {
             holders.extend(held.into_iter().map(|state| (state.id, older.len())));
             let retired = Arc::new(AtomicBool::new(false));
             tokio::spawn(forward(events, merged.clone(), Arc::clone(&retired)));
-            older.push(Older { link, retired });
+            older.push(OlderSupervisor { link, retired });
         }
         Ok((Supervisor::of(current, older, holders), receiver))
     }
@@ -110,7 +110,11 @@ impl Supervisor {
         Ok(found.map(|(link, events)| (Supervisor::of(link, Vec::new(), HashMap::new()), events)))
     }
 
-    fn of(current: Link, older: Vec<Older>, holders: HashMap<String, usize>) -> Supervisor {
+    fn of(
+        current: Link,
+        older: Vec<OlderSupervisor>,
+        holders: HashMap<String, usize>,
+    ) -> Supervisor {
         Supervisor(Arc::new(Inner {
             current,
             older,
@@ -127,7 +131,7 @@ impl Supervisor {
     /// been acknowledged.
     pub async fn list(&self) -> Result<Vec<ContainerState>, ClientError> {
         let mut all = self.0.current.list().await?;
-        for older in self.0.older_ones() {
+        for older in self.0.older_supervisors() {
             all.extend(older.link.list().await?);
         }
         Ok(all)
@@ -209,7 +213,7 @@ impl Supervisor {
             .done(Request::Watch(watched_containers))
             .await?;
         // Clear the lists of previously current supervisors, so that each container is stopped only once.
-        for older in self.0.older_ones() {
+        for older in self.0.older_supervisors() {
             if older.link.hello.protocol >= AUTONOMOUS_STOP_PROTOCOL
                 && let Err(error) = older.link.done(Request::Watch(Vec::new())).await
             {
@@ -222,7 +226,7 @@ impl Supervisor {
     /// Shuts down the supervisors. Fails while containers are running. Unacknowledged exits are kept for the next
     /// supervisor.
     pub async fn shutdown(&self) -> Result<(), ClientError> {
-        for older in self.0.older_ones() {
+        for older in self.0.older_supervisors() {
             older.link.done(Request::Shutdown).await?;
             older.retired.store(true, Ordering::Release);
         }
@@ -230,7 +234,7 @@ impl Supervisor {
     }
 
     async fn all_that_stop_alone(&self, request: impl Fn() -> Request) -> Result<(), ClientError> {
-        let older = self.0.older_ones().map(|older| &older.link);
+        let older = self.0.older_supervisors().map(|older| &older.link);
         for link in older.chain([&self.0.current]) {
             if link.hello.protocol >= AUTONOMOUS_STOP_PROTOCOL {
                 link.done(request()).await?;
@@ -263,8 +267,8 @@ impl Inner {
         self.holders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn older_ones(&self) -> impl Iterator<Item = &Older> {
-        let there = |older: &&Older| !older.retired.load(Ordering::Acquire);
+    fn older_supervisors(&self) -> impl Iterator<Item = &OlderSupervisor> {
+        let there = |older: &&OlderSupervisor| !older.retired.load(Ordering::Acquire);
         self.older.iter().filter(there)
     }
 

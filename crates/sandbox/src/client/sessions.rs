@@ -39,7 +39,7 @@ impl Supervisor {
 
     /// Lists the running sessions and the most recently exited ones.
     pub async fn sessions(&self) -> Result<Vec<SessionState>, ClientError> {
-        let older = self.0.older_ones().map(|older| &older.link);
+        let older = self.0.older_supervisors().map(|older| &older.link);
         let links: Vec<_> = older.chain([&self.0.current]).collect();
         let mut all = Vec::new();
         for link in links {

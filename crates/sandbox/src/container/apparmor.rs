@@ -244,7 +244,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_profile_is_loaded_when_it_is_not_there() {
+    fn a_missing_profile_is_loaded() {
         let (directory, module) = host("man (enforce)\ndocker-default//inner (enforce)\n");
         assert_eq!(module.default(), Default::Profile);
         for _ in 0..2 {
@@ -332,7 +332,7 @@ pub(super) mod tests {
 
     /// If the real parser is installed, it must accept the profile. Nothing is loaded.
     #[test]
-    fn the_real_parser_reads_it() {
+    fn apparmor_parser_accepts_the_profile() {
         let module = AppArmor::new();
         let Some(parser) = module.parser() else {
             test_support::not_checked("this host has no apparmor_parser");

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn dockers_rules_of_adding_and_dropping() {
+    fn cap_add_and_cap_drop_match_docker() {
         assert_eq!(check(&[], &[], EVERYTHING), Ok(0xa804_25fb));
         assert_eq!(check(&["NET_ADMIN"], &[], EVERYTHING), Ok(0xa804_35fb));
         assert_eq!(check(&[], &["cap_chown"], EVERYTHING), Ok(0xa804_25fa));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_host_does_not_have_is_refused_by_name_and_left_out_of_all() {
+    fn unavailable_capabilities_are_rejected_and_excluded_from_all() {
         let poor = CapabilitySet(EVERYTHING.0 & !(1 << Capability::SysResource as u8));
         assert_eq!(check(&["ALL"], &[], poor), Ok(poor.0));
         assert_eq!(check(&[], &[], CapabilitySet(1)), Ok(1));

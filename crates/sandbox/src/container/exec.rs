@@ -102,7 +102,7 @@ fn join(
             terminal: exec.tty,
         },
     };
-    process::become_program(host, plan, program, child_fds)
+    process::exec_command(host, plan, program, child_fds)
 }
 
 /// The container's environment, overridden by the request's. A name without a value removes the variable.

@@ -110,7 +110,7 @@ mod tests {
 
     /// The init runs in containers without libraries, so no program header may name an interpreter or a library.
     #[test]
-    fn it_is_static_and_small() {
+    fn the_init_is_static_and_small() {
         assert!(
             PROGRAM.starts_with(b"\x7fELF\x02\x01"),
             "64 bits, little-endian"

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_sysctls_of_own_namespaces() {
+    fn only_namespaced_sysctls_are_allowed() {
         assert_eq!(
             validate_sysctl("net.core.somaxconn", &Network::Loopback),
             Ok(())

@@ -173,7 +173,7 @@ fn set_up_and_exec(
         capabilities: plan.capabilities,
         fork_mode: init.map_or(ForkMode::NoFork, ForkMode::Init),
     };
-    process::become_program(host, plan, program, child_fds)
+    process::exec_command(host, plan, program, child_fds)
 }
 
 fn enter_cgroups(host: &Host, plan: &ContainerPlan, devices: &[Node]) -> Result<(), SetupError> {

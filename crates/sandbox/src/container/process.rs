@@ -78,14 +78,14 @@ pub(super) enum ForkMode {
 /// Runs a child until it executes or exits. It must not return or unwind into the supervisor's code.
 pub(super) fn run(
     streams: &ChildStreams,
-    become_program: impl FnOnce(&mut ChildFds) -> Result<Infallible, SetupError>,
+    exec_command: impl FnOnce(&mut ChildFds) -> Result<Infallible, SetupError>,
 ) -> ! {
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         let mut child_fds = match take_streams(streams) {
             Ok(child_fds) => child_fds,
             Err(_) => return,
         };
-        let Err(failure) = become_program(&mut child_fds);
+        let Err(failure) = exec_command(&mut child_fds);
         // If the write fails, the supervisor is gone.
         let _ = child_fds.report.write_all(&failure_report(&failure));
     }));
@@ -184,7 +184,7 @@ pub(super) fn unblock_signals() -> io::Result<()> {
 }
 
 /// Drops privileges and executes the command. Runs inside the container's root.
-pub(super) fn become_program(
+pub(super) fn exec_command(
     host: &Host,
     plan: &ContainerPlan,
     program: Program<'_>,

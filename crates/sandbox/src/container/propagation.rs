@@ -18,11 +18,11 @@ pub(super) fn check(source: &Path, propagation: Propagation) -> Result<(), Setup
         .context(|| format!("cannot bind mount {}", source.display()))?;
     let mounts = std::fs::read_to_string("/proc/self/mountinfo")
         .context(|| "cannot read the mounts of the host")?;
-    judge(&mounts, &source, slave).map_err(SetupError::new)
+    check_mountinfo(&mounts, &source, slave).map_err(SetupError::new)
 }
 
 /// `mounts` has the format of `/proc/PID/mountinfo`, see proc_pid_mountinfo(5).
-fn judge(mounts: &str, source: &Path, slave: bool) -> Result<(), String> {
+fn check_mountinfo(mounts: &str, source: &Path, slave: bool) -> Result<(), String> {
     let (mut found, mut fits) = (PathBuf::from("/"), false);
     for line in mounts.lines() {
         let mut fields = line.split(' ').skip(4);
@@ -86,18 +86,18 @@ mod tests {
 
     #[test]
     fn the_mount_of_the_source_is_checked() {
-        let judge = |path: &str, slave| judge(MOUNTS, Path::new(path), slave);
-        assert_eq!(judge("/srv/data", false), Ok(()));
-        assert_eq!(judge("/srv/data", true), Ok(()));
-        assert_eq!(judge("/owner", false), Ok(()));
+        let check_mountinfo = |path: &str, slave| check_mountinfo(MOUNTS, Path::new(path), slave);
+        assert_eq!(check_mountinfo("/srv/data", false), Ok(()));
+        assert_eq!(check_mountinfo("/srv/data", true), Ok(()));
+        assert_eq!(check_mountinfo("/owner", false), Ok(()));
         assert_eq!(
-            judge("/own/data", false).unwrap_err(),
+            check_mountinfo("/own/data", false).unwrap_err(),
             "path /own/data is mounted on /own but it is not a shared mount."
         );
-        assert_eq!(judge("/with blank/x", true), Ok(()));
-        assert!(judge("/with blank/x", false).is_err());
+        assert_eq!(check_mountinfo("/with blank/x", true), Ok(()));
+        assert!(check_mountinfo("/with blank/x", false).is_err());
         assert_eq!(
-            judge("/top", true).unwrap_err(),
+            check_mountinfo("/top", true).unwrap_err(),
             "path /top is mounted on /top but it is not a shared or slave mount."
         );
     }

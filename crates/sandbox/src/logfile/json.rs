@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_dockers() {
+    fn entries_match_dockers_format() {
         assert_eq!(
             check(b"hello\n"),
             "{\"log\":\"hello\\n\",\"stream\":\"stderr\",\"time\":\"T\"}\n"
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_gos() {
+    fn timestamps_match_gos_format() {
         assert_eq!(rfc3339_nano(0), "1970-01-01T00:00:00Z");
         assert_eq!(
             rfc3339_nano(951_782_400_500_000_000),

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::container::More;
+use super::container::ReadAgain;
 use super::keeping::copy;
-use super::launch::Ends;
+use super::launch::StreamEnds;
 use super::poller::Token;
 use super::server::{Answer, Server};
 use super::streams::{Client, Shared, Sink, Streams};
@@ -57,7 +57,7 @@ impl Server {
         &mut self,
         number: u64,
         target: Option<Target>,
-        ends: Ends,
+        ends: StreamEnds,
         sink: Sink,
     ) {
         let mut streams = Streams::new(number, ends, sink, &self.poller);
@@ -98,9 +98,9 @@ impl Server {
         }
         for number in std::mem::take(&mut self.streams.due) {
             match self.with_streams(number, Streams::pump) {
-                Some(More::Now) => self.streams.wake(number),
-                Some(More::Ended) => drop(self.streams.open.remove(&number)),
-                Some(More::Later) | None => {}
+                Some(ReadAgain::Now) => self.streams.wake(number),
+                Some(ReadAgain::Ended) => drop(self.streams.open.remove(&number)),
+                Some(ReadAgain::Later) | None => {}
             }
         }
     }

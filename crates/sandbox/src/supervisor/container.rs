@@ -60,7 +60,7 @@ pub(super) enum Outcome {
 
 /// Whether and when to read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum More {
+pub(super) enum ReadAgain {
     /// After the next poller event.
     Later,
     /// More data may be available now, but others get their turn first.
@@ -97,20 +97,20 @@ impl Start {
     }
 
     /// Reads the available part of the report. At EOF, call [`Start::end`].
-    pub(super) fn read(&mut self, scratch: &mut [u8]) -> More {
+    pub(super) fn read(&mut self, scratch: &mut [u8]) -> ReadAgain {
         let Some(report) = &self.report else {
-            return More::Ended;
+            return ReadAgain::Ended;
         };
         loop {
             match rustix::io::read(report, &mut *scratch) {
-                Ok(0) => return More::Ended,
+                Ok(0) => return ReadAgain::Ended,
                 Ok(count) => {
                     let room = MAX_REPORT.saturating_sub(self.bytes.len());
                     self.bytes.extend_from_slice(&scratch[..count.min(room)]);
                 }
                 Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return More::Later,
-                Err(_) => return More::Ended,
+                Err(Errno::AGAIN) => return ReadAgain::Later,
+                Err(_) => return ReadAgain::Ended,
             }
         }
     }

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use super::container::{More, Outcome, Requester, Start, silent_failure};
-use super::launch::Joined;
+use super::container::{Outcome, ReadAgain, Requester, Start, silent_failure};
+use super::launch::LaunchedExec;
 use super::poller::Token;
 use super::server::{Answer, Server};
 use super::streams::Sink;
@@ -96,7 +96,7 @@ impl Server {
     }
 
     /// Clones the exec and returns it with the container's number.
-    fn start_exec(&self, queued: &QueuedExec) -> Result<(u64, Joined), Refusal> {
+    fn start_exec(&self, queued: &QueuedExec) -> Result<(u64, LaunchedExec), Refusal> {
         let QueuedExec {
             id, exec, session, ..
         } = queued;
@@ -112,7 +112,7 @@ impl Server {
         Ok((number, joined.map_err(|error| not_joined(id, &error))?))
     }
 
-    fn insert_exec(&mut self, queued: QueuedExec, (container, joined): (u64, Joined)) {
+    fn insert_exec(&mut self, queued: QueuedExec, (container, joined): (u64, LaunchedExec)) {
         let number = self.number();
         if let Err(error) = self.poller.add(&joined.report, Token::ExecReport(number)) {
             // Out of memory for watches. The report is still read when the process exits.
@@ -169,7 +169,7 @@ impl Server {
                 exec.kill();
             }
         }
-        if more == More::Ended {
+        if more == ReadAgain::Ended {
             self.exec_report_ended(number);
         }
     }
@@ -186,7 +186,7 @@ impl Server {
         // If the exec failed, the child exits on its own and is handled then.
         if let (Outcome::Executed(_), Some(pid)) = (start.outcome(), exec.pid) {
             exec.start = None;
-            self.exec_turns.give_back(number);
+            self.exec_turns.release(number);
             let requester = exec.requester;
             self.reply(requester, Ok(Reply::ExecStarted { pid }));
         }
@@ -227,7 +227,7 @@ impl Server {
         };
         let requester = exec.requester;
         if let Some(start) = exec.start {
-            self.exec_turns.give_back(number);
+            self.exec_turns.release(number);
             if let Some(fd) = start.report_fd() {
                 self.poller.remove(fd);
             }

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_socket_ends_it_unless_it_is_needed() {
+    fn a_lost_socket_stops_an_unused_supervisor() {
         let (directory, mut idle) = idle();
         let socket = directory.path().join("socket");
         let now = Instant::now();

@@ -17,18 +17,18 @@ use crate::protocol::{Refusal, RefusalKind, Reply};
 const CALLERS_AT_ONCE: usize = 64;
 
 /// The held sockets by name.
-pub(super) type Kept = BTreeMap<String, Held>;
+pub(super) type Kept = BTreeMap<String, HeldSocket>;
 
-pub(super) struct Held {
+pub(super) struct HeldSocket {
     socket: OwnedFd,
     /// The socket's number in the poller, or `None` if connections are left for the next daemon.
     answered: Option<u64>,
-    answering: Answering,
+    answering: AcceptMode,
 }
 
 /// When the supervisor accepts and closes connections to a socket.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answering {
+pub(super) enum AcceptMode {
     Never,
     Always,
     WithoutDaemon,
@@ -40,7 +40,7 @@ impl Server {
         connection: u64,
         name: String,
         descriptor: i32,
-        answering: Answering,
+        answering: AcceptMode,
     ) -> Answer {
         let client = self.connections.get(&connection);
         let copy = client.map(|client| copy(client.fd(), descriptor));
@@ -60,13 +60,13 @@ impl Server {
         }
     }
 
-    fn hold(&mut self, socket: OwnedFd, answering: Answering) -> io::Result<Held> {
-        let answered = (answering != Answering::Never).then(|| self.number());
+    fn hold(&mut self, socket: OwnedFd, answering: AcceptMode) -> io::Result<HeldSocket> {
+        let answered = (answering != AcceptMode::Never).then(|| self.number());
         if let Some(number) = answered {
             ioctl_fionbio(&socket, true)?;
             self.poller.add_changes(&socket, Token::Caller(number))?;
         }
-        Ok(Held {
+        Ok(HeldSocket {
             socket,
             answered,
             answering,
@@ -101,7 +101,7 @@ impl Server {
         let Some(held) = kept.find(|held| held.answered == Some(number)) else {
             return;
         };
-        if held.answering == Answering::WithoutDaemon && !self.connections.is_empty() {
+        if held.answering == AcceptMode::WithoutDaemon && !self.connections.is_empty() {
             return;
         }
         for _ in 0..CALLERS_AT_ONCE {

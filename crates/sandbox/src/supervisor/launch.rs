@@ -31,13 +31,13 @@ pub(super) struct Launcher {
 pub(super) struct Launched {
     pub(super) pid: i32,
     pub(super) start_time: u64,
-    pub(super) ends: Ends,
+    pub(super) ends: StreamEnds,
     pub(super) report: OwnedFd,
 }
 
 /// The supervisor's ends of a process's streams. All are non-blocking.
 #[derive(Default)]
-pub(super) struct Ends {
+pub(super) struct StreamEnds {
     pub(super) stdin: Option<OwnedFd>,
     pub(super) stdout: Option<OwnedFd>,
     pub(super) stderr: Option<OwnedFd>,
@@ -46,10 +46,10 @@ pub(super) struct Ends {
 }
 
 /// A cloned exec.
-pub(super) struct Joined {
+pub(super) struct LaunchedExec {
     /// The PID of the helper, which enters the container and creates the exec process there.
     pub(super) helper: i32,
-    pub(super) ends: Ends,
+    pub(super) ends: StreamEnds,
     pub(super) report: OwnedFd,
 }
 
@@ -131,7 +131,7 @@ impl Launcher {
         first: i32,
         exec: &ExecSpec,
         one_output: bool,
-    ) -> io::Result<Joined> {
+    ) -> io::Result<LaunchedExec> {
         let (report, child_report) = pipe()?;
         let directory = match plan.group.v2_path_of(&self.host.layout, first)? {
             Some(path) => Some(OwnedFd::from(File::open(path)?)),
@@ -149,7 +149,7 @@ impl Launcher {
         // SAFETY: startup checked that there is one thread, and nothing here starts another.
         match unsafe { sys::clone3(0, directory.as_ref().map(AsFd::as_fd)) }? {
             Cloned::Child => exec::run(&self.host, plan, exec, &streams),
-            Cloned::Parent(helper) => Ok(Joined {
+            Cloned::Parent(helper) => Ok(LaunchedExec {
                 helper,
                 ends,
                 report,
@@ -159,7 +159,7 @@ impl Launcher {
 }
 
 /// Creates both ends of a process's streams.
-fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, ChildStreams)> {
+fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(StreamEnds, ChildStreams)> {
     // A pipe at EOF stands in for the container's /dev/null. A holder of the host's could change its mode and owner.
     let null = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map(|(reader, _)| reader);
     if tty {
@@ -167,9 +167,9 @@ fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, Ch
         let kind = SocketType::SEQPACKET;
         let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
         rustix::io::ioctl_fionbio(&ours, true)?;
-        let ends = Ends {
+        let ends = StreamEnds {
             console: Some(ours),
-            ..Ends::default()
+            ..StreamEnds::default()
         };
         // Placeholders until the terminal exists.
         let streams = ChildStreams {
@@ -190,7 +190,7 @@ fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(Ends, Ch
     }
     let (stdout, child_stdout) = pipe()?;
     let (stderr, child_stderr) = pipe()?;
-    let ends = Ends {
+    let ends = StreamEnds {
         stdin,
         stdout: Some(stdout),
         stderr: Some(stderr),

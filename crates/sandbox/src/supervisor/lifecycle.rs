@@ -12,7 +12,7 @@ use crate::streams::Process;
 use crate::supervisor_dirs;
 use crate::{sys, systemd};
 
-use super::container::{Container, Live, More, Outcome, Requester, Start, silent_failure};
+use super::container::{Container, Live, Outcome, ReadAgain, Requester, Start, silent_failure};
 use super::poller::Token;
 use super::server::{Queued, Server};
 use super::streams::Sink;
@@ -124,7 +124,7 @@ impl Server {
             .get_mut(&number)
             .and_then(|container| container.live.as_mut()?.start.as_mut());
         let Some(start) = start else { return };
-        if start.read(&mut self.scratch) == More::Ended {
+        if start.read(&mut self.scratch) == ReadAgain::Ended {
             self.report_ended(number);
         }
     }
@@ -146,7 +146,7 @@ impl Server {
         live.plan.root = Some(root);
         let requester = start.requester;
         live.start = None;
-        self.start_turns.give_back(number);
+        self.start_turns.release(number);
         let state = &mut container.state;
         state.status = Status::Running;
         state.started_at = sys::now();
@@ -252,7 +252,7 @@ impl Server {
         match live.start.take() {
             None => self.exited(number, status, oom_killed, &live),
             Some(start) => {
-                self.start_turns.give_back(number);
+                self.start_turns.release(number);
                 let refusal = match start.outcome() {
                     Outcome::Failed(refusal) => refusal,
                     _ => silent_failure(status, oom_killed),

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_survive_the_kernel() {
+    fn tokens_round_trip() {
         for token in [
             Token::Listener,
             Token::Signals,

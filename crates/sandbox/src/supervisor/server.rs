@@ -16,12 +16,12 @@ use super::connection::Connection;
 use super::container::{Container, Requester};
 use super::exec::{Exec, QueuedExec};
 use super::idle::{Idle, Verdict};
-use super::keeping::{Answering, Kept};
+use super::keeping::{AcceptMode, Kept};
 use super::launch::Launcher;
 use super::poller::{self, Poller, Token};
 use super::sessions::Sessions;
 use super::startup::StartupError;
-use super::turns::Turns;
+use super::turns::SetupSlots;
 use crate::cgroup::Group;
 use crate::identity::FileIdentity;
 use crate::protocol::{
@@ -60,11 +60,11 @@ pub(super) struct Server {
     pub(super) by_id: HashMap<String, u64>,
     pub(super) by_pid: HashMap<i32, u64>,
     pub(super) queue: VecDeque<Queued>,
-    pub(super) start_turns: Turns,
+    pub(super) start_turns: SetupSlots,
     /// The running execs. Those that wait are in `exec_queue`.
     pub(super) execs: HashMap<u64, Exec>,
     pub(super) exec_queue: VecDeque<QueuedExec>,
-    pub(super) exec_turns: Turns,
+    pub(super) exec_turns: SetupSlots,
     pub(super) sessions: Sessions,
     pub(super) streams: AllStreams,
     /// The cgroups that could not be removed yet, with the number of attempts.
@@ -111,10 +111,10 @@ impl Server {
             by_id: HashMap::new(),
             by_pid: HashMap::new(),
             queue: VecDeque::new(),
-            start_turns: Turns::for_cpus(cpus),
+            start_turns: SetupSlots::for_cpus(cpus),
             execs: HashMap::new(),
             exec_queue: VecDeque::new(),
-            exec_turns: Turns::for_cpus(cpus),
+            exec_turns: SetupSlots::for_cpus(cpus),
             sessions: Sessions::default(),
             streams: AllStreams::default(),
             removals: Vec::new(),
@@ -365,21 +365,21 @@ impl Server {
             Request::Greet {
                 protocol,
                 absence_limit_ms,
-            } => self.greeted(protocol, Duration::from_millis(absence_limit_ms)),
+            } => self.handle_hello(protocol, Duration::from_millis(absence_limit_ms)),
             Request::Keep {
                 name,
                 descriptor,
                 answered,
             } => {
                 let answering = if answered {
-                    Answering::Always
+                    AcceptMode::Always
                 } else {
-                    Answering::Never
+                    AcceptMode::Never
                 };
                 self.keep(connection, name, descriptor, answering)
             }
             Request::KeepListener { name, descriptor } => {
-                self.keep(connection, name, descriptor, Answering::WithoutDaemon)
+                self.keep(connection, name, descriptor, AcceptMode::WithoutDaemon)
             }
             Request::Kept => self.list_kept(),
             Request::Forget { name } => {
@@ -414,7 +414,7 @@ impl Server {
             })
     }
 
-    fn greeted(&mut self, protocol: u32, absence_limit: Duration) -> Answer {
+    fn handle_hello(&mut self, protocol: u32, absence_limit: Duration) -> Answer {
         if !(OLDEST_PROTOCOL..=NEWEST_PROTOCOL).contains(&protocol) {
             let text =
                 format!("protocol {protocol} is not one of {OLDEST_PROTOCOL} to {NEWEST_PROTOCOL}");

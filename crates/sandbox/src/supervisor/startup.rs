@@ -53,7 +53,7 @@ pub(super) enum StartupError {
     },
 }
 
-fn doing<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> StartupError {
+fn with_context<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> StartupError {
     move |source| StartupError::Io {
         doing: what.into(),
         source: source.into(),
@@ -64,29 +64,31 @@ fn doing<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Start
 pub(super) fn start(args: impl IntoIterator<Item = OsString>) -> Result<Server, StartupError> {
     let (exec_root, idle_limit) = parse(args)?;
     // Close any descriptors of the daemon that were not marked close-on-exec.
-    sys::close_from(3).map_err(doing("cannot close inherited files"))?;
+    sys::close_from(3).map_err(with_context("cannot close inherited files"))?;
     seal();
     detach()?;
-    std::fs::create_dir_all(&exec_root)
-        .map_err(doing(format!("cannot create {}", exec_root.display())))?;
+    std::fs::create_dir_all(&exec_root).map_err(with_context(format!(
+        "cannot create {}",
+        exec_root.display()
+    )))?;
     let exec_root = exec_root
         .canonicalize()
-        .map_err(doing(format!("cannot open {}", exec_root.display())))?;
+        .map_err(with_context(format!("cannot open {}", exec_root.display())))?;
     let lock = orphans::lock(&exec_root)
-        .map_err(doing("cannot lock exec-root"))?
+        .map_err(with_context("cannot lock exec-root"))?
         .ok_or_else(|| StartupError::Running(exec_root.clone()))?;
     redirect(2, &log_file(&exec_root)?)?;
     let records =
-        Records::open(&exec_root).map_err(doing("cannot create the records directory"))?;
+        Records::open(&exec_root).map_err(with_context("cannot create the records directory"))?;
     let launcher = launcher()?;
-    let ended = orphans::settle(&records, &launcher.host.layout).map_err(doing(
+    let ended = orphans::settle(&records, &launcher.host.layout).map_err(with_context(
         "cannot clean up the containers of an earlier supervisor",
     ))?;
     let listener = listen(&exec_root)?;
     let idle = Idle::new(exec_root.join(SOCKET_NAME), idle_limit)
-        .map_err(doing("cannot stat the socket"))?;
+        .map_err(with_context("cannot stat the socket"))?;
     let server = Server::new(exec_root, listener, lock, records, launcher, ended, idle)
-        .map_err(doing("cannot create the event loop"))?;
+        .map_err(with_context("cannot create the event loop"))?;
     announce()?;
     Ok(server)
 }
@@ -106,7 +108,7 @@ fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(PathBuf, Duration)
                 }
                 let path = std::path::absolute(path);
                 return Ok((
-                    path.map_err(doing("cannot find the current directory"))?,
+                    path.map_err(with_context("cannot find the current directory"))?,
                     limit,
                 ));
             }
@@ -169,7 +171,7 @@ fn try_seal() -> io::Result<()> {
 /// Sets up a separate session, name and working directory, and becomes a subreaper.
 fn detach() -> Result<(), StartupError> {
     let status =
-        std::fs::read_to_string("/proc/self/status").map_err(doing("cannot read /proc"))?;
+        std::fs::read_to_string("/proc/self/status").map_err(with_context("cannot read /proc"))?;
     if !status.lines().any(|line| line == "Threads:\t1") {
         return Err(StartupError::Threads);
     }
@@ -181,17 +183,18 @@ fn detach() -> Result<(), StartupError> {
     // inspect them (as in CVE-2016-9962). The exec resets the flag.
     // SAFETY: prctl with this option takes no pointers.
     check(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) })
-        .map_err(doing("cannot hide this process's memory"))?;
+        .map_err(with_context("cannot hide this process's memory"))?;
     // SAFETY: prctl with this option takes no pointers.
-    check(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) })
-        .map_err(doing("cannot become the reaper of orphaned processes"))?;
+    check(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }).map_err(
+        with_context("cannot become the reaper of orphaned processes"),
+    )?;
     for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGPIPE] {
         // SAFETY: ignoring runs no code.
         unsafe { libc::signal(signal, libc::SIG_IGN) };
     }
     // SAFETY: takes no pointers and cannot fail. Only root may access the files that the supervisor creates.
     unsafe { libc::umask(0o077) };
-    rustix::process::chdir("/").map_err(doing("cannot change to /"))?;
+    rustix::process::chdir("/").map_err(with_context("cannot change to /"))?;
     // Lowering it needs CAP_SYS_RESOURCE on some hosts: best effort.
     let _ = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE);
     Ok(())
@@ -205,30 +208,29 @@ fn log_file(exec_root: &Path) -> Result<OwnedFd, StartupError> {
         .mode(0o600)
         .open(&path);
     file.map(OwnedFd::from)
-        .map_err(doing(format!("cannot open {}", path.display())))
+        .map_err(with_context(format!("cannot open {}", path.display())))
 }
 
 fn redirect(target: i32, to: &OwnedFd) -> Result<(), StartupError> {
     // SAFETY: dup3 takes no pointers; the targets are standard streams, which std looks up by number.
     check(unsafe { libc::dup3(to.as_raw_fd(), target, 0) })
-        .map_err(doing("cannot redirect a standard stream"))?;
+        .map_err(with_context("cannot redirect a standard stream"))?;
     Ok(())
 }
 
 fn launcher() -> Result<Launcher, StartupError> {
-    let layout = Layout::detect().map_err(doing("cannot read this host's cgroup mounts"))?;
+    let layout = Layout::detect().map_err(with_context("cannot read this host's cgroup mounts"))?;
     if layout.v1().next().is_none() && layout.v2_root().is_none() {
         return Err(StartupError::NoCgroups);
     }
     let device_program = match layout.v1_root(V1Controller::Devices) {
         Some(_) => None,
-        None => Some(
-            cgroup::devices::load()
-                .map_err(doing("cannot load the BPF program that restricts devices"))?,
-        ),
+        None => Some(cgroup::devices::load().map_err(with_context(
+            "cannot load the BPF program that restricts devices",
+        ))?),
     };
-    let available =
-        capabilities::available().map_err(doing("cannot read this process's capabilities"))?;
+    let available = capabilities::available()
+        .map_err(with_context("cannot read this process's capabilities"))?;
     let host = Host {
         layout,
         open_files: raise_open_files(),
@@ -259,7 +261,7 @@ fn raise_open_files() -> libc::rlimit {
 /// Binds the socket. This process holds the lock, so an existing socket is stale.
 fn listen(exec_root: &Path) -> Result<UnixListener, StartupError> {
     let path = exec_root.join(SOCKET_NAME);
-    let failed = || doing(format!("cannot listen on {}", path.display()));
+    let failed = || with_context(format!("cannot listen on {}", path.display()));
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed()(error)),
         _ => {}
@@ -279,7 +281,7 @@ fn announce() -> Result<(), StartupError> {
     // The daemon may be gone already; the next one will find us.
     let _ = stdout.write_all(b"ready\n").and_then(|()| stdout.flush());
     let null = OpenOptions::new().read(true).write(true).open("/dev/null");
-    let null = OwnedFd::from(null.map_err(doing("cannot open /dev/null"))?);
+    let null = OwnedFd::from(null.map_err(with_context("cannot open /dev/null"))?);
     redirect(0, &null)?;
     redirect(1, &null)
 }

@@ -12,15 +12,15 @@ const MIN_TURNS: usize = 4;
 const LONGEST_TURN: Duration = Duration::from_secs(1);
 
 /// The setups that have a turn.
-pub(super) struct Turns {
+pub(super) struct SetupSlots {
     limit: usize,
     /// The container or exec number and the expiry of each turn, the oldest first.
     taken: VecDeque<(u64, Instant)>,
 }
 
-impl Turns {
-    pub(super) fn for_cpus(cpus: usize) -> Turns {
-        Turns {
+impl SetupSlots {
+    pub(super) fn for_cpus(cpus: usize) -> SetupSlots {
+        SetupSlots {
             limit: (cpus * PER_CPU).max(MIN_TURNS),
             taken: VecDeque::new(),
         }
@@ -40,7 +40,7 @@ impl Turns {
     }
 
     /// Releases a turn. The setup may have lost it already, or never had one.
-    pub(super) fn give_back(&mut self, number: u64) {
+    pub(super) fn release(&mut self, number: u64) {
         self.taken.retain(|(holder, _)| *holder != number);
     }
 }
@@ -50,15 +50,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_ends_with_its_set_up_or_its_time() {
-        let (mut turns, start) = (Turns::for_cpus(1), Instant::now());
+    fn a_slot_is_freed_after_setup_or_a_timeout() {
+        let (mut turns, start) = (SetupSlots::for_cpus(1), Instant::now());
         for number in 0..4 {
             assert_eq!(turns.wait(start), Duration::ZERO);
             turns.take(number, start);
         }
         let later = start + LONGEST_TURN / 2;
         assert_eq!(turns.wait(later), LONGEST_TURN / 2);
-        turns.give_back(2);
+        turns.release(2);
         assert_eq!(turns.wait(later), Duration::ZERO);
         turns.take(4, later);
         assert_eq!(turns.wait(later), LONGEST_TURN / 2);

@@ -27,7 +27,7 @@ pub(crate) struct Daemon(Option<Supervisor>);
 impl std::ops::Deref for Daemon {
     type Target = Supervisor;
     fn deref(&self) -> &Supervisor {
-        self.0.as_ref().expect("a daemon is there")
+        self.0.as_ref().expect("a daemon is connected")
     }
 }
 
@@ -149,12 +149,12 @@ impl Host {
     pub(crate) async fn exec(&self, spec: &ContainerSpec, script: &str) -> (i32, String) {
         let exec = exec_shell(script);
         let run = tokio::time::timeout(DEADLINE, self.supervisor.exec(&spec.id, exec));
-        let result = run.await.expect("it ends").expect("it runs");
+        let result = run.await.expect("the exec exits").expect("the exec starts");
         let output = String::from_utf8(result.output).unwrap();
         (result.exit_code, output)
     }
 
-    /// Waits for its exit event.
+    /// Waits for a container's exit event.
     pub(crate) async fn exit(&mut self, id: &str) -> Exit {
         loop {
             if let Some(exit) = self.exits.get(id) {
@@ -170,7 +170,7 @@ impl Host {
     pub(crate) async fn event(&mut self) -> Event {
         let event = tokio::time::timeout(DEADLINE, self.events.recv()).await;
         event
-            .expect("an event comes")
+            .expect("an event arrives")
             .expect("events do not end before the connection")
     }
 

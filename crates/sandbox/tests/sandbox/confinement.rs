@@ -13,7 +13,7 @@ fn device(host: &str, container: &str, permissions: &str) -> Device {
 }
 
 #[tokio::test]
-async fn devices_are_allowed_as_asked() {
+async fn devices_get_the_requested_permissions() {
     let mut host = Host::new().await;
     let script = "for f in /dev/fuse /dev/deep/er; do [ -c $f ] || continue; echo $f; \
                   (: <$f) 2>/dev/null && echo read; (: >$f) 2>/dev/null && echo write; done; \
@@ -43,7 +43,7 @@ async fn devices_are_allowed_as_asked() {
 }
 
 #[tokio::test]
-async fn invalid_devices() {
+async fn invalid_devices_are_rejected() {
     let mut host = Host::new().await;
     let plain = host.path("image/etc/passwd");
     let text = "error gathering device information while adding custom device";
@@ -74,7 +74,7 @@ async fn invalid_devices() {
 }
 
 #[tokio::test]
-async fn privileged_is_everything_that_the_host_has() {
+async fn privileged_containers_get_all_capabilities_and_devices() {
     let mut host = Host::new().await;
     let own = std::fs::read_to_string("/proc/self/status").unwrap();
     let own = own
@@ -160,7 +160,7 @@ async fn seccomp_profiles() {
 }
 
 #[tokio::test]
-async fn labels_need_their_module() {
+async fn an_unavailable_apparmor_profile_is_an_error() {
     let mut host = Host::new().await;
     let mut spec = host.shell("true");
     spec.apparmor_profile = Some("unconfined".into());
@@ -194,7 +194,7 @@ async fn processes_under_apparmor_signal_and_see_one_another() {
 }
 
 #[tokio::test]
-async fn a_vpn_makes_its_tunnel() {
+async fn a_container_can_create_and_open_the_tun_device() {
     let mut host = Host::new().await;
     let device = "/dev/net/tun";
     if std::fs::File::open(device).is_err() {

@@ -17,17 +17,17 @@ async fn sleeper(host: &mut Host) -> ContainerSpec {
 async fn an_exec_shares_the_containers_environment() {
     let mut host = Host::new().await;
     let spec = sleeper(&mut host).await;
-    let look = "for n in mnt pid uts ipc net cgroup; do readlink /proc/self/ns/$n; done; \
+    let inspect = "for n in mnt pid uts ipc net cgroup; do readlink /proc/self/ns/$n; done; \
                 cat /proc/self/cgroup; grep -E '^(Cap|Seccomp:|NoNewPrivs)' /proc/self/status; \
                 ulimit -n; cat /proc/self/oom_score_adj";
-    let (code, own) = host.exec(&spec, look).await;
+    let (code, own) = host.exec(&spec, inspect).await;
     assert_eq!(code, 0, "{own}");
-    let first = look.replace("/proc/self", "/proc/1").replace(
+    let first = inspect.replace("/proc/self", "/proc/1").replace(
         "ulimit -n;",
         "grep 'open files' /proc/1/limits | awk '{print $4}';",
     );
-    let (_, of_first) = host.exec(&spec, &first).await;
-    assert_eq!(own, of_first);
+    let (_, of_pid_1) = host.exec(&spec, &first).await;
+    assert_eq!(own, of_pid_1);
     // Its cgroup, as the host sees it.
     let mut handle = host
         .supervisor
@@ -38,9 +38,9 @@ async fn an_exec_shares_the_containers_environment() {
     let groups = std::fs::read_to_string(format!("/proc/{}/cgroup", handle.pid)).unwrap();
     let ours = groups.lines().filter(|line| line.ends_with(&group)).count();
     assert!(ours >= 1, "{groups}");
-    let of_first = host.supervisor.list().await.unwrap()[0].pid;
-    let of_first = std::fs::read_to_string(format!("/proc/{of_first}/cgroup")).unwrap();
-    assert_eq!(groups, of_first);
+    let of_pid_1 = host.supervisor.list().await.unwrap()[0].pid;
+    let of_pid_1 = std::fs::read_to_string(format!("/proc/{of_pid_1}/cgroup")).unwrap();
+    assert_eq!(groups, of_pid_1);
     // It has none of the supervisor's descriptors open.
     let fds = std::fs::read_dir(format!("/proc/{}/fd", handle.pid)).unwrap();
     assert_eq!(fds.count(), 3);
@@ -52,7 +52,7 @@ async fn an_exec_shares_the_containers_environment() {
 }
 
 #[tokio::test]
-async fn exit_code_output_user_environment_and_directory() {
+async fn an_exec_applies_its_options_and_returns_its_result() {
     let mut host = Host::new().await;
     let mut spec = host.command(&["sleep", "1000"]);
     spec.env = vec!["A=container".into(), "B=container".into()];
@@ -102,7 +102,7 @@ async fn exit_code_output_user_environment_and_directory() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_executed() {
+async fn exec_failures_report_their_cause() {
     let mut host = Host::new().await;
     let spec = sleeper(&mut host).await;
     let run = |args: &[&str]| ExecSpec {
@@ -155,7 +155,7 @@ async fn what_cannot_be_executed() {
 }
 
 /// Whether a process of this host is `sleep` with this argument.
-fn sleeps(argument: &str) -> bool {
+fn is_sleeping(argument: &str) -> bool {
     let wanted = format!("sleep\0{argument}\0");
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     let mut lines = processes.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
@@ -194,18 +194,18 @@ async fn cancelling_kills_an_exec() {
     // The caller times out, which also kills the process's children.
     let run = host.supervisor.exec(&spec.id, exec.clone());
     let watched = async {
-        eventually("it runs", || sleeps(&time)).await;
+        eventually("the exec runs", || is_sleeping(&time)).await;
     };
     tokio::select! {
-        result = run => panic!("it ends: {result:?}"),
+        result = run => panic!("the exec exited early: {result:?}"),
         () = watched => {}
     }
-    eventually("it is killed", || !sleeps(&time)).await;
+    eventually("the exec is killed", || !is_sleeping(&time)).await;
     // A handle returns the output written until the kill.
     let supervisor = &host.supervisor;
     let started = supervisor.start_exec(&spec.id, exec.clone()).await;
     let mut handle = started.unwrap();
-    eventually("it runs", || sleeps(&time)).await;
+    eventually("the exec runs", || is_sleeping(&time)).await;
     let given_up = tokio::time::timeout(Duration::from_millis(20), handle.wait()).await;
     assert!(given_up.is_err());
     handle.kill().await.unwrap();
@@ -217,7 +217,7 @@ async fn cancelling_kills_an_exec() {
         .kill()
         .await
         .expect("killing an exited process succeeds");
-    eventually("it is killed", || !sleeps(&time)).await;
+    eventually("the exec is killed", || !is_sleeping(&time)).await;
 }
 
 #[tokio::test]
@@ -239,9 +239,9 @@ async fn a_disconnect_kills_an_exec() {
         runtime
     });
     let runtime = daemon.join().unwrap();
-    eventually("it runs", || sleeps(&time)).await;
+    eventually("the exec runs", || is_sleeping(&time)).await;
     runtime.shutdown_background();
-    eventually("it is killed", || !sleeps(&time)).await;
+    eventually("the exec is killed", || !is_sleeping(&time)).await;
     assert_eq!(host.exec(&spec, "echo still").await.1, "still\n");
 }
 
@@ -280,7 +280,7 @@ async fn the_containers_exit_kills_an_exec() {
 }
 
 #[tokio::test]
-async fn many_at_once() {
+async fn many_execs_run_concurrently() {
     let mut host = Host::new().await;
     let spec = sleeper(&mut host).await;
     let runs = (0..100).map(|number| {
@@ -294,7 +294,7 @@ async fn many_at_once() {
     let runs: Vec<_> = runs.collect();
     // The supervisor stays responsive.
     let listed = tokio::time::timeout(Duration::from_secs(5), host.supervisor.list()).await;
-    assert_eq!(listed.expect("it is not blocked").unwrap().len(), 1);
+    assert_eq!(listed.expect("the supervisor replies").unwrap().len(), 1);
     for (number, run) in (0..).zip(runs) {
         let result = tokio::time::timeout(DEADLINE, run)
             .await
@@ -310,7 +310,7 @@ async fn many_at_once() {
 
 /// As with systemd and Docker in Docker, the first process moves to a child cgroup and delegates controllers.
 #[tokio::test]
-async fn a_program_joins_the_cgroup_that_the_first_process_has_moved_to() {
+async fn an_exec_joins_the_current_cgroup_of_pid_1() {
     let mut host = Host::new().await;
     let spec = host.command(&["sleep", "1000"]);
     let pid = host.start(&spec).await.pid;

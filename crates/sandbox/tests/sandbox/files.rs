@@ -20,11 +20,11 @@ fn file(target: &str, data: impl Into<Vec<u8>>) -> InjectedFile {
 }
 
 /// Files below `path` whose name or content has the secret.
-fn found_in(path: &Path, found: &mut Vec<std::path::PathBuf>) {
+fn find_secret(path: &Path, found: &mut Vec<std::path::PathBuf>) {
     for entry in std::fs::read_dir(path).unwrap().flatten() {
         let kind = entry.file_type().unwrap();
         if kind.is_dir() {
-            found_in(&entry.path(), found);
+            find_secret(&entry.path(), found);
         } else if kind.is_file() {
             let content = std::fs::read(entry.path()).unwrap();
             let secret = SECRET.as_bytes();
@@ -36,7 +36,7 @@ fn found_in(path: &Path, found: &mut Vec<std::path::PathBuf>) {
 }
 
 #[tokio::test]
-async fn secrets_are_as_asked_and_only_in_memory() {
+async fn secrets_match_their_spec_and_stay_in_memory() {
     let mut host = Host::new().await;
     let mut spec = host.shell(
         "cat /run/secrets/a | md5sum; stat -c '%a %u %g' /run/secrets/a /srv/web/.key; cat /srv/web/.key | wc -c; \
@@ -73,7 +73,7 @@ async fn secrets_are_as_asked_and_only_in_memory() {
 
     // While it runs, the secret is not in the exec root, the layers, the log or the records.
     let mut found = Vec::new();
-    found_in(host.directory.path(), &mut found);
+    find_secret(host.directory.path(), &mut found);
     assert!(found.is_empty(), "{found:?}");
     // After the exit, only empty mount points remain.
     assert_eq!(host.exec(&spec, "touch /tmp/end").await.0, 0);
@@ -81,12 +81,12 @@ async fn secrets_are_as_asked_and_only_in_memory() {
     let upper = spec.log.path().with_file_name("upper");
     let left = std::fs::metadata(upper.join("run/secrets/a")).unwrap();
     assert_eq!(left.len(), 0);
-    found_in(host.directory.path(), &mut found);
+    find_secret(host.directory.path(), &mut found);
     assert!(found.is_empty(), "{found:?}");
 }
 
 #[tokio::test]
-async fn many_and_large_ones() {
+async fn many_large_files_are_mounted() {
     let mut host = Host::new().await;
     let mut spec = host.shell("cat /configs/* | wc -c; ls /configs | wc -l; cat /tmp/in/here; df -k /configs/0 | tail -1 | awk '{print $2}'");
     spec.files = (0..20)
@@ -102,12 +102,12 @@ async fn many_and_large_ones() {
     });
     spec.user = "web".into();
     let output = host.output(&spec).await;
-    // 20 of 1000 KiB, each in whole pages of at most 64 KiB, and one page.
+    // The tmpfs holds 20 files of 1000 KiB, each rounded up to pages of at most 64 KiB, plus one page.
     assert_eq!(output, "20480000\n20\nin a tmpfs\n20544\n");
 }
 
 #[tokio::test]
-async fn a_read_only_root_and_an_image_file_below() {
+async fn files_are_mounted_on_a_read_only_root_and_over_image_files() {
     let mut host = Host::new().await;
     let mut spec =
         host.shell("cat /etc/plain /run/secrets/new; touch /x 2>/dev/null || echo readonly");
@@ -120,7 +120,7 @@ async fn a_read_only_root_and_an_image_file_below() {
 }
 
 #[tokio::test]
-async fn invalid_files() {
+async fn invalid_files_are_rejected() {
     let mut host = Host::new().await;
     for (target, mode) in [("run/a", 0o444), ("/run/../a", 0o444), ("/a", 0o20000)] {
         let mut spec = host.shell("true");

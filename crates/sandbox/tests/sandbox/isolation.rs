@@ -4,7 +4,7 @@ use crate::common::Host;
 use sandbox::spec::{Network, Seccomp};
 
 #[tokio::test]
-async fn the_view_from_inside() {
+async fn a_container_has_the_default_environment() {
     let mut host = Host::new().await;
     let spec =
         host.shell("echo pid $$; hostname; pwd; echo $PATH; echo $HOSTNAME; echo $HOME; id; umask");
@@ -15,7 +15,7 @@ async fn the_view_from_inside() {
 }
 
 #[tokio::test]
-async fn capabilities_and_seccomp_are_dockers() {
+async fn capabilities_and_seccomp_match_docker() {
     let mut host = Host::new().await;
     let script = "grep -E '^(Cap|NoNewPrivs|Seccomp):?' /proc/self/status | grep -v filters";
     let spec = host.shell(script);
@@ -103,7 +103,7 @@ async fn the_kernels_file_systems_are_masked_and_protected() {
 }
 
 #[tokio::test]
-async fn devices_are_dockers() {
+async fn default_devices_match_docker() {
     let mut host = Host::new().await;
     let spec = host.shell(
         "ls /dev; readlink /dev/fd; readlink /dev/ptmx; echo x > /dev/null; head -c 3 /dev/zero | wc -c; \
@@ -123,7 +123,7 @@ async fn devices_are_dockers() {
 }
 
 #[tokio::test]
-async fn cgroups_are_the_containers_own() {
+async fn a_container_sees_only_its_own_cgroups() {
     let mut host = Host::new().await;
     let mut spec = host.shell(
         "grep -E 'memory|pids|^0:' /proc/self/cgroup; \

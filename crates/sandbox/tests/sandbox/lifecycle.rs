@@ -66,9 +66,9 @@ async fn sockets_wait_for_the_next_daemon() {
     server
         .set_read_timeout(Some(Duration::from_secs(5)))
         .unwrap();
-    let mut asked = [0; 8];
+    let mut buffer = [0; 8];
     assert_eq!(
-        (name.as_str(), server.recv(&mut asked).unwrap()),
+        (name.as_str(), server.recv(&mut buffer).unwrap()),
         ("names", 3)
     );
 
@@ -77,11 +77,11 @@ async fn sockets_wait_for_the_next_daemon() {
     }
     assert!(host.supervisor.kept().await.unwrap().is_empty());
     drop(server);
-    UdpSocket::bind(address).expect("nobody holds it any more");
+    UdpSocket::bind(address).expect("the socket was released");
 }
 
 #[tokio::test]
-async fn a_supervisor_shows_that_it_lives() {
+async fn a_supervisor_accepts_liveness_connections() {
     /// More than the kernel's queue holds.
     const CALLERS: usize = 5_000;
     let mut host = Host::new().await;
@@ -99,7 +99,11 @@ async fn a_supervisor_shows_that_it_lives() {
     }
     let mut last = last.unwrap();
     last.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    assert_eq!(last.read(&mut [0; 8]).unwrap(), 0, "it hangs up");
+    assert_eq!(
+        last.read(&mut [0; 8]).unwrap(),
+        0,
+        "the supervisor disconnects"
+    );
     host.supervisor.forget("presence").await.unwrap();
     assert!(TcpStream::connect(address).is_err());
 }
@@ -181,14 +185,14 @@ async fn orphans_are_killed_by_cgroup() {
             "the supervisor of its host ended unexpectedly"
         );
         // It has left its cgroup, but may still be exiting.
-        eventually("it is dead", || !is_alive(started.pid)).await;
+        eventually("the container exits", || !is_alive(started.pid)).await;
     }
     let group = format!("{}/{}", host.cgroup_parent, running.id);
     assert!(crate::common::cgroup_directories(&group).is_empty());
 }
 
 #[tokio::test]
-async fn a_new_supervisor_ends_what_a_dead_one_left() {
+async fn a_new_supervisor_kills_orphaned_containers() {
     let mut host = Host::new().await;
     let running = host.shell("trap '' TERM; sleep 1000 & wait");
     let started = host.start(&running).await;
@@ -197,7 +201,7 @@ async fn a_new_supervisor_ends_what_a_dead_one_left() {
     host.reconnect().await;
     let exit = host.exit(&running.id).await;
     assert_eq!(exit.exit_code, 137);
-    eventually("it is dead", || !is_alive(started.pid)).await;
+    eventually("the container exits", || !is_alive(started.pid)).await;
     let spec = host.shell("echo works");
     assert_eq!(host.output(&spec).await, "works\n");
 }
@@ -212,16 +216,16 @@ async fn a_second_supervisor_exits() {
         .arg(&config.exec_root)
         .output()
         .unwrap();
-    let said = String::from_utf8(output.stdout).unwrap();
+    let printed = String::from_utf8(output.stdout).unwrap();
     assert!(
-        said.starts_with("another supervisor is running on "),
-        "{said}"
+        printed.starts_with("another supervisor is running on "),
+        "{printed}"
     );
     assert_eq!(output.status.code(), Some(75));
 }
 
 #[tokio::test]
-async fn a_supervisor_that_cannot_start_says_why() {
+async fn a_supervisor_that_cannot_start_reports_why() {
     let directory = tempfile::tempdir().unwrap();
     let mut config = config(directory.path());
     config.args = vec!["supervisor".into(), "--wrong".into()];
@@ -254,7 +258,7 @@ async fn a_broken_client_does_not_affect_others() {
 }
 
 #[tokio::test]
-async fn the_supervisor_depends_on_nothing_of_the_daemon() {
+async fn the_supervisor_inherits_no_session_or_descriptors() {
     let host = Host::new().await;
     let pid = host.supervisor.pid();
     let read = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap();

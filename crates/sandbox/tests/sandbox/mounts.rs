@@ -88,7 +88,7 @@ async fn tmpfs() {
 }
 
 #[tokio::test]
-async fn links_in_the_image_do_not_lead_out() {
+async fn image_symlinks_cannot_escape_the_root() {
     let mut host = Host::new().await;
     let outside = host.path("outside");
     let data = host.path("data");
@@ -186,7 +186,7 @@ async fn many_layers_with_long_names() {
 }
 
 #[tokio::test]
-async fn a_layer_that_is_missing() {
+async fn a_missing_layer_is_an_error() {
     let mut host = Host::new().await;
     let mut spec = host.shell("true");
     let Rootfs::Overlay { lower, .. } = &mut spec.rootfs;
@@ -196,11 +196,11 @@ async fn a_layer_that_is_missing() {
 }
 
 #[tokio::test]
-async fn later_mounts_of_the_host_arrive_only_with_slave() {
+async fn later_host_mounts_propagate_only_to_slave_mounts() {
     let mut host = Host::new().await;
     let shared = host.path("shared");
     std::fs::create_dir(&shared).unwrap();
-    let _mounts = OwnMounts::new(&shared);
+    let _mounts = SharedMount::new(&shared);
     std::fs::create_dir(shared.join("below")).unwrap();
     let mut spec = host.shell("echo ready; while ! [ -e /slave/below/file ]; do sleep 0.02; done; ls /private/below /slave/below");
     for (target, propagation) in [
@@ -236,7 +236,7 @@ async fn a_private_source_cannot_be_shared() {
     let mut host = Host::new().await;
     let own = host.path("own");
     std::fs::create_dir(&own).unwrap();
-    let _mounts = OwnMounts::new(&own);
+    let _mounts = SharedMount::new(&own);
     run("mount", &["--make-private", own.to_str().unwrap()]);
     let data = own.join("data");
     std::fs::create_dir(&data).unwrap();
@@ -265,7 +265,7 @@ async fn read_only_binds_and_the_mounts_below_them() {
     let mut host = Host::new().await;
     let outer = host.path("outer");
     std::fs::create_dir(&outer).unwrap();
-    let _mounts = OwnMounts::new(&outer);
+    let _mounts = SharedMount::new(&outer);
     let below = outer.join("below");
     std::fs::create_dir(&below).unwrap();
     run("mount", &["-t", "tmpfs", "tmpfs", below.to_str().unwrap()]);
@@ -273,11 +273,11 @@ async fn read_only_binds_and_the_mounts_below_them() {
         let mut mount = bind(&outer, "/outer", true);
         if let Mount::Bind {
             readonly_recursive,
-            propagation: travel,
+            propagation: current,
             ..
         } = &mut mount
         {
-            (*readonly_recursive, *travel) = (mode, propagation);
+            (*readonly_recursive, *current) = (mode, propagation);
         }
         mount
     };
@@ -315,21 +315,21 @@ async fn read_only_binds_and_the_mounts_below_them() {
 }
 
 /// A shared mount on a directory, and the mounts below it.
-struct OwnMounts {
+struct SharedMount {
     path: PathBuf,
 }
 
-impl OwnMounts {
+impl SharedMount {
     fn new(path: &Path) -> Self {
         let path = path.to_owned();
         run("mount", &["-t", "tmpfs", "tmpfs", path.to_str().unwrap()]);
-        let mounts = OwnMounts { path };
+        let mounts = SharedMount { path };
         run("mount", &["--make-shared", mounts.path.to_str().unwrap()]);
         mounts
     }
 }
 
-impl Drop for OwnMounts {
+impl Drop for SharedMount {
     fn drop(&mut self) {
         for path in [self.path.join("below"), self.path.clone()] {
             let path = std::ffi::CString::new(path.to_str().unwrap()).unwrap();
@@ -350,7 +350,7 @@ fn run(program: &str, args: &[&str]) {
 #[tokio::test]
 async fn host_statistics_can_be_mounted_over() {
     let mut host = Host::new().await;
-    // As lxcfs does it.
+    // lxcfs mounts over these files in the same way.
     let own = host.path("meminfo");
     std::fs::write(&own, "MemTotal: 7 kB\n").unwrap();
     let covering = |target: &str| Mount::Bind {

@@ -12,7 +12,7 @@ const ORPHAN: &str = "(sh -c 'sleep 0.05; echo >/tmp/done' &); echo ready; exec 
 const ZOMBIES: &str = "grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";
 
 #[tokio::test]
-async fn an_init_reaps_what_the_program_leaves() {
+async fn an_init_reaps_orphans() {
     let mut host = Host::new().await;
     for (init, zombies) in [(false, "1\n"), (true, "0\n")] {
         let mut spec = host.shell(ORPHAN);
@@ -34,7 +34,7 @@ async fn an_init_reaps_what_the_program_leaves() {
 }
 
 #[tokio::test]
-async fn an_init_is_process_1_and_keeps_to_itself() {
+async fn an_init_is_pid_1_and_leaks_nothing() {
     let mut host = Host::new().await;
     let mut spec = host.shell(
         "echo $$ $PPID; cat /proc/1/comm; tr '\\0' ' ' </proc/1/cmdline | cut -c 1-31; \
@@ -171,7 +171,7 @@ async fn a_terminal_loses_nothing_and_does_not_hang_up() {
 }
 
 #[tokio::test]
-async fn standard_input_is_open_only_when_asked() {
+async fn stdin_is_open_only_on_request() {
     let mut host = Host::new().await;
     for (open, tty, expected) in [(false, false, 0), (true, false, 143), (true, true, 143)] {
         let mut spec = host.shell("timeout 0.2 cat; exit $?");

@@ -63,7 +63,7 @@ async fn kill_all_kills_everything_and_leaves_no_cgroup() {
     for pid in pids.lines() {
         assert!(
             !std::path::Path::new(&format!("/proc/{pid}")).exists(),
-            "{pid} lives"
+            "{pid} is still running"
         );
     }
     eventually("the cgroups are removed", || {
@@ -73,7 +73,7 @@ async fn kill_all_kills_everything_and_leaves_no_cgroup() {
 }
 
 #[tokio::test]
-async fn a_left_over_cgroup_is_no_obstacle() {
+async fn a_stale_cgroup_does_not_block_a_start() {
     let mut host = Host::new().await;
     // The first container creates the parent cgroups.
     let spec = host.shell("true");
@@ -92,9 +92,9 @@ async fn a_left_over_cgroup_is_no_obstacle() {
     .await;
 }
 
-/// Processes read their resource usage there.
+/// Processes read their resource usage from these controllers.
 #[tokio::test]
-async fn all_controllers_of_version_1_are_in_view() {
+async fn all_v1_controllers_are_visible() {
     let mut host = Host::new().await;
     for (controller, file) in [
         ("cpuacct", "cpuacct.usage"),

@@ -8,17 +8,19 @@ use sandbox::{Event, ExecError};
 use test_support::DEADLINE;
 use tokio::time::timeout;
 
-const BOTH_WAYS: Wanted = Wanted {
+const STDIN_AND_STDOUT: Wanted = Wanted {
     stdin: true,
     stdout: true,
     stderr: false,
 };
 
 #[tokio::test]
-async fn what_is_meant_for_one_run_does_not_touch_the_next() {
+async fn requests_for_one_run_do_not_affect_another() {
     let mut host = Host::new().await;
     let mut spec = host.shell("echo $RUN");
-    let second = host.supervisor.attach(&spec.id, Process::Run(2), BOTH_WAYS);
+    let second = host
+        .supervisor
+        .attach(&spec.id, Process::Run(2), STDIN_AND_STDOUT);
     let mut second = second.await.unwrap();
     for run in [1, 2] {
         (spec.run, spec.env) = (run, vec![format!("RUN={run}")]);
@@ -29,8 +31,8 @@ async fn what_is_meant_for_one_run_does_not_touch_the_next() {
             "{event:?}"
         );
     }
-    let heard = timeout(DEADLINE, second.output.read()).await.unwrap();
-    assert_eq!(heard.unwrap().1, b"2\n");
+    let chunk = timeout(DEADLINE, second.output.read()).await.unwrap();
+    assert_eq!(chunk.unwrap().1, b"2\n");
     host.supervisor.acknowledge(&spec.id, 1).await.unwrap();
     assert_eq!(host.supervisor.list().await.unwrap()[0].run, 2);
     host.supervisor.acknowledge(&spec.id, 2).await.unwrap();
@@ -45,8 +47,8 @@ async fn a_frozen_container_is_paused_and_can_be_stopped() {
         spec.open_stdin = true;
         host.start(&spec).await;
         let (supervisor, id) = (host.supervisor.clone(), &spec.id);
-        let mut talk = supervisor
-            .attach(id, Process::Run(1), BOTH_WAYS)
+        let mut attachment = supervisor
+            .attach(id, Process::Run(1), STDIN_AND_STDOUT)
             .await
             .unwrap();
         supervisor.freeze(id).await.unwrap();
@@ -63,8 +65,8 @@ async fn a_frozen_container_is_paused_and_can_be_stopped() {
             matches!(refused, Err(ExecError::NotRunning(_))),
             "{refused:?}"
         );
-        talk.input.write(b"x\n").await.unwrap();
-        let mut answer = Box::pin(talk.output.read());
+        attachment.input.write(b"x\n").await.unwrap();
+        let mut answer = Box::pin(attachment.output.read());
         assert!(
             timeout(Duration::from_millis(100), &mut answer)
                 .await

@@ -7,7 +7,8 @@ use crate::common::{Host, config, output};
 use sandbox::{ContainerSpec, StopRule, Supervisor, SupervisorConfig};
 use test_support::eventually;
 
-const RUNS: &str = "trap 'echo asked; exit 5' TERM; echo ready; while :; do sleep 0.02; done";
+const EXITS_ON_TERM: &str =
+    "trap 'echo asked; exit 5' TERM; echo ready; while :; do sleep 0.02; done";
 
 /// Simulates an upgrade with a copy of the binary.
 fn upgraded(host: &Host) -> SupervisorConfig {
@@ -18,7 +19,7 @@ fn upgraded(host: &Host) -> SupervisorConfig {
     config
 }
 
-fn runs(pid: i32) -> bool {
+fn is_running(pid: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ")
         .is_some_and(|(_, rest)| !rest.starts_with('Z'))
@@ -26,7 +27,7 @@ fn runs(pid: i32) -> bool {
 
 async fn start(host: &Host, spec: &ContainerSpec) -> i32 {
     let started = host.start(spec).await;
-    eventually("it is ready", || output(spec) == "ready\n").await;
+    eventually("the trap is set", || output(spec) == "ready\n").await;
     started.pid
 }
 
@@ -40,7 +41,7 @@ fn parent(pid: i32) -> i32 {
 #[tokio::test]
 async fn an_old_supervisor_keeps_its_containers_until_they_end() {
     let mut host = Host::new().await;
-    let (first, second) = (host.shell(RUNS), host.shell(RUNS));
+    let (first, second) = (host.shell(EXITS_ON_TERM), host.shell(EXITS_ON_TERM));
     let old = host.supervisor.pid();
     let first_pid = start(&host, &first).await;
     start(&host, &second).await;
@@ -48,7 +49,7 @@ async fn an_old_supervisor_keeps_its_containers_until_they_end() {
     host.reconnect_with(&upgraded(&host)).await;
     let new = host.supervisor.pid();
     assert_ne!(new, old);
-    let third = host.shell(RUNS);
+    let third = host.shell(EXITS_ON_TERM);
     let third_pid = start(&host, &third).await;
     assert_eq!((parent(first_pid), parent(third_pid)), (old, new));
 
@@ -64,11 +65,11 @@ async fn an_old_supervisor_keeps_its_containers_until_they_end() {
         .unwrap();
     assert_eq!(host.exit(&first.id).await.exit_code, 5);
     host.supervisor.acknowledge(&first.id, 1).await.unwrap();
-    assert!(runs(old), "it has another one");
+    assert!(is_running(old), "the old supervisor still has a container");
     host.supervisor.kill_all(&second.id).await.unwrap();
     assert_eq!(host.exit(&second.id).await.exit_code, 137);
     host.supervisor.acknowledge(&second.id, 1).await.unwrap();
-    eventually("the old supervisor exits", || !runs(old)).await;
+    eventually("the old supervisor exits", || !is_running(old)).await;
     assert_eq!(host.exec(&third, "echo here").await, (0, "here\n".into()));
 
     // The next daemon finds only the new supervisor, whichever directory it uses.
@@ -92,32 +93,32 @@ async fn an_old_supervisor_without_containers_is_replaced() {
     let old = host.supervisor.pid();
     host.reconnect_with(&upgraded(&host)).await;
     assert_ne!(host.supervisor.pid(), old);
-    eventually("the old supervisor exits", || !runs(old)).await;
+    eventually("the old supervisor exits", || !is_running(old)).await;
     assert!(!host.exec_root().join("supervisors").exists());
 }
 
 #[tokio::test]
-async fn one_that_dies_beside_the_other_loses_only_its_own() {
+async fn a_supervisor_crash_affects_only_its_own_containers() {
     let mut host = Host::new().await;
-    let first = host.shell(RUNS);
+    let first = host.shell(EXITS_ON_TERM);
     let old = host.supervisor.pid();
     start(&host, &first).await;
     host.reconnect_with(&upgraded(&host)).await;
-    let second = host.shell(RUNS);
+    let second = host.shell(EXITS_ON_TERM);
     let second_pid = start(&host, &second).await;
     // SAFETY: takes no pointers. The process is our child, which tokio reaps only after it exits.
     unsafe { libc::kill(old, libc::SIGKILL) };
     while host.event().await != sandbox::Event::SupervisorLost {}
     host.reconnect_with(&upgraded_again(&host)).await;
     assert_eq!(host.exit(&first.id).await.exit_code, 137);
-    assert!(runs(second_pid));
+    assert!(is_running(second_pid));
     host.supervisor.acknowledge(&first.id, 1).await.unwrap();
     host.supervisor.kill_all(&second.id).await.unwrap();
 }
 
-struct Killed(std::process::Child);
+struct KillOnDrop(std::process::Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // It may have exited.
         let _ = self.0.kill();
@@ -125,7 +126,7 @@ impl Drop for Killed {
     }
 }
 
-async fn released_supervisor(binary: &Path, exec_root: &Path) -> Killed {
+async fn released_supervisor(binary: &Path, exec_root: &Path) -> KillOnDrop {
     // Remove the previous supervisor's socket.
     std::fs::remove_file(exec_root.join("supervisor.sock")).unwrap();
     let child = std::process::Command::new(binary)
@@ -134,31 +135,31 @@ async fn released_supervisor(binary: &Path, exec_root: &Path) -> Killed {
         .stdout(std::process::Stdio::null())
         .spawn()
         .unwrap();
-    let child = Killed(child);
+    let child = KillOnDrop(child);
     let socket = exec_root.join("supervisor.sock");
-    eventually("it listens", || socket.exists()).await;
+    eventually("the supervisor listens", || socket.exists()).await;
     child
 }
 
 #[tokio::test]
-async fn the_supervisor_of_the_first_release_is_driven() {
+async fn a_supervisor_of_the_first_release_is_supported() {
     let Some(released) = test_support::released("0.1.0", "starling") else {
         return;
     };
     let mut host = Host::new().await;
     host.supervisor.shutdown().await.unwrap();
     let first_one = host.supervisor.pid();
-    eventually("it exits", || !runs(first_one)).await;
+    eventually("the supervisor exits", || !is_running(first_one)).await;
     let old = released_supervisor(&released, &host.exec_root()).await;
     let old_pid = i32::try_from(old.0.id()).unwrap();
     let connected = Supervisor::connect(&host.exec_root()).await.unwrap();
-    let (by_old, events) = connected.expect("it answers");
-    let (task, other) = (host.shell(RUNS), host.shell(RUNS));
+    let (old_client, events) = connected.expect("the old supervisor answers");
+    let (task, other) = (host.shell(EXITS_ON_TERM), host.shell(EXITS_ON_TERM));
     for spec in [&task, &other] {
-        by_old.start(spec.clone()).await.unwrap();
-        eventually("it is ready", || output(spec) == "ready\n").await;
+        old_client.start(spec.clone()).await.unwrap();
+        eventually("the trap is set", || output(spec) == "ready\n").await;
     }
-    drop((by_old, events));
+    drop((old_client, events));
 
     let mut config = config(host.directory.path());
     config.absence_limit = Duration::from_secs(1);
@@ -173,8 +174,8 @@ async fn the_supervisor_of_the_first_release_is_driven() {
     config.binary = upgraded(&host).binary;
     host.reconnect_with(&config).await;
     assert!(![old_pid, second].contains(&host.supervisor.pid()));
-    eventually("the second one exits", || !runs(second)).await;
-    let new = host.shell(RUNS);
+    eventually("the second one exits", || !is_running(second)).await;
+    let new = host.shell(EXITS_ON_TERM);
     start(&host, &new).await;
     let held = host.supervisor.list().await.unwrap();
     assert_eq!(held.len(), 3, "{held:?}");
@@ -199,7 +200,7 @@ async fn the_supervisor_of_the_first_release_is_driven() {
     host.supervisor.kill_all(&other.id).await.unwrap();
     host.exit(&other.id).await;
     host.supervisor.acknowledge(&other.id, 1).await.unwrap();
-    eventually("the old supervisor exits", || !runs(old_pid)).await;
+    eventually("the old supervisor exits", || !is_running(old_pid)).await;
     host.supervisor.kill_all(&new.id).await.unwrap();
     host.exit(&new.id).await;
 }

@@ -28,7 +28,7 @@ fn call(program: &[libc::sock_filter], call: libc::c_long, args: &[u64]) -> u32 
 }
 
 #[test]
-fn rules_defaults_and_what_is_newer_than_the_profile() {
+fn rules_and_defaults_apply_and_newer_calls_return_enosys() {
     let program = filter(
         r#"{"names":["read","write","no_such_call"],"action":"SCMP_ACT_ALLOW"},
            {"name":"chdir","action":"SCMP_ACT_ERRNO","errnoRet":7},
@@ -58,7 +58,7 @@ fn check(op: &str, value: u64, value_two: u64, argument: u64) -> bool {
 }
 
 #[test]
-fn comparisons_are_of_64_bits() {
+fn comparisons_use_all_64_bits() {
     let numbers = [0, 1, 7, 1 << 32, (1 << 32) + 7, u64::MAX - 1, u64::MAX];
     for a in numbers {
         for b in numbers {
@@ -75,7 +75,7 @@ fn comparisons_are_of_64_bits() {
 }
 
 #[test]
-fn conditions_of_one_rule_hold_together_and_of_one_argument_apart() {
+fn conditions_are_anded_unless_they_share_an_argument() {
     let program = filter(
         r#"{"names":["socket"],"action":"SCMP_ACT_ALLOW","args":
              [{"index":0,"op":"SCMP_CMP_EQ","value":2},{"index":1,"op":"SCMP_CMP_EQ","value":1}]},
@@ -165,7 +165,7 @@ fn number(table: &Table, name: &str) -> u32 {
 }
 
 #[test]
-fn programs_of_32_bits_run_where_the_profile_names_them() {
+fn compat_calls_are_allowed_only_if_the_profile_lists_the_abi() {
     let (native, compat) = ABIS;
     let program = |abis: serde_json::Value| {
         let mut json = serde_json::json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls":

@@ -15,8 +15,8 @@ use rustix::io::Errno;
 pub(super) use client::Client;
 pub(super) use sink::Sink;
 
-use super::container::More;
-use super::launch::Ends;
+use super::container::ReadAgain;
+use super::launch::StreamEnds;
 use super::poller::{self, Poller, Token};
 use crate::container::console;
 use crate::streams::{StreamName, TerminalSize};
@@ -44,7 +44,7 @@ pub(super) struct Streams {
     /// The readable pipes, in the order in which they became readable. Nothing else is known about their order.
     ready: Vec<StreamName>,
     /// With a terminal, its master replaces standard output and is also the input.
-    ends: Ends,
+    ends: StreamEnds,
     terminal: bool,
     /// The size to apply when the terminal arrives.
     size: Option<TerminalSize>,
@@ -55,7 +55,7 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    pub(super) fn new(number: u64, ends: Ends, sink: Sink, poller: &Poller) -> Streams {
+    pub(super) fn new(number: u64, ends: StreamEnds, sink: Sink, poller: &Poller) -> Streams {
         for (fd, token) in [
             (&ends.stdin, Token::Streams(number)),
             (&ends.console, Token::Streams(number)),
@@ -104,8 +104,8 @@ impl Streams {
         }
     }
 
-    /// Moves all data that can be moved. After [`More::Ended`], all descriptors are closed.
-    pub(super) fn pump(&mut self, shared: &mut Shared<'_>) -> More {
+    /// Moves all data that can be moved. After [`ReadAgain::Ended`], all descriptors are closed.
+    pub(super) fn pump(&mut self, shared: &mut Shared<'_>) -> ReadAgain {
         self.take_terminal(shared.poller);
         let mut again = self.feed(shared);
         self.clients.iter_mut().for_each(Client::flush);
@@ -123,9 +123,9 @@ impl Streams {
             shared.poller.remove(&client);
         }
         match (over && self.clients.is_empty(), again) {
-            (true, _) => More::Ended,
-            (false, true) => More::Now,
-            (false, false) => More::Later,
+            (true, _) => ReadAgain::Ended,
+            (false, true) => ReadAgain::Now,
+            (false, false) => ReadAgain::Later,
         }
     }
 
@@ -257,7 +257,7 @@ impl Streams {
 }
 
 /// Returns the number of bytes consumed. Bytes that can never be read count as consumed.
-fn write_input(ends: &Ends, terminal: bool, bytes: &[u8]) -> usize {
+fn write_input(ends: &StreamEnds, terminal: bool, bytes: &[u8]) -> usize {
     let fd = if terminal { &ends.stdout } else { &ends.stdin };
     match fd {
         None if ends.console.is_some() => 0,
