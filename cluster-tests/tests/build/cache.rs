@@ -1,4 +1,4 @@
-//! Builds beyond one instruction: the graph, the cache with its budget, base images, outputs, and caches that travel.
+//! Whole builds: the stage graph, the cache and its budget, base images, outputs, and cache import and export.
 //! Needs root, docker-registry, skopeo and Docker's command line.
 
 mod keeping;
@@ -7,8 +7,8 @@ mod travel;
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, Host, IMAGE};
 
-/// What scripts may use. `build` leaves its progress in `log`, and `ran` lists the steps that said `echo ran-NAME` there.
-const WORDS: &str = r#"
+/// Shell functions for the scripts. `build` writes its progress to `log`; `ran` checks which steps printed `ran-NAME`.
+const SHELL_FUNCTIONS: &str = r#"
 mkdir -p work/c; cd work; export DOCKER_CONFIG=$PWD/client
 trap '[ $? = 0 ] || cat log >&2' EXIT
 starling() { timeout 120 "$STARLING" "$@"; }
@@ -17,8 +17,8 @@ build() { starling build --progress plain --network none --iidfile id "$@" c >lo
 same() { [ "$1" = "$2" ] || { echo "'$1' is not '$2'" >&2; return 1; }; }
 ran() { same "$(sed -n 's/^#[0-9]* [0-9.]* ran-//p' log | sort | xargs)" "$*"; }
 not() { if "$@"; then return 1; fi; }
-said() { grep -qF -- "$1" log; }
-soon() { for _ in $(seq 600); do "$@" 2>/dev/null && return; sleep 0.1; done; "$@"; }
+logged() { grep -qF -- "$1" log; }
+retry() { for _ in $(seq 600); do "$@" 2>/dev/null && return; sleep 0.1; done; "$@"; }
 inside() { starling run --rm --network none "$@"; }
 layers() { same "$(ls ../data/images/layers | wc -l)" "$1"; }
 meet() { echo "RUN --mount=type=cache,target=/m echo ran-$1; touch /m/$1 /$1; until [ -e /m/$2 ]; do sleep 0.05; done"; }
@@ -34,11 +34,11 @@ fn one_host(daemon_args: &[&str]) -> Result<Cluster> {
 
 fn sh(host: &Host, script: &str) -> Result<()> {
     let (dir, starling) = (host.dir().display(), host.binary()?.display());
-    let whole = format!(
-        "cd '{dir}'; STARLING='{starling}' I={IMAGE} R={}{WORDS}{script}",
+    let full_script = format!(
+        "cd '{dir}'; STARLING='{starling}' I={IMAGE} R={}{SHELL_FUNCTIONS}{script}",
         travel::REGISTRY
     );
-    let output = host.exec(&["sh", "-ec", &whole])?;
+    let output = host.exec(&["sh", "-ec", &full_script])?;
     let trace = String::from_utf8_lossy(&output.stderr);
     let lines: Vec<_> = trace.lines().collect();
     ensure!(
@@ -89,7 +89,7 @@ fn only_changed_steps_rerun_even_after_a_kill() -> Result<()> {
 }
 
 #[test]
-fn stages_run_side_by_side_and_builds_share_a_step() -> Result<()> {
+fn stages_run_concurrently_and_builds_share_a_step() -> Result<()> {
     let cluster = one_host(&[])?;
     sh(
         cluster.host("m1"),
@@ -99,14 +99,14 @@ fn stages_run_side_by_side_and_builds_share_a_step() -> Result<()> {
 
         file "FROM $I AS go" "$(meet go go)" "FROM $I" 'RUN touch below' "$(meet once go)"
         for n in 1 2; do starling build --progress plain --network none --iidfile id$n c >log$n 2>&1 & done
-        soon grep ran-once log1; soon grep ran-once log2
+        retry grep ran-once log1; retry grep ran-once log2
         starling builder prune -af
         build --target go; wait
         cat log1 log2 >log; ran once; cmp id1 id2; inside $(cat id1) ls below once
 
         file "FROM $I AS a" "$(meet slow never)" "FROM $I" "$(meet fails slow); exit 7" 'COPY --from=a slow /'
-        not build; said 'exit code: 7'; said Dockerfile:4; said CANCELED
-        soon not pgrep -f '^/bin/sh -c echo ran-slow'"#,
+        not build; logged 'exit code: 7'; logged Dockerfile:4; logged CANCELED
+        retry not pgrep -f '^/bin/sh -c echo ran-slow'"#,
     )
 }
 
@@ -118,8 +118,8 @@ fn a_second_stage_waits_until_the_kernel_reports_enough_memory() -> Result<()> {
         r#"
         sed 's/^MemAvailable:.*/MemAvailable: 100000 kB/' /proc/meminfo >short; mount --bind short /proc/meminfo
         file "FROM $I AS a" "$(meet a b)" "FROM $I" "$(meet b a)" 'COPY --from=a a /'
-        build & soon said 'waiting for other steps to release CPUs and memory'
-        only_one() { ran a || ran b; }; soon only_one
+        build & retry logged 'waiting for other steps to release CPUs and memory'
+        only_one() { ran a || ran b; }; retry only_one
         umount -l /proc/meminfo; wait $!; ran a b"#,
     )
 }
@@ -145,7 +145,7 @@ fn results_go_to_directories_and_archives() -> Result<()> {
         file 'FROM scratch' 'LABEL no=layers'; build -t bare -o type=image -o nothing; same "$(ls -A nothing)" ''
         file 'FROM bare' 'COPY Dockerfile /'; build -t bare; same "$(starling history -q bare | wc -l)" 2
 
-        not to -o type=image,compression=estargz; said 'compression=estargz is not supported'
-        not to --platform linux/amd64,linux/arm64; said 'several platforms'"#,
+        not to -o type=image,compression=estargz; logged 'compression=estargz is not supported'
+        not to --platform linux/amd64,linux/arm64; logged 'several platforms'"#,
     )
 }

@@ -1,9 +1,9 @@
-//! `starling build` and `starling builder`, as people type them into a shell. Needs root and OpenSSH's client.
+//! `starling build` and `starling builder`, run from a shell. Needs root and OpenSSH's client.
 
 use anyhow::Result;
 use cluster_tests::hosts::shell::Shell;
 
-/// With a context `app` whose Dockerfile has these lines after its first.
+/// Starts a shell with a context `app`, whose Dockerfile has `lines` after its `FROM`.
 fn shell(lines: &str) -> Result<Shell> {
     let shell = Shell::new()?;
     shell.says(&format!("mkdir app; echo one >app/a; {{ echo FROM $I AS base; cat; }} >app/Dockerfile <<'END'\n{lines}\nEND"), "")?;
@@ -71,7 +71,7 @@ fn contexts_come_from_directories_archives_and_stdin() -> Result<()> {
         &format!("cd app; {copy} $S build -q - 2>&1 | grep -o '/a.: not found'"),
         "/a\": not found",
     )?;
-    // The same name, sizes and times.
+    // A second context with the same name, file sizes and modification times.
     shell.says(
         "mkdir twin; cp -a app twin; echo uno >twin/app/a; touch -r app/a twin/app/a
         for place in . twin; do (cd $place; $S buildx build -qo- app | tar xO a); done",
@@ -81,7 +81,7 @@ fn contexts_come_from_directories_archives_and_stdin() -> Result<()> {
 }
 
 #[test]
-fn outputs_and_caches_are_files_here() -> Result<()> {
+fn outputs_and_caches_are_written_on_the_client() -> Result<()> {
     let shell = shell(
         "RUN mkdir -p /o/d; cd /o; cat /proc/sys/kernel/random/uuid >d/id; ln -s d l\nFROM scratch\nCOPY --from=base /o /",
     )?;
@@ -169,9 +169,9 @@ fn a_rebuild_sends_only_what_has_changed() -> Result<()> {
     shell.cluster.take_down()
 }
 
-/// Paths and patterns reach a client in headers.
+/// The daemon sends paths and patterns to the client in headers.
 #[test]
-fn names_beyond_ascii_are_selected_as_by_dockers_clients() -> Result<()> {
+fn non_ascii_paths_work_with_every_client() -> Result<()> {
     let shell = shell("FROM scratch\nCOPY süß /")?;
     shell.says(
         "cd app; mkdir süß; touch süß/a süß/ö; echo süß/ö >.dockerignore",

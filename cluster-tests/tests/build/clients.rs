@@ -17,7 +17,7 @@ const WEB: &str = "127.0.0.1:8000";
 /// `me` with the password `secret`.
 const USERS: &str = "me:$2b$04$vjOU8MJCq.f/8djx8LURkuKXDVq6JR8iLcg6zjg2UAb7x4qm9t2KW\n";
 
-/// `m1`, with the project `app` in its directory.
+/// Starts the host `m1`, with the project `app` in its directory.
 fn host_with_app() -> Result<Cluster> {
     let cluster = registries::one_host()?;
     cluster.load_image()?;
@@ -46,7 +46,7 @@ fn host_with_app() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Files in the host's directory. `BASE` stands for the tests' image.
+/// Writes files into the host's directory. `BASE` is replaced by the test image.
 fn write(host: &Host, files: &[(&str, &str)]) -> Result<()> {
     for (name, text) in files {
         let path = host.dir().join(name);
@@ -56,16 +56,19 @@ fn write(host: &Host, files: &[(&str, &str)]) -> Result<()> {
     Ok(())
 }
 
-/// The script succeeds, and has said all this on one stream or the other.
-fn says(host: &Host, script: &str, all: &[&str]) -> Result<()> {
-    let said = sh(host, &format!("exec 2>&1\n{script}"))?;
-    for words in all {
-        ensure!(said.contains(words), "{script}: no {words:?} in:\n{said}");
+/// Checks that the script succeeds and prints each of `all` on stdout or stderr.
+fn ensure_prints(host: &Host, script: &str, all: &[&str]) -> Result<()> {
+    let output = sh(host, &format!("exec 2>&1\n{script}"))?;
+    for expected in all {
+        ensure!(
+            output.contains(expected),
+            "{script}: no {expected:?} in:\n{output}"
+        );
     }
     Ok(())
 }
 
-/// A registry that wants a password, and Docker's command line logged in there.
+/// Starts a registry that requires a password, and logs Docker's CLI in to it.
 fn private_registry(host: &Host) -> Result<Background> {
     write(host, &[("users", USERS)])?;
     let settings =
@@ -75,7 +78,7 @@ fn private_registry(host: &Host) -> Result<Background> {
     Ok(registry)
 }
 
-/// Makes the directory `www`, and serves it at [`WEB`].
+/// Creates the directory `www`, and serves it at [`WEB`].
 fn web_server(host: &Host) -> Result<Background> {
     let www = sh(host, "mkdir www; realpath www")?;
     registries::serve(
@@ -94,14 +97,14 @@ fn interrupt(host: &Host, build: &str, signal: Signal) -> Result<()> {
     );
     let mut client = host.follow(signal.as_str(), &["sh", "-c", &script])?;
     registries::logged(&client, "begun")?;
-    step_runs(host, true)?;
+    wait_for_step(host, true)?;
     client.signal(signal)?;
     ensure!(!client.ended(DEADLINE)?.success());
-    step_runs(host, false)
+    wait_for_step(host, false)
 }
 
-/// Waits until the step of `app/endless` runs, or does not.
-fn step_runs(host: &Host, wanted: bool) -> Result<()> {
+/// Waits until the step of `app/endless` is running, or is gone if `wanted` is false.
+fn wait_for_step(host: &Host, wanted: bool) -> Result<()> {
     eventually("the endless step", DEADLINE, || {
         let found = sh(host, "grep -ls '9876[5]' /proc/[0-9]*/cmdline || true")?;
         ensure!(found.is_empty() != wanted, "processes: {found:?}");

@@ -19,10 +19,10 @@ struct App<'a> {
     dir: PathBuf,
 }
 
-fn story(tell: impl FnOnce(&Cluster, &App<'_>) -> Result<()>) -> Result<()> {
+fn with_app(test: impl FnOnce(&Cluster, &App<'_>) -> Result<()>) -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
-    tell(
+    test(
         &cluster,
         &App {
             host,
@@ -39,48 +39,52 @@ impl App<'_> {
         Ok(fs::write(path, text.replace("IMAGE", IMAGE))?)
     }
 
-    /// `*idle` is a service that does nothing and stops at once.
-    fn describe(&self, text: &str) -> Result<()> {
+    /// Writes `compose.yaml`, with an `*idle` anchor for a sleeping service that stops immediately.
+    fn write_compose_file(&self, text: &str) -> Result<()> {
         self.write(
             "compose.yaml",
             &format!("x-idle: &idle {{image: IMAGE, init: true, command: sleep 600}}\n{text}"),
         )
     }
 
-    fn line(&self, words: &str) -> String {
-        format!("compose -f {}/compose.yaml {words}", self.dir.display())
+    fn command_line(&self, args: &str) -> String {
+        format!("compose -f {}/compose.yaml {args}", self.dir.display())
     }
 
-    /// Its standard output.
-    fn compose(&self, words: &str) -> Result<String> {
+    /// Runs `compose ARGS` and returns stdout.
+    fn compose(&self, args: &str) -> Result<String> {
         Ok(self
             .host
-            .cli_words(&self.line(words), &[])?
+            .cli_words(&self.command_line(args), &[])?
             .trim()
             .to_owned())
     }
 
-    /// All that it says.
-    fn exits(&self, code: i32, words: &str) -> Result<String> {
+    /// Runs `compose ARGS`, checks the exit code, and returns stdout and stderr.
+    fn expect_exit(&self, code: i32, args: &str) -> Result<String> {
         let output = self
             .host
-            .try_cli(&Vec::from_iter(self.line(words).split(' ')))?;
-        let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+            .try_cli(&Vec::from_iter(self.command_line(args).split(' ')))?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
         ensure!(
             output.status.code() == Some(code),
-            "{words}: {}: {said}",
+            "{args}: {}: {printed}",
             output.status
         );
-        Ok(said)
+        Ok(printed)
     }
 
     fn shell(&self, service: &str, script: &str) -> Result<String> {
-        let line = self.line(&format!("exec {service} sh -c"));
+        let line = self.command_line(&format!("exec {service} sh -c"));
         Ok(self.host.cli_words(&line, &[script])?.trim().to_owned())
     }
 
-    fn begin(&self, name: &str, words: &str) -> Result<Background> {
-        let line = format!("{} {}", self.host.binary()?.display(), self.line(words));
+    fn spawn(&self, name: &str, args: &str) -> Result<Background> {
+        let line = format!(
+            "{} {}",
+            self.host.binary()?.display(),
+            self.command_line(args)
+        );
         self.host.follow(name, &Vec::from_iter(line.split(' ')))
     }
 
@@ -91,11 +95,11 @@ impl App<'_> {
     }
 }
 
-fn has(text: &str, part: &str) -> Result<()> {
+fn ensure_contains(text: &str, part: &str) -> Result<()> {
     ensure!(text.contains(part), "no {part:?} in:\n{text}");
     Ok(())
 }
 
-fn says(program: &Background, part: &str) -> Result<()> {
-    eventually(part, DEADLINE, || has(&program.output(), part))
+fn wait_for_output(program: &Background, part: &str) -> Result<()> {
+    eventually(part, DEADLINE, || ensure_contains(&program.output(), part))
 }

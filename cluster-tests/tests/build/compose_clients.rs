@@ -1,11 +1,11 @@
-//! Docker's two Compose programs against our daemon, and beside our own.
+//! Docker's two Compose implementations against Starling's daemon, alternating with `starling compose`.
 
 use std::fs;
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, Host};
 
-/// For one command on a busy machine.
+/// The time limit for one command on a busy machine.
 const LIMIT_SECONDS: u32 = 120;
 
 const DOCKERFILE: &str =
@@ -50,26 +50,33 @@ impl<'a> Shop<'a> {
         Ok(Shop(host))
     }
 
-    /// Runs a line inside of the host, and gives both of its streams.
+    /// Runs a command line on the host, and returns stdout and stderr.
     fn run(&self, tool: &str, line: &str) -> Result<String> {
         let dir = self.0.dir().display();
         let line = format!(
             "cd {dir}/shop && DOCKER_CONFIG={dir}/client timeout {LIMIT_SECONDS} env {tool} {line} 2>&1"
         );
         let output = self.0.exec(&["sh", "-c", &line])?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        ensure!(output.status.success(), "{line}: {}\n{said}", output.status);
-        Ok(said)
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        ensure!(
+            output.status.success(),
+            "{line}: {}\n{printed}",
+            output.status
+        );
+        Ok(printed)
     }
 
-    fn says(&self, tool: &str, line: &str, text: &str) -> Result<()> {
-        let said = self.run(tool, line)?;
-        ensure!(said.contains(text), "{tool} {line}: no {text:?} in\n{said}");
+    fn ensure_prints(&self, tool: &str, line: &str, text: &str) -> Result<()> {
+        let printed = self.run(tool, line)?;
+        ensure!(
+            printed.contains(text),
+            "{tool} {line}: no {text:?} in\n{printed}"
+        );
         Ok(())
     }
 
-    /// Ids of all containers, when there are as many of them, of volumes and of networks as said.
-    fn has(&self, expected: [usize; 3]) -> Result<String> {
+    /// Checks the numbers of containers, volumes and networks, and returns the container IDs.
+    fn ensure_counts(&self, expected: [usize; 3]) -> Result<String> {
         let lists = ["ps -aq", "volume ls -q", "network ls -q -f type=custom"];
         for (list, count) in lists.into_iter().zip(expected) {
             let found = self.0.cli_words(list, &[])?;
@@ -81,12 +88,15 @@ impl<'a> Shop<'a> {
         self.0.cli_words(lists[0], &[])
     }
 
-    /// `up` has nothing to do, and both volumes have what was written to them.
-    fn is_settled(&self, tool: &str) -> Result<()> {
-        let before = self.has([3, 2, 1])?;
-        let said = self.run(tool, "up -d")?;
-        ensure!(self.has([3, 2, 1])? == before, "{tool} recreated:\n{said}");
-        self.says(
+    /// Checks that `up` recreates nothing, and that both volumes still have their data.
+    fn ensure_up_to_date(&self, tool: &str) -> Result<()> {
+        let before = self.ensure_counts([3, 2, 1])?;
+        let printed = self.run(tool, "up -d")?;
+        ensure!(
+            self.ensure_counts([3, 2, 1])? == before,
+            "{tool} recreated:\n{printed}"
+        );
+        self.ensure_prints(
             tool,
             "exec -T db cat /data/word /scratch/word",
             "sesamesesame",
@@ -94,60 +104,60 @@ impl<'a> Shop<'a> {
     }
 }
 
-fn a_day_with(theirs: &str) -> Result<()> {
+fn check_lifecycle_with(docker_compose: &str) -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let shop = Shop::on(cluster.host("m1"))?;
-    shop.run(theirs, "up -d --build --scale web=2")?;
-    shop.has([4, 2, 1])?;
-    shop.says(theirs, "ps", "8080->80/tcp")?;
-    shop.says(theirs, "logs once", "built")?;
-    shop.says(theirs, "top web", "sleep 600")?;
-    shop.says(theirs, "run --rm -T --no-deps once", "built")?;
+    shop.run(docker_compose, "up -d --build --scale web=2")?;
+    shop.ensure_counts([4, 2, 1])?;
+    shop.ensure_prints(docker_compose, "ps", "8080->80/tcp")?;
+    shop.ensure_prints(docker_compose, "logs once", "built")?;
+    shop.ensure_prints(docker_compose, "top web", "sleep 600")?;
+    shop.ensure_prints(docker_compose, "run --rm -T --no-deps once", "built")?;
     shop.run(
-        theirs,
+        docker_compose,
         "exec -T db sh -c 'tee /data/word /scratch/word </run/secrets/word'",
     )?;
-    shop.run(theirs, "restart db")?;
-    shop.run(theirs, "stop")?;
-    shop.says(theirs, "up --exit-code-from once once", "built")?;
+    shop.run(docker_compose, "restart db")?;
+    shop.run(docker_compose, "stop")?;
+    shop.ensure_prints(docker_compose, "up --exit-code-from once once", "built")?;
 
-    let theirs = &format!("ROUND=2 {theirs}");
-    shop.run(theirs, "up -d --scale web=1")?;
-    shop.says(theirs, "exec -T db env", "ROUND=2")?;
-    shop.is_settled(theirs)?;
+    let docker_compose = &format!("ROUND=2 {docker_compose}");
+    shop.run(docker_compose, "up -d --scale web=1")?;
+    shop.ensure_prints(docker_compose, "exec -T db env", "ROUND=2")?;
+    shop.ensure_up_to_date(docker_compose)?;
 
-    let ours = &format!("ROUND=2 {} compose", shop.0.binary()?.display());
-    for tool in [ours, theirs] {
-        shop.says(tool, "logs db", "listening")?;
+    let starling_compose = &format!("ROUND=2 {} compose", shop.0.binary()?.display());
+    for tool in [starling_compose, docker_compose] {
+        shop.ensure_prints(tool, "logs db", "listening")?;
         shop.run(tool, "up -d")?;
-        shop.is_settled(tool)?;
+        shop.ensure_up_to_date(tool)?;
     }
-    shop.run(ours, "down -v")?;
-    shop.has([0, 0, 0])?;
+    shop.run(starling_compose, "down -v")?;
+    shop.ensure_counts([0, 0, 0])?;
 
     // Now Starling creates the network and the volume, too.
-    shop.run(ours, "up -d")?;
+    shop.run(starling_compose, "up -d")?;
     shop.run(
-        theirs,
+        docker_compose,
         "exec -T db sh -c 'tee /data/word /scratch/word </run/secrets/word'",
     )?;
-    shop.run(theirs, "up -d")?;
-    shop.is_settled(theirs)?;
-    shop.run(theirs, "down -v")?;
+    shop.run(docker_compose, "up -d")?;
+    shop.ensure_up_to_date(docker_compose)?;
+    shop.run(docker_compose, "down -v")?;
     ensure!(shop.0.cli_words("ps -aq", &[])?.trim().is_empty());
     cluster.take_down()
 }
 
 #[test]
 fn debians_docker_compose() -> Result<()> {
-    a_day_with("docker-compose")
+    check_lifecycle_with("docker-compose")
 }
 
 #[test]
-fn todays_compose() -> Result<()> {
+fn the_compose_plugin_works() -> Result<()> {
     let Ok(plugins) = std::env::var("STARLING_DOCKER_PLUGINS") else {
         test_support::not_checked("STARLING_DOCKER_PLUGINS names no directory with docker-compose");
         return Ok(());
     };
-    a_day_with(&format!("{plugins}/docker-compose"))
+    check_lifecycle_with(&format!("{plugins}/docker-compose"))
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Cluster, Host, IMAGE};
 
-/// A host with the context `app`, whose image is `app` too.
+/// A host with the build context `app`, whose image is also named `app`.
 struct Project(Cluster);
 
 impl Project {
@@ -27,37 +27,37 @@ impl Project {
         self.host().dir().join("app")
     }
 
-    /// What a script says in the context, on both streams. `build` builds the image.
+    /// Runs a script in the context and returns stdout and stderr. The shell function `build` builds the image.
     fn shell(&self, script: &str) -> Result<String> {
-        let whole = format!(
+        let full_script = format!(
             "exec 2>&1; cd {}; umask 022; build() {{ {} build --progress plain -t app \"$@\"; }}; {script}",
             self.directory().display(),
             self.host().binary()?.display()
         );
-        let output = self.host().exec(&["sh", "-ec", &whole])?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        ensure!(output.status.success(), "{script}: {said}");
-        Ok(said.trim_end().into())
+        let output = self.host().exec(&["sh", "-ec", &full_script])?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        ensure!(output.status.success(), "{script}: {printed}");
+        Ok(printed.trim_end().into())
     }
 
     /// Writes a Dockerfile of these steps on the test image.
-    fn steps(&self, steps: &str) -> Result<&Self> {
+    fn write_dockerfile(&self, steps: &str) -> Result<&Self> {
         let text = format!("FROM {IMAGE}\n{}\n", unindented(steps));
         fs::write(self.directory().join("Dockerfile"), text)?;
         Ok(self)
     }
 
-    fn says(&self, script: &str, words: &str) -> Result<String> {
-        let said = self.shell(script)?;
+    fn ensure_prints(&self, script: &str, expected: &str) -> Result<String> {
+        let printed = self.shell(script)?;
         ensure!(
-            said.contains(words),
-            "{script} does not say {words:?}: {said}"
+            printed.contains(expected),
+            "{script} did not print {expected:?}: {printed}"
         );
-        Ok(said)
+        Ok(printed)
     }
 
     /// Checks what a script prints in the image.
-    fn shows(&self, script: &str, want: &str) -> Result<()> {
+    fn ensure_image_prints(&self, script: &str, want: &str) -> Result<()> {
         let got = self
             .host()
             .cli_words("run --rm --network none -u 0 app sh -ec", &[script])?;

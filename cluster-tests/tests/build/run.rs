@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Background, Host, IMAGE, eventually};
 use test_support::DEADLINE;
 
-/// A context, whose image has its name.
+/// A build context. Its image has the same name.
 struct Project<'a> {
     host: &'a Host,
     name: &'a str,
@@ -30,7 +30,7 @@ impl<'a> Project<'a> {
         })
     }
 
-    /// A script in its directory.
+    /// Runs a script in the context directory.
     fn shell(&self, script: &str) -> Result<String> {
         let script = format!("cd {}; umask 022; {script}", self.directory.display());
         let output = self.host.exec(&["sh", "-ec", &script])?;
@@ -42,8 +42,9 @@ impl<'a> Project<'a> {
         Ok(String::from_utf8(output.stdout)?.trim_end().into())
     }
 
-    /// The arguments that build these steps on the test image, where every command that fails ends its step.
-    fn arguments(&self, flags: &str, steps: &str) -> Result<Vec<String>> {
+    /// Writes a Dockerfile of `steps` on the test image, and returns the CLI arguments that build it.
+    /// Any command that fails also fails its step.
+    fn prepare_build(&self, flags: &str, steps: &str) -> Result<Vec<String>> {
         let steps: Vec<&str> = steps.lines().map(str::trim_start).collect();
         let text = format!(
             "FROM {IMAGE} AS base\nSHELL [\"/bin/sh\", \"-exc\"]\nFROM base AS first\n{}\n",
@@ -58,40 +59,40 @@ impl<'a> Project<'a> {
         Ok(line.split_whitespace().map(String::from).collect())
     }
 
-    /// Returns the progress.
+    /// Builds `steps` and returns the progress output.
     fn build(&self, flags: &str, steps: &str) -> Result<String> {
-        let output = self.host.try_cli(&self.arguments(flags, steps)?)?;
-        let said = String::from_utf8(output.stderr)?;
-        ensure!(output.status.success(), "{said}");
-        Ok(said)
+        let output = self.host.try_cli(&self.prepare_build(flags, steps)?)?;
+        let printed = String::from_utf8(output.stderr)?;
+        ensure!(output.status.success(), "{printed}");
+        Ok(printed)
     }
 
-    fn fails(&self, flags: &str, steps: &str, words: &str) -> Result<String> {
-        let said = self
+    fn expect_failure(&self, flags: &str, steps: &str, expected: &str) -> Result<String> {
+        let printed = self
             .host
-            .cli_refuses(&self.arguments(flags, steps)?.join(" "), &[])?;
-        ensure!(said.contains(words), "no {words:?} in {said}");
-        Ok(said)
+            .cli_refuses(&self.prepare_build(flags, steps)?.join(" "), &[])?;
+        ensure!(printed.contains(expected), "no {expected:?} in {printed}");
+        Ok(printed)
     }
 
-    /// A build that goes on beside the test, once it has said `words`.
-    fn begin(&self, steps: &str, words: &str) -> Result<Background> {
+    /// Starts a build in the background, and waits until it prints `expected`.
+    fn spawn_build(&self, steps: &str, expected: &str) -> Result<Background> {
         let mut command = vec![self.host.binary()?.display().to_string()];
-        command.extend(self.arguments("", steps)?);
+        command.extend(self.prepare_build("", steps)?);
         static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
         let log = format!(
             "build{}",
             NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
         );
         let build = self.host.follow(&log, &command)?;
-        eventually(words, DEADLINE, || {
-            ensure!(build.output().contains(words), "{}", build.output());
+        eventually(expected, DEADLINE, || {
+            ensure!(build.output().contains(expected), "{}", build.output());
             Ok(())
         })?;
         Ok(build)
     }
 
-    /// A script in a container of its image.
+    /// Runs a script in a container of the built image.
     fn run(&self, script: &str) -> Result<String> {
         self.host.cli_words(
             &format!("run --rm --network none {} sh -ec", self.name),
@@ -99,7 +100,7 @@ impl<'a> Project<'a> {
         )
     }
 
-    /// The names in the top layer of its image, which are the same in the tar and on disk if it has no whiteouts.
+    /// Lists the image's top layer, and checks that its tar and its directory match. The layer must have no whiteouts.
     fn top_layer(&self) -> Result<String> {
         let line = format!("image inspect {} --format", self.name);
         let layers = self
@@ -119,7 +120,7 @@ impl<'a> Project<'a> {
         Ok(packed)
     }
 
-    fn nothing_is_left(&self) -> Result<()> {
+    fn ensure_no_leftovers(&self) -> Result<()> {
         eventually("nothing is left of the steps", DEADLINE, || {
             let processes = self.host.container_processes();
             ensure!(processes.is_empty(), "{processes:?}");

@@ -1,4 +1,5 @@
-//! Hosts with other addresses and programs than the usual ones, and what tasks and workers know of their networks. Needs root.
+//! Hosts with unusual addresses or conflicting devices, and what tasks and workers report of their networks.
+//! Needs root.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::{running, settled};
@@ -11,7 +12,7 @@ fn sh(host: &Host, script: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn has(text: &str, parts: &[&str]) -> Result<()> {
+fn ensure_contains(text: &str, parts: &[&str]) -> Result<()> {
     for part in parts {
         ensure!(text.contains(part), "no {part:?} in {text}");
     }
@@ -51,19 +52,19 @@ fn a_worker_with_a_second_address_and_a_foreign_vxlan_device() -> Result<()> {
         },
     )?;
     let task = |host: &Host| anyhow::Ok(host.cli_words("ps -q -f name=db", &[])?.trim().to_owned());
-    story.step("tasks reach one another there, by the names that they have for themselves", || {
+    story.step("tasks reach one another over that address, by hostname", || {
         manager.cli_words("network create -d overlay --subnet 10.7.0.0/24 app", &[])?;
         let create = "service create -d --init --name db --network app -p 8080:80 --mode global --hostname db-{{.Node.Hostname}}";
         manager.cli_words(create, &[IMAGE, "httpd", "-f", "-h", "/etc"])?;
-        eventually("one runs on each host", DEADLINE, || {
+        eventually("a task runs on each host", DEADLINE, || {
  ensure!(running(&manager.api(), "db")?.len() == 2);
  Ok(())
 })?;
-        eventually("the tunnel leads to the private address", DEADLINE, || has(&sh(manager, "bridge fdb show")?, &["dst 192.168.50.2"]))?;
+        eventually("the tunnel leads to the private address", DEADLINE, || ensure_contains(&sh(manager, "bridge fdb show")?, &["dst 192.168.50.2"]))?;
         let (here, there) = (task(manager)?, task(worker)?);
         for name in ["db-w1", &there] {
             let script = format!("timeout 5 wget -qO- http://{name}/hosts");
-            eventually("it is reached", DEADLINE, || {
+            eventually("the worker's task responds", DEADLINE, || {
                 let hosts = manager.cli(&["exec", &here, "sh", "-c", &script])?;
                 let own: Vec<&str> = hosts.lines().filter(|line| line.ends_with("db-w1")).collect();
                 ensure!(own.len() == 1 && own[0].starts_with("10.7.0."), "{hosts}");
@@ -79,27 +80,27 @@ fn a_worker_with_a_second_address_and_a_foreign_vxlan_device() -> Result<()> {
             &[&task],
         )?;
         let shown = worker.cli(&["network", "inspect", id.trim()])?;
-        has(&shown, &["\"app\"", "\"swarm\"", "10.7.0.0/24", &task])?;
-        has(&worker.cli(&["network", "ls"])?, &["app"])?;
+        ensure_contains(&shown, &["\"app\"", "\"swarm\"", "10.7.0.0/24", &task])?;
+        ensure_contains(&worker.cli(&["network", "ls"])?, &["app"])?;
         worker.cli_words("network prune -f", &[]).map(drop)
     })?;
-    story.step("a network that the worker cannot make reaches info and the doctor", || {
+    story.step("info and doctor report a network that the worker cannot create", || {
         sh(worker, "for id in $(seq 4096 4103); do ip link add other$id type vxlan id $id dstport 4789 || true; done")?;
         manager.cli_words("network create -d overlay late", &[])?;
         let create = "service create -d --init --name late --network late --mode global";
         manager.cli_words(create, &[IMAGE, "sleep", "1000000"])?;
         let words = ["the network late does not reach other hosts", "--data-path-port"];
-        eventually("info tells", DEADLINE, || has(&worker.api().get("/info")?["Warnings"].to_string(), &words))?;
-        has(&manager.cli_refuses("swarm doctor", &[])?, &[&format!("on w1, {}", words[0]), words[1]])
+        eventually("info shows the warning", DEADLINE, || ensure_contains(&worker.api().get("/info")?["Warnings"].to_string(), &words))?;
+        ensure_contains(&manager.cli_refuses("swarm doctor", &[])?, &[&format!("on w1, {}", words[0]), words[1]])
     })?;
     cluster.take_down()
 }
 
 #[test]
-fn a_swarm_of_one_host_runs_on_with_another_address() -> Result<()> {
+fn a_single_host_swarm_survives_an_address_change() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
-    // After the next boot the host has only its usual one.
+    // This extra address disappears at the next boot.
     sh(
         host,
         &format!("ip address add 192.168.50.1/32 dev {}", uplink(host)?),
@@ -117,16 +118,16 @@ fn a_swarm_of_one_host_runs_on_with_another_address() -> Result<()> {
         host.in_network(|| Ok(std::net::TcpStream::connect(port)?))
     })?;
     let remedy = "--force-new-cluster --advertise-addr";
-    has(
+    ensure_contains(
         &host.api().get("/info")?["Swarm"]["Warnings"].to_string(),
         &["192.168.50.1", remedy],
     )?;
-    has(
+    ensure_contains(
         &host.cli_refuses("swarm doctor", &[])?,
         &["192.168.50.1 is gone", remedy],
     )?;
     host.cli_words(&format!("swarm init {remedy} {}", host.address()), &[])?;
-    eventually("nothing is wrong", DEADLINE, || {
+    eventually("doctor finds no problem", DEADLINE, || {
         host.cli(&["swarm", "doctor"])
     })?;
     cluster.take_down()

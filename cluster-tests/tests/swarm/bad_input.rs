@@ -26,19 +26,19 @@ fn bad_input_is_refused_and_changes_nothing() -> Result<()> {
     story.step("outside of a swarm", || outside_of_a_swarm(other))?;
     story.step("a port in use", || a_port_in_use(other))?;
     story.step("invalid settings", || settings::invalid_settings(other))?;
-    story.step("a daemon that is set by its file", || {
-        settings::a_daemon_is_set_by_its_file(other)
+    story.step("a daemon configured by its file", || {
+        settings::daemon_reads_its_config_file(other)
     })?;
     let init = json!({"ListenAddr": manager.cluster_address(), "AdvertiseAddr": manager.address().to_string()});
     manager.api().post("/swarm/init", &init)?;
     Service::named("taken").replicas(0).create(&manager.api())?;
     let before = state(&manager.api())?;
-    story.step("requests that make no sense", || {
-        senseless_requests(&manager.api())
+    story.step("invalid requests", || invalid_requests(&manager.api()))?;
+    story.step("requests that are not HTTP", || malformed_http(manager))?;
+    story.step("invalid specs", || invalid_specs(&manager.api()))?;
+    story.step("unimplemented features", || {
+        unimplemented_features(&manager.api())
     })?;
-    story.step("requests that are not HTTP", || no_http(manager))?;
-    story.step("invalid specs", || impossible_specs(&manager.api()))?;
-    story.step("what is not built yet", || not_built_yet(&manager.api()))?;
     story.step("versions", || versions(&manager.api()))?;
     story.step("invalid images", || bad_images(manager))?;
     ensure!(
@@ -59,7 +59,7 @@ fn bad_input_is_refused_and_changes_nothing() -> Result<()> {
     cluster.take_down()
 }
 
-/// What must not change.
+/// Returns the state that bad input must not change.
 fn state(api: &Api) -> Result<Value> {
     let (services, images, tasks) = (
         api.get("/services")?,
@@ -83,7 +83,7 @@ fn refused(reply: &Reply, status: u16, words: &str) -> Result<()> {
     );
     ensure!(
         message.to_lowercase().contains(&words.to_lowercase()),
-        "no word of {words:?} in: {message}"
+        "no {words:?} in: {message}"
     );
     Ok(())
 }
@@ -109,10 +109,10 @@ fn outside_of_a_swarm(host: &Host) -> Result<()> {
             reply.message()
         );
     }
-    inactive(host)
+    ensure_inactive(host)
 }
 
-fn inactive(host: &Host) -> Result<()> {
+fn ensure_inactive(host: &Host) -> Result<()> {
     let swarm = host.api().get("/info")?["Swarm"].clone();
     ensure!(swarm["LocalNodeState"] == "inactive", "{swarm}");
     Ok(())
@@ -129,11 +129,11 @@ fn a_port_in_use(host: &Host) -> Result<()> {
         "{}",
         reply.message()
     );
-    inactive(host)
+    ensure_inactive(host)
 }
 
-/// What never reaches a handler is answered like everything else.
-fn no_http(host: &Host) -> Result<()> {
+/// A request that never reaches a handler gets the usual JSON error.
+fn malformed_http(host: &Host) -> Result<()> {
     for (line, status, words) in [
         (
             "GET /services/a b HTTP/1.1",
@@ -147,7 +147,7 @@ fn no_http(host: &Host) -> Result<()> {
             "too long",
         ),
     ] {
-        let (head, body) = said_to(host, line)?;
+        let (head, body) = send_raw(host, line)?;
         ensure!(
             head.starts_with(&format!("HTTP/1.1 {status} ")),
             "{head}: {body}"
@@ -155,20 +155,20 @@ fn no_http(host: &Host) -> Result<()> {
         let message = body["message"].as_str().unwrap_or_default();
         ensure!(message.contains(words), "{head}: {body}");
     }
-    // As `curl` sends filters that are written by hand; Docker's daemon takes them, too.
-    let (head, body) = said_to(host, r#"GET /services?filters={"name":["web"]} HTTP/1.1"#)?;
+    // `curl` sends hand-written filters unescaped. Docker's daemon accepts them too.
+    let (head, body) = send_raw(host, r#"GET /services?filters={"name":["web"]} HTTP/1.1"#)?;
     ensure!(head.starts_with("HTTP/1.1 200 "), "{head}: {body}");
     ensure!(body == json!([]), "{body}");
-    let (head, body) = said_to(host, r#"GET /services?filters={"colour":["red"]} HTTP/1.1"#)?;
+    let (head, body) = send_raw(host, r#"GET /services?filters={"colour":["red"]} HTTP/1.1"#)?;
     ensure!(head.starts_with("HTTP/1.1 400 "), "{head}: {body}");
     Ok(())
 }
 
-/// The head and the body of the answer to a request line, sent as it stands.
-fn said_to(host: &Host, line: &str) -> Result<(String, Value)> {
+/// Sends a request line verbatim, and returns the head and the body of the response.
+fn send_raw(host: &Host, line: &str) -> Result<(String, Value)> {
     let mut stream = UnixStream::connect(host.dir().join("starling.sock"))?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    // The daemon hangs up on what it will not read to its end.
+    // The write may fail: the daemon closes the connection on an oversized request.
     let request = format!("{line}\r\nHost: x\r\nConnection: close\r\n\r\n");
     let _ = stream.write_all(request.as_bytes());
     let mut answer = Vec::new();
@@ -179,7 +179,7 @@ fn said_to(host: &Host, line: &str) -> Result<(String, Value)> {
     Ok((head.to_owned(), body))
 }
 
-fn senseless_requests(api: &Api) -> Result<()> {
+fn invalid_requests(api: &Api) -> Result<()> {
     let get = |path: &str| api.send(Method::GET, path, None);
     let create = |body: &str| {
         api.send(
@@ -236,11 +236,11 @@ fn senseless_requests(api: &Api) -> Result<()> {
         "{}",
         wrong_type.status
     );
-    // The daemon lives, and still answers.
+    // The daemon still responds.
     api.get("/info").map(|_| ())
 }
 
-fn impossible_specs(api: &Api) -> Result<()> {
+fn invalid_specs(api: &Api) -> Result<()> {
     let valid = || Service::named("bad").replicas(0);
     let container = "/TaskTemplate/ContainerSpec";
     let twice = json!([{"Type": "tmpfs", "Target": "/a"}, {"Type": "tmpfs", "Target": "/a"}]);
@@ -312,7 +312,7 @@ fn impossible_specs(api: &Api) -> Result<()> {
     Ok(())
 }
 
-fn not_built_yet(api: &Api) -> Result<()> {
+fn unimplemented_features(api: &Api) -> Result<()> {
     let valid = || Service::named("later").replicas(0);
     let container = "/TaskTemplate/ContainerSpec";
     let cases = [
@@ -440,21 +440,21 @@ fn tokens(manager: &Host, other: &Host) -> Result<()> {
         ("a wrong secret", &wrong_secret),
     ] {
         let reply = join(other, manager, token)?;
-        ensure!(reply.status >= 400, "{what} was let in");
+        ensure!(reply.status >= 400, "{what} was accepted");
         ensure!(
             !reply.message().contains(parts[3]),
-            "the error tells a secret"
+            "the error reveals the secret"
         );
-        inactive(other).with_context(|| what.to_owned())?;
+        ensure_inactive(other).with_context(|| what.to_owned())?;
     }
     let version = &swarm["Version"]["Index"];
     let rotate = format!("/swarm/update?version={version}&rotateWorkerToken=true");
     manager.api().post(&rotate, &swarm["Spec"])?;
     ensure!(
         join(other, manager, worker)?.status >= 400,
-        "a rotated token was let in"
+        "a rotated token was accepted"
     );
-    inactive(other)?;
+    ensure_inactive(other)?;
     let fresh = manager.api().get("/swarm")?["JoinTokens"]["Worker"]
         .as_str()
         .context("no token")?
@@ -479,7 +479,7 @@ fn join(host: &Host, manager: &Host, token: &str) -> Result<Reply> {
 }
 
 fn a_second_daemon(host: &Host) -> Result<()> {
-    /// A daemon that is refused ends at once.
+    /// A daemon that refuses to start exits immediately.
     const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
     let (binary, data) = (
         host.binary()?.display().to_string(),
@@ -500,19 +500,19 @@ fn a_second_daemon(host: &Host) -> Result<()> {
         "-H",
         "unix:///run/second.sock",
     ])?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned()
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned()
         + &String::from_utf8_lossy(&output.stdout);
     ensure!(
         output
             .status
             .code()
             .is_some_and(|code| code != 0 && code != 124),
-        "{}: {said}",
+        "{}: {printed}",
         output.status
     );
     ensure!(
-        said.contains(&data),
-        "the data directory is not named: {said}"
+        printed.contains(&data),
+        "the data directory is not named: {printed}"
     );
     host.api().get("/services/taken").map(|_| ())
 }

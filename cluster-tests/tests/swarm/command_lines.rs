@@ -138,10 +138,10 @@ fn own_command_line(cluster: &Cluster, api: &Api) -> Result<()> {
     );
     ensure!(host.cli(&["service", "logs", "own"])?.contains("hello"));
     let wrong = host.try_cli(&["servce", "ls"])?;
-    let said = String::from_utf8_lossy(&wrong.stderr).into_owned();
+    let output = String::from_utf8_lossy(&wrong.stderr).into_owned();
     ensure!(
-        !wrong.status.success() && said.contains("service"),
-        "{said}"
+        !wrong.status.success() && output.contains("service"),
+        "{output}"
     );
     host.cli(&["service", "rm", "own"]).map(|_| ())
 }

@@ -1,4 +1,4 @@
-//! `swarm doctor` finds what is wrong between hosts, and nothing where nothing is. Needs root.
+//! `swarm doctor` finds network problems between hosts, and reports none in a healthy cluster. Needs root.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use test_support::{DEADLINE, expect_within};
 
 /// The limit for the whole command: hosts probe for about 3 s, and a silent host times out after 6 s.
-const MOST: Duration = Duration::from_secs(9);
+const TIME_LIMIT: Duration = Duration::from_secs(9);
 const PUBLISHED: u16 = 8080;
 
 #[test]
-fn what_is_wrong_between_hosts_is_found() -> Result<()> {
+fn doctor_finds_network_problems_between_hosts() -> Result<()> {
     let story = Story::begin("doctor");
     let cluster = story.step("two managers and a worker", || {
         Cluster::builder().managers(2).workers(1).start()
@@ -23,8 +23,8 @@ fn what_is_wrong_between_hosts_is_found() -> Result<()> {
     let other = ["m1", "m2"].into_iter().find(|name| *name != leader.name());
     let other = cluster.host(other.context("there are two managers")?);
     let worker = cluster.host("w1");
-    story.step("without any network, all is well", || healthy(other))?;
-    story.step("nor is anything found with a published service", || {
+    story.step("no findings without networks", || ensure_no_findings(other))?;
+    story.step("no findings with a published service", || {
         Service::named("web")
             .runs(SERVE_PAGES)
             .with(
@@ -39,10 +39,10 @@ fn what_is_wrong_between_hosts_is_found() -> Result<()> {
                 leader.in_network(|| ask(port))
             })?;
         }
-        healthy(leader)?;
-        let said = leader.cli(&["swarm", "doctor"])?;
-        ensure!(said.lines().count() == 1, "{said}");
-        ensure!(said.contains("1 published port"), "{said}");
+        ensure_no_findings(leader)?;
+        let output = leader.cli(&["swarm", "doctor"])?;
+        ensure!(output.lines().count() == 1, "{output}");
+        ensure!(output.contains("1 published port"), "{output}");
         Ok(())
     })?;
     let from = format!("ip saddr {}", other.address());
@@ -53,35 +53,35 @@ fn what_is_wrong_between_hosts_is_found() -> Result<()> {
             "UDP port 4789 from {} to {} is closed: open it in the firewall between them",
             names.0, names.1
         );
-        finds(leader, worker, &rule, names, "tunnels", &text)
+        ensure_finding(leader, worker, &rule, names, "tunnels", &text)
     })?;
     story.step("the path carries small packets only", || {
         let rule = format!("{from} udp dport 4789 ip length > 1400 drop");
-        finds(leader, worker, &rule, names, "large packets", "MTU")
+        ensure_finding(leader, worker, &rule, names, "large packets", "MTU")
     })?;
-    story.step("the network card makes wrong checksums", || {
-        // Behind the headers of UDP, VXLAN, Ethernet and IP: the checksum of a datagram. A segment has a
-        // part of its number there, and is lost with it.
+    story.step("the network card computes wrong checksums", || {
+        // This offset is the checksum of the inner UDP datagram, after the UDP, VXLAN, Ethernet and IP headers.
+        // A TCP segment has part of its sequence number there, so it is dropped too.
         let rule = format!("{from} udp dport 4789 @th,448,16 != 0 drop");
-        finds(leader, worker, &rule, names, "checksum offload", "ethtool")
+        ensure_finding(leader, worker, &rule, names, "checksum offload", "ethtool")
     })?;
-    story.step("the network card cuts segments badly", || {
-        // The number of TCP in the inner IP header.
+    story.step("the network card segments TCP incorrectly", || {
+        // Match TCP's protocol number in the inner IP header.
         let rule = format!("{from} udp dport 4789 @th,312,8 6 ip length > 200 drop");
-        finds(leader, worker, &rule, names, "segmentation offload", "TCP")
+        ensure_finding(leader, worker, &rule, names, "segmentation offload", "TCP")
     })?;
     story.step("the port of encrypted tunnels is closed", || {
         encrypted(&leader.api())?;
         let rule = format!("{from} udp dport 4790 drop");
         let text = "open it in the firewall between them for encrypted networks";
-        finds(leader, worker, &rule, names, "encrypted tunnels", text)
+        ensure_finding(leader, worker, &rule, names, "encrypted tunnels", text)
     })?;
     story.step("a worker does not reach a manager", || {
         let rule = format!("ip saddr {} tcp dport 2377 drop", worker.address());
         let names = (names.1, names.0);
-        finds(leader, other, &rule, names, "managers", "TCP port 2377")
+        ensure_finding(leader, other, &rule, names, "managers", "TCP port 2377")
     })?;
-    story.step("nothing is found any more", || healthy(leader))?;
+    story.step("nothing is found any more", || ensure_no_findings(leader))?;
     story.step("a host is gone", || {
         worker.crash()?;
         let down = || {
@@ -90,23 +90,23 @@ fn what_is_wrong_between_hosts_is_found() -> Result<()> {
             ensure!(code == 1 && problem == Some("w1 is down"), "{found:#}");
             Ok(())
         };
-        eventually("it is found to be down", DEADLINE, down)
+        eventually("doctor reports w1 as down", DEADLINE, down)
     })?;
     cluster.take_down()
 }
 
-/// The exit code, and all that was found.
+/// Runs `swarm doctor`, and returns its exit code and its report.
 fn doctor(host: &Host) -> Result<(i32, Value)> {
     let start = std::time::Instant::now();
     let done = host.try_cli(&["swarm", "doctor", "--format", "json"])?;
     let took = start.elapsed();
-    expect_within("swarm doctor", took, MOST);
+    expect_within("swarm doctor", took, TIME_LIMIT);
     let found = serde_json::from_slice(&done.stdout);
     let found = found.with_context(|| String::from_utf8_lossy(&done.stderr).into_owned())?;
     Ok((exit_code(done.status), found))
 }
 
-fn healthy(host: &Host) -> Result<()> {
+fn ensure_no_findings(host: &Host) -> Result<()> {
     let (code, found) = doctor(host)?;
     let is_empty = |key: &str| found[key].as_array().is_some_and(Vec::is_empty);
     let all = is_empty("Findings") && is_empty("NotChecked");
@@ -127,7 +127,7 @@ fn encrypted(api: &Api) -> Result<()> {
         .with("/Mode", json!({"Global": {}}))
         .with("/TaskTemplate/Networks", json!([{"Target": "vault"}]))
         .create(api)?;
-    eventually("one runs on each host", DEADLINE, || {
+    eventually("a task runs on each host", DEADLINE, || {
         let count = running(api, "safe")?.len();
         ensure!(count == 3, "{count} run");
         Ok(())
@@ -135,7 +135,7 @@ fn encrypted(api: &Api) -> Result<()> {
 }
 
 /// With an nftables rule on `at`, checks that exactly this problem is found between these hosts.
-fn finds(
+fn ensure_finding(
     leader: &Host,
     at: &Host,
     rule: &str,
@@ -157,8 +157,8 @@ fn finds(
         anyhow::bail!("not one finding: {found:#}");
     };
     let word = |key: &str| finding[key].as_str().unwrap_or_default();
-    let said = format!("{}: {}", word("Problem"), word("Remedy"));
-    ensure!(word("Check") == check && said.contains(text), "{found:#}");
+    let output = format!("{}: {}", word("Problem"), word("Remedy"));
+    ensure!(word("Check") == check && output.contains(text), "{found:#}");
     let hosts = (&finding["From"], &finding["To"]);
     ensure!(hosts == (&json!([from]), &json!([to])), "{found:#}");
     Ok(())
@@ -167,7 +167,7 @@ fn finds(
 fn nft(host: &Host, words: &str) -> Result<()> {
     let command: Vec<&str> = ["nft"].into_iter().chain(words.split(' ')).collect();
     let done = host.exec(&command)?;
-    let said = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "nft {words}: {said}");
+    let output = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "nft {words}: {output}");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Kill -9 under load: what was acknowledged is there again; and the time from a leader's death to the next write.
-//! Needs root. `STARLING_ROUNDS` sets the number of rounds, `STARLING_FAILOVERS` that of fail-overs.
+//! Acknowledged writes survive `kill -9` under load, and a new leader accepts writes in time.
+//! Needs root. `STARLING_ROUNDS` sets the number of rounds, and `STARLING_FAILOVERS` the number of fail-overs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use cluster_tests::hosts::writers::{Writers, all_there, service_names};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::{DEADLINE, expect_within};
 
-/// Each choice of victims twice; `scripts/soak` raises both with `STARLING_ROUNDS` and `STARLING_FAILOVERS`.
+/// Covers each choice of victims twice. `scripts/soak` raises this and `FAILOVERS` through the environment.
 const ROUNDS: usize = 8;
 const FAILOVERS: usize = 4;
-/// Writing goes on for so long before the kill, and after it.
+/// How long the writers run before the kill, and after it.
 const LOAD_BEFORE: Duration = Duration::from_millis(400);
 const LOAD_AFTER: Duration = Duration::from_millis(600);
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ fn a_stale_leader_refuses_nothing(cluster: &Cluster) -> Result<()> {
         removed?;
         again.join().expect("a client does not panic")
     });
-    created.context("refused by an old state")?;
+    created.context("the request was refused because of stale state")?;
     cluster.wait_all_ready()?;
     leader.api().delete("/services/taken").map(drop)
 }
@@ -87,7 +87,7 @@ fn number(variable: &str, usual: usize) -> Result<usize> {
     Ok(number)
 }
 
-/// In turn: the leader, one follower, everyone at once, the other follower.
+/// The managers to kill, by round: the leader, one follower, all of them, the other follower.
 fn victims(cluster: &Cluster, round: usize) -> Result<Vec<&Host>> {
     let leader = cluster.leader()?;
     let followers: Vec<&Host> = cluster

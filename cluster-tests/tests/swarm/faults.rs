@@ -12,18 +12,18 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use test_support::{DEADLINE, expect_within};
 
-/// From the loss of a leader to the next write.
+/// The time limit from the loss of a leader to the next write.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
 /// A host is down when it was silent for 2 s; then its tasks have to start elsewhere, here in a debug build.
 const HOST_LOSS_LIMIT: Duration = Duration::from_secs(10);
-/// A cut-off leader may take a moment to see that it is one; it does not answer until it knows.
+/// A partitioned leader takes a moment to notice the partition, and does not respond until then.
 const STALE_READ_LIMIT: Duration = Duration::from_secs(5);
 const REPLICAS: usize = 6;
 
 type Step = fn(&Cluster) -> Result<()>;
 
 #[test]
-fn the_cluster_lives_through_faults() -> Result<()> {
+fn the_cluster_survives_faults() -> Result<()> {
     let story = Story::begin("faults");
     let cluster = story.step("3 managers, 2 workers, 6 replicas", || {
         let cluster = Cluster::builder().managers(3).workers(2).start()?;
@@ -58,13 +58,13 @@ fn the_cluster_lives_through_faults() -> Result<()> {
     cluster.take_down()
 }
 
-/// Everything is up, every node is ready, the service has its replicas and nothing more runs anywhere.
-fn healthy(cluster: &Cluster) -> Result<()> {
+/// Starts all hosts, and waits until every node is ready and exactly the service's replicas run.
+fn wait_until_healthy(cluster: &Cluster) -> Result<()> {
     cluster.start_all()?;
     cluster.wait_all_ready()?;
     let api = cluster.leader()?.api();
     settled(&api, "web", REPLICAS, DEADLINE)?;
-    eventually("as many containers run as tasks should", DEADLINE, || {
+    eventually("one container runs for each replica", DEADLINE, || {
         let shells: usize = cluster.hosts().map(|host| web_shells(host).len()).sum();
         ensure!(
             shells == REPLICAS,
@@ -114,23 +114,23 @@ fn the_leader_dies_in_an_update(cluster: &Cluster) -> Result<()> {
         "{}",
         summary(&api, "web")?
     );
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
 fn a_follower_dies(cluster: &Cluster) -> Result<()> {
     let (leader, follower) = (cluster.leader()?, cluster.follower()?);
     follower.kill_daemon()?;
-    // The faster of two: one may meet a disk that stalls, but a leader that waits for the dead does so each time.
+    // Take the faster of two writes: a disk stall may delay one, but waiting for the dead follower would delay both.
     let write = |label| next_write(&[leader], "web", label, DEADLINE);
     let took = write("follower-gone")?.min(write("follower-killed")?);
     expect_within("a write without one follower", took, Duration::from_secs(1));
     follower.start()?;
-    eventually("the follower has what it missed", DEADLINE, || {
+    eventually("the follower has caught up", DEADLINE, || {
         let labels = follower.api().get("/services/web")?["Spec"]["Labels"].clone();
         ensure!(labels["next-write"] == "follower-killed", "{labels}");
         Ok(())
     })?;
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
 fn a_worker_s_daemon_dies(cluster: &Cluster) -> Result<()> {
@@ -148,15 +148,15 @@ fn a_worker_s_daemon_dies(cluster: &Cluster) -> Result<()> {
         .create(&api)?;
     let counter = settled(&api, "counter", 1, DEADLINE)?;
     settled(&api, "ending", 1, DEADLINE)?;
-    let ours = |text: &str| {
+    let processes_with = |text: &str| {
         let all = worker.container_processes().into_iter();
         all.filter(|process| process.args.contains(text))
             .map(|process| process.id)
             .collect::<Vec<_>>()
     };
-    // The shell itself: what it forks has the same arguments for a moment.
+    // Pick the shell itself: its forked children briefly have the same arguments.
     let shell = |text: &str| {
-        ours(text)
+        processes_with(text)
             .into_iter()
             .min_by_key(|id| (id.start_time, id.pid))
     };
@@ -167,16 +167,16 @@ fn a_worker_s_daemon_dies(cluster: &Cluster) -> Result<()> {
         .context("the container died with the daemon")?
         .signal(Signal::SIGTERM)?;
     eventually("the container has ended", DEADLINE, || {
-        ensure!(ours("exit 7").is_empty(), "it still runs");
+        ensure!(processes_with("exit 7").is_empty(), "it still runs");
         Ok(())
     })?;
     worker.start()?;
-    eventually("the true exit code is told", DEADLINE, || {
+    eventually("the real exit code is reported", DEADLINE, || {
         let tasks = tasks(&api, "ending")?;
-        let told = tasks
+        let reported = tasks
             .iter()
             .any(|task| task["Status"]["ContainerStatus"]["ExitCode"] == 7);
-        ensure!(told, "{}", summary(&api, "ending")?);
+        ensure!(reported, "{}", summary(&api, "ending")?);
         Ok(())
     })?;
     let after = settled(&api, "counter", 1, DEADLINE)?;
@@ -194,11 +194,11 @@ fn a_worker_s_daemon_dies(cluster: &Cluster) -> Result<()> {
     log_has_no_gap(&api)?;
     api.delete("/services/counter")?;
     api.delete("/services/ending")?;
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
 fn log_has_no_gap(api: &Api) -> Result<()> {
-    eventually("the log goes on", DEADLINE, || {
+    eventually("the log continues", DEADLINE, || {
         let log = api
             .send(hyper::Method::GET, "/services/counter/logs?stdout=1", None)?
             .text();
@@ -212,7 +212,7 @@ fn log_has_no_gap(api: &Api) -> Result<()> {
             .iter()
             .zip(0..)
             .find(|(number, expected)| *number != expected);
-        ensure!(gap.is_none(), "lines are missing or twice at {gap:?}");
+        ensure!(gap.is_none(), "lines are missing or duplicated at {gap:?}");
         Ok(())
     })
 }
@@ -229,10 +229,10 @@ fn a_supervisor_dies(cluster: &Cluster) -> Result<()> {
         ensure!(left.is_empty(), "{left:#?}");
         Ok(())
     })?;
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
-/// Waits until all replicas run without this host, and says how long that took.
+/// Waits until all replicas run on other hosts, and checks how long that took.
 fn recovered_without(cluster: &Cluster, lost: &Host, id: &str) -> Result<()> {
     let begin = std::time::Instant::now();
     eventually("all replicas run elsewhere", DEADLINE, || {
@@ -265,7 +265,7 @@ fn a_host_is_lost(cluster: &Cluster) -> Result<()> {
     let id = id_of(cluster, lost)?;
     lost.crash()?;
     recovered_without(cluster, lost, &id)?;
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
 fn the_leader_s_host_is_lost(cluster: &Cluster) -> Result<()> {
@@ -275,11 +275,11 @@ fn the_leader_s_host_is_lost(cluster: &Cluster) -> Result<()> {
     let took = next_write(&others(cluster, lost), "web", "leader-lost", DEADLINE)?;
     expect_within("the fail-over", took, FAILOVER_LIMIT);
     recovered_without(cluster, lost, &id)?;
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
 fn a_worker_is_cut_off(cluster: &Cluster) -> Result<()> {
-    // On this one, so that there is something to leave behind.
+    // Pin a task to this worker, so that it certainly has one when it is cut off.
     let worker = cluster.host("w2");
     let api = cluster.leader()?.api();
     Service::named("pinned")
@@ -294,11 +294,11 @@ fn a_worker_is_cut_off(cluster: &Cluster) -> Result<()> {
     recovered_without(cluster, worker, &id)?;
     ensure!(
         worker.container_processes().len() == before,
-        "a host that is cut off goes on with what it has"
+        "the partitioned host did not keep its containers running"
     );
     worker.heal()?;
     api.delete("/services/pinned")?;
-    healthy(cluster)
+    wait_until_healthy(cluster)
 }
 
 fn the_leader_is_cut_off(cluster: &Cluster) -> Result<()> {
@@ -319,12 +319,12 @@ fn the_leader_is_cut_off(cluster: &Cluster) -> Result<()> {
         took.as_secs_f64()
     );
     expect_within("the fail-over", took, FAILOVER_LIMIT);
-    // It knows that it does not lead any more: reads of it would be stale.
+    // The old leader has stepped down, and must refuse reads because they would be stale.
     let stale = old.api().within(STALE_READ_LIMIT).get("/services/web");
     let refusal = stale.err().context("a cut-off leader still serves reads")?;
     println!("            the read was refused: {refusal:#}");
     old.heal()?;
-    healthy(cluster)?;
+    wait_until_healthy(cluster)?;
     // The outcome of the refused write is unknown, but it must be the same on each manager.
     let mut seen = BTreeSet::new();
     for host in cluster.managers() {
@@ -344,7 +344,7 @@ fn all_hosts_lose_power(cluster: &Cluster) -> Result<()> {
     let service = cluster.leader()?.api().get("/services/web")?;
     cluster.crash_all()?;
     ensure!(cluster.hosts().all(|host| host.processes().is_empty()));
-    healthy(cluster)?;
+    wait_until_healthy(cluster)?;
     let after = cluster.leader()?.api().get("/services/web")?;
     ensure!(
         after["Spec"] == service["Spec"] && after["ID"] == service["ID"],

@@ -11,9 +11,9 @@ use hyper::Method;
 use serde_json::json;
 use test_support::{DEADLINE, expect_within};
 
-/// From the loss of a leader to the next write.
+/// The time limit from the loss of a leader to the next write.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
-/// Docker's managers give up on a call after 20 s; a client waits no longer than a little more for its refusal.
+/// Docker's managers time out a call after 20 s. The client should get its error shortly after that.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(23);
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. \
                          Make sure more than half of the managers are online.";
@@ -21,7 +21,7 @@ const NO_LEADER: &str = "The swarm does not have a leader. It's possible that to
 type Step = fn(&Cluster) -> Result<()>;
 
 #[test]
-fn managers_and_workers_come_and_go() -> Result<()> {
+fn quorum_and_membership_rules_hold_with_five_managers() -> Result<()> {
     let story = Story::begin("five managers");
     let cluster = story.step("5 managers, 2 workers, a service", || {
         let cluster = Cluster::builder().managers(5).workers(2).start()?;
@@ -44,15 +44,15 @@ fn managers_and_workers_come_and_go() -> Result<()> {
     cluster.take_down()
 }
 
-/// What a command said while it failed.
+/// Checks that a command failed, and returns its stderr.
 fn refusal(output: &Output) -> Result<String> {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(
         !output.status.success(),
-        "it succeeded: {}",
+        "the command succeeded: {}",
         String::from_utf8_lossy(&output.stdout)
     );
-    Ok(said)
+    Ok(printed)
 }
 
 fn id_of(cluster: &Cluster, name: &str) -> Result<String> {
@@ -94,19 +94,19 @@ fn three_of_five_die(cluster: &Cluster) -> Result<()> {
     let known = names(&api)?;
     ensure!(known.len() == 11, "{known:?}");
     // Losing one more would lose the quorum, so a manager that tries to leave is warned.
-    let told = eventually("two managers count as unreachable", DEADLINE, || {
-        let told = refusal(&alive[0].try_docker(&["swarm", "leave"])?)?;
-        ensure!(told.contains("leaves 2 managers out of 5"), "{told}");
-        Ok::<_, anyhow::Error>(told)
+    let stderr = eventually("two managers count as unreachable", DEADLINE, || {
+        let stderr = refusal(&alive[0].try_docker(&["swarm", "leave"])?)?;
+        ensure!(stderr.contains("leaves 2 managers out of 5"), "{stderr}");
+        Ok::<_, anyhow::Error>(stderr)
     })?;
     ensure!(
-        told.contains(
+        stderr.contains(
             "You are attempting to leave the swarm on a node that is participating as a manager."
-        ) && told.contains("Without a Raft quorum your swarm will be inaccessible."),
-        "{told}"
+        ) && stderr.contains("Without a Raft quorum your swarm will be inaccessible."),
+        "{stderr}"
     );
 
-    demotion_would_be_one_too_many(cluster)?;
+    demotion_would_lose_quorum(cluster)?;
 
     let third = cluster.leader()?;
     alive.retain(|host| host.name() != third.name());
@@ -164,16 +164,16 @@ fn refuses_without_quorum(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// With three of five left each is needed, whoever is asked.
-fn demotion_would_be_one_too_many(cluster: &Cluster) -> Result<()> {
+/// With three of five managers left, demoting the leader or a follower would lose the quorum.
+fn demotion_would_lose_quorum(cluster: &Cluster) -> Result<()> {
     let (leader, follower) = (cluster.leader()?, cluster.follower()?);
     for name in [follower.name(), leader.name()] {
-        let told = refusal(&follower.try_docker(&["node", "demote", name])?)?;
+        let stderr = refusal(&follower.try_docker(&["node", "demote", name])?)?;
         ensure!(
-            told.contains(
+            stderr.contains(
                 "can't remove member from the raft: this would result in a loss of quorum"
             ),
-            "{told}"
+            "{stderr}"
         );
     }
     let info = leader.api().get("/info")?["Swarm"].clone();
@@ -181,7 +181,7 @@ fn demotion_would_be_one_too_many(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// What docker says of each kind of write, asked at the same time: each waits as long as a manager may.
+/// Checks Docker's error for each kind of write. The commands run concurrently, because each waits for the timeout.
 fn commands_without_quorum(alive: &[&Host]) -> Result<()> {
     let host = alive[0];
     let other = alive[1].name();
@@ -205,9 +205,11 @@ fn commands_without_quorum(alive: &[&Host]) -> Result<()> {
     std::thread::scope(|scope| {
         let asked = commands.map(|args| (args, scope.spawn(move || host.try_docker(args))));
         for (args, answer) in asked {
-            let answer = answer.join().map_err(|_| anyhow::anyhow!("it panicked"))?;
-            let told = refusal(&answer?).with_context(|| format!("{args:?}"))?;
-            ensure!(told.contains(NO_LEADER), "{args:?}: {told}");
+            let answer = answer
+                .join()
+                .map_err(|_| anyhow::anyhow!("the thread panicked"))?;
+            let stderr = refusal(&answer?).with_context(|| format!("{args:?}"))?;
+            ensure!(stderr.contains(NO_LEADER), "{args:?}: {stderr}");
         }
         Ok::<_, anyhow::Error>(())
     })?;
@@ -216,7 +218,7 @@ fn commands_without_quorum(alive: &[&Host]) -> Result<()> {
         "            six commands refused after {:.2} s",
         took.as_secs_f64()
     );
-    // Some of them read first, which has a bound of its own.
+    // Some commands read first, and that read has its own timeout.
     ensure!(took < REFUSAL_LIMIT * 2, "{took:?}");
     Ok(())
 }
@@ -228,32 +230,35 @@ fn a_manager_is_not_removed(cluster: &Cluster) -> Result<()> {
         vec!["node", "rm", other.name()],
         vec!["node", "rm", "--force", other.name()],
     ] {
-        let told = refusal(&leader.try_docker(&args)?)?;
-        ensure!(told.contains(member), "{told}");
+        let stderr = refusal(&leader.try_docker(&args)?)?;
+        ensure!(stderr.contains(member), "{stderr}");
     }
-    let told = refusal(&leader.try_docker(&["node", "rm", "w2"])?)?;
-    ensure!(told.contains("is not down and can't be removed"), "{told}");
+    let stderr = refusal(&leader.try_docker(&["node", "rm", "w2"])?)?;
+    ensure!(
+        stderr.contains("is not down and can't be removed"),
+        "{stderr}"
+    );
     ensure!(cluster.nodes()?.len() == 7);
     Ok(())
 }
 
 fn a_manager_leaves(cluster: &Cluster) -> Result<()> {
-    // The others have not heard of its node when one of them takes over.
+    // The leader leaves, so the next leader has had no heartbeat from its node.
     let leaver = cluster.leader()?;
     let stays = |host: &&Host| host.name() != leaver.name();
-    let other = cluster.managers().find(stays).context("nobody stays")?;
-    let told = refusal(&leaver.try_docker(&["swarm", "leave"])?)?;
-    ensure!(told.contains("participating as a manager"), "{told}");
+    let other = cluster.managers().find(stays).context("no other manager")?;
+    let stderr = refusal(&leaver.try_docker(&["swarm", "leave"])?)?;
+    ensure!(stderr.contains("participating as a manager"), "{stderr}");
     leaver.docker(&["swarm", "leave", "--force"])?;
     let info = leaver.api().get("/info")?["Swarm"].clone();
     ensure!(info["LocalNodeState"] == "inactive", "{info}");
-    let id = eventually("it is down and no longer a manager", DEADLINE, || {
+    let id = eventually("the node is down and no longer a manager", DEADLINE, || {
         let nodes = other.api().get("/nodes")?;
         let nodes = nodes.as_array().context("not a list")?;
         let left = nodes
             .iter()
             .find(|node| node["Description"]["Hostname"] == leaver.name())
-            .context("it is gone")?;
+            .context("the node is not listed")?;
         ensure!(
             left["Status"]["State"] == "down" && left.get("ManagerStatus").is_none(),
             "{left}"
@@ -267,7 +272,7 @@ fn a_manager_leaves(cluster: &Cluster) -> Result<()> {
     let took = next_write(&left[..3], "web", "three-of-four", DEADLINE)?;
     expect_within("the fail-over", took, FAILOVER_LIMIT);
     left[3].start()?;
-    eventually("all that stayed are reachable", DEADLINE, || {
+    eventually("the remaining managers are reachable", DEADLINE, || {
         let nodes = cluster.nodes()?;
         let reachable = nodes
             .values()
@@ -307,7 +312,7 @@ fn a_worker_leaves(cluster: &Cluster) -> Result<()> {
     api.delete("/services/onw1").map(drop)
 }
 
-/// The leader, and another manager that is still in the swarm: whoever led has left it before.
+/// Returns the leader and another manager that is still in the swarm. An earlier step made one leave.
 fn two_managers(cluster: &Cluster) -> Result<(&Host, &Host)> {
     let leader = cluster.leader()?;
     let others = cluster.managers().filter(|h| h.name() != leader.name());
@@ -337,21 +342,21 @@ fn join(cluster: &Cluster, host: &Host, token: &str) -> Result<Output> {
 }
 
 fn wrong_tokens(cluster: &Cluster) -> Result<()> {
-    let ((manager, other), stranger) = (two_managers(cluster)?, cluster.host("w1"));
+    let ((manager, other), outsider) = (two_managers(cluster)?, cluster.host("w1"));
     let token = |role: &str| manager.docker(&["swarm", "join-token", "-q", role]);
     let old = token("manager")?;
-    // Rotated on one manager, refused by all.
+    // The token is rotated on one manager, and all must refuse the old one.
     let rotate = ["swarm", "join-token", "--rotate", "-q", "manager"];
     other.docker(&rotate)?;
-    let fresh = eventually("the token is another one everywhere", DEADLINE, || {
+    let fresh = eventually("the leader has the new token", DEADLINE, || {
         let now = token("manager")?;
         ensure!(now != old, "it is still {now}");
         Ok::<_, anyhow::Error>(now)
     })?;
-    // A foreign CA: the stranger makes a cluster of its own and forgets all of it but the token.
-    let address = stranger.address().to_string();
-    let listen = stranger.cluster_address();
-    stranger.docker(&[
+    // To get a token of a foreign CA, the host creates its own swarm and then leaves it.
+    let address = outsider.address().to_string();
+    let listen = outsider.cluster_address();
+    outsider.docker(&[
         "swarm",
         "init",
         "--listen-addr",
@@ -359,8 +364,8 @@ fn wrong_tokens(cluster: &Cluster) -> Result<()> {
         "--advertise-addr",
         &address,
     ])?;
-    let foreign = stranger.docker(&["swarm", "join-token", "-q", "worker"])?;
-    stranger.docker(&["swarm", "leave", "--force"])?;
+    let foreign = outsider.docker(&["swarm", "join-token", "-q", "worker"])?;
+    outsider.docker(&["swarm", "leave", "--force"])?;
     let own_ca = fresh.rsplit_once('-').context("no token")?.0;
     let wrong = format!("{own_ca}-{}", "0".repeat(25));
     for (token, words) in [
@@ -375,24 +380,24 @@ fn wrong_tokens(cluster: &Cluster) -> Result<()> {
         (&foreign, "remote CA does not match fingerprint"),
         ("SWMTKN-1-nonsense", "invalid join token"),
     ] {
-        let told = refusal(&join(cluster, stranger, token)?)?;
-        ensure!(told.contains(words), "no word of {words:?} in: {told}");
+        let stderr = refusal(&join(cluster, outsider, token)?)?;
+        ensure!(stderr.contains(words), "no {words:?} in: {stderr}");
         ensure!(
             token
                 .rsplit_once('-')
-                .is_none_or(|(_, secret)| secret.len() < 25 || !told.contains(secret)),
-            "the refusal tells the secret: {told}"
+                .is_none_or(|(_, secret)| secret.len() < 25 || !stderr.contains(secret)),
+            "the refusal reveals the secret: {stderr}"
         );
-        let state = stranger.api().get("/info")?["Swarm"]["LocalNodeState"].clone();
+        let state = outsider.api().get("/info")?["Swarm"]["LocalNodeState"].clone();
         ensure!(state == "inactive", "{state}");
     }
-    let output = join(cluster, stranger, &token("worker")?)?;
+    let output = join(cluster, outsider, &token("worker")?)?;
     ensure!(
         output.status.success(),
         "the worker's token, which was not rotated: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    eventually("it is ready again", DEADLINE, || {
+    eventually("w1 is ready again", DEADLINE, || {
         let node = cluster.nodes()?.remove("w1").context("no node w1")?;
         ensure!(node["Status"]["State"] == "ready", "{}", node["Status"]);
         Ok::<_, anyhow::Error>(())
@@ -409,24 +414,28 @@ fn a_worker_is_removed(cluster: &Cluster) -> Result<()> {
     let (manager, other) = two_managers(cluster)?;
     other.docker(&["node", "rm", "--force", "w2"])?;
     ensure!(!cluster.nodes()?.contains_key("w2"));
-    eventually("the removed node's daemon says so", DEADLINE, || {
-        let info = worker.api().get("/info")?["Swarm"].clone();
-        let error = info["Error"].as_str().unwrap_or_default();
-        ensure!(
-            info["LocalNodeState"] == "error"
-                && error.contains(&format!("node {id} was removed from swarm")),
-            "{info}"
-        );
-        Ok::<_, anyhow::Error>(())
-    })?;
-    eventually("what ran there is gone", DEADLINE, || {
+    eventually(
+        "the removed node's daemon reports the removal",
+        DEADLINE,
+        || {
+            let info = worker.api().get("/info")?["Swarm"].clone();
+            let error = info["Error"].as_str().unwrap_or_default();
+            ensure!(
+                info["LocalNodeState"] == "error"
+                    && error.contains(&format!("node {id} was removed from swarm")),
+                "{info}"
+            );
+            Ok::<_, anyhow::Error>(())
+        },
+    )?;
+    eventually("its containers are gone", DEADLINE, || {
         let left = worker.container_processes();
         ensure!(left.is_empty(), "{left:#?}");
         Ok::<_, anyhow::Error>(())
     })?;
     ensure!(serving(&api, "onw2")?.is_empty());
     settled(&api, "web", 3, DEADLINE)?;
-    // It goes by leaving, and may come again.
+    // After leaving, the removed node can join again.
     worker.docker(&["swarm", "leave", "--force"])?;
     let token = manager.docker(&["swarm", "join-token", "-q", "worker"])?;
     let output = join(cluster, worker, &token)?;

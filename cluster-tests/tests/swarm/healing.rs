@@ -1,4 +1,4 @@
-//! Networks between hosts that were cut, and heal. Needs root.
+//! Overlay networks recover after a partition. Needs root.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -18,13 +18,13 @@ use test_support::{DEADLINE, expect_within};
 
 /// The time from restoring the link until full recovery. It takes less than 3 s; a debug build on two busy cores is
 /// given more.
-const HEALED: Duration = Duration::from_secs(10);
+const HEAL_LIMIT: Duration = Duration::from_secs(10);
 const PUBLISHED: u16 = 8080;
-/// One on each host, which is published, and some anywhere.
+/// A global service and a replicated one. Both publish a port.
 const SERVICES: [&str; 2] = ["each", "web"];
 
 #[test]
-fn a_network_that_was_cut_heals() -> Result<()> {
+fn networks_recover_after_a_partition() -> Result<()> {
     let story = Story::begin("healing");
     let cluster = story.step("three managers and a worker", || {
         Cluster::builder().managers(3).workers(1).start()
@@ -50,14 +50,19 @@ fn a_network_that_was_cut_heals() -> Result<()> {
         web.with("/EndpointSpec", ports(PUBLISHED + 1))
             .create(&api)?;
         settled(&api, "web", 4, DEADLINE)?;
-        eventually("all is whole", DEADLINE, || whole(&cluster, &api))
+        eventually("the network has converged", DEADLINE, || {
+            ensure_converged(&cluster, &api)
+        })
     })?;
-    story.step("a host is cut off, services change, it is back", || {
-        let lost = cluster.host("w1");
-        lost.cut()?;
-        changes(&api, 5)?;
-        heals(&cluster, &api, || lost.heal())
-    })?;
+    story.step(
+        "a host is cut off, services change, the host returns",
+        || {
+            let lost = cluster.host("w1");
+            lost.cut()?;
+            changes(&api, 5)?;
+            heals(&cluster, &api, || lost.heal())
+        },
+    )?;
     story.step("the same with half of the hosts", || {
         let others = cluster.hosts().filter(|host| host.name() != leader.name());
         let apart: Vec<&Host> = others.skip(1).collect();
@@ -90,32 +95,36 @@ fn heals(cluster: &Cluster, api: &Api, heal: impl FnOnce() -> Result<()>) -> Res
     let begin = Instant::now();
     heal()?;
     let (mut took, mut missing) = (Duration::ZERO, String::new());
-    eventually("all is whole again", DEADLINE, || {
-        // What is found was so when the look began, which takes a while itself.
+    eventually("the network has converged again", DEADLINE, || {
+        // The check itself takes a while, so record the time at which it started.
         took = begin.elapsed();
-        let is_whole = whole(cluster, api);
-        if let Err(error) = &is_whole {
+        let converged = ensure_converged(cluster, api);
+        if let Err(error) = &converged {
             missing = format!("{error:#}");
         }
-        is_whole
+        converged
     })?;
-    expect_within(&format!("healing (last missing: {missing})"), took, HEALED);
+    expect_within(
+        &format!("healing (last missing: {missing})"),
+        took,
+        HEAL_LIMIT,
+    );
     Ok(())
 }
 
-/// A task that shall run, as the managers know it.
+/// A task that should be running, according to the managers.
 struct Member {
     host: String,
     service: &'static str,
-    /// On the network that it asked for.
+    /// The task's address on the service's own network.
     address: IpAddr,
-    /// On that of published ports.
+    /// The task's address on the ingress network.
     published: Option<IpAddr>,
 }
 
-/// What runs is what the managers say; all hosts lead packets to the same places; each container reaches each other one by
-/// name, and users reach the service on each host.
-fn whole(cluster: &Cluster, api: &Api) -> Result<()> {
+/// Checks that the containers match the managers' tasks, that all hosts forward alike, that containers reach one
+/// another by name, and that the published port responds on each host.
+fn ensure_converged(cluster: &Cluster, api: &Api) -> Result<()> {
     let members = members(cluster, api)?;
     let mut containers = BTreeMap::new();
     for host in cluster.hosts() {
@@ -123,12 +132,16 @@ fn whole(cluster: &Cluster, api: &Api) -> Result<()> {
             containers.insert(inside.task.clone(), (host.name(), inside));
         }
     }
-    let there = containers.iter().map(|(task, (host, _))| (&**task, *host));
+    let actual_tasks = containers.iter().map(|(task, (host, _))| (&**task, *host));
     let wanted = members
         .iter()
         .map(|(task, member)| (&**task, &*member.host));
-    let (there, wanted): (BTreeSet<_>, BTreeSet<_>) = (there.collect(), wanted.collect());
-    ensure!(there == wanted, "{there:?} run instead of {wanted:?}");
+    let (actual_tasks, wanted): (BTreeSet<_>, BTreeSet<_>) =
+        (actual_tasks.collect(), wanted.collect());
+    ensure!(
+        actual_tasks == wanted,
+        "{actual_tasks:?} run instead of {wanted:?}"
+    );
     // Each host assigns its own addresses for outbound traffic.
     let mut own = BTreeMap::new();
     for (task, (host, inside)) in &containers {
@@ -146,7 +159,10 @@ fn whole(cluster: &Cluster, api: &Api) -> Result<()> {
         .flat_map(|m| [Some(m.address), m.published]);
     let shared: Vec<IpAddr> = shared.flatten().collect();
     let unique: BTreeSet<&IpAddr> = shared.iter().collect();
-    ensure!(unique.len() == shared.len(), "twice: {shared:?}");
+    ensure!(
+        unique.len() == shared.len(),
+        "duplicate addresses: {shared:?}"
+    );
 
     same_forwarding(cluster)?;
     let first = cluster.leader_now()?;
@@ -155,14 +171,17 @@ fn whole(cluster: &Cluster, api: &Api) -> Result<()> {
         let theirs = host_rules(host)?;
         same_rules(first.name(), &rules, host.name(), &theirs.rules)?;
         let published = members.iter().filter(|(_, m)| m.published.is_some());
-        let leads_to = published.filter_map(|(task, member)| match own[task.as_str()] {
+        let backends = published.filter_map(|(task, member)| match own[task.as_str()] {
             (here, local) if here == host.name() => local,
             _ => member.published,
         });
-        let leads_to: BTreeSet<String> = leads_to.map(|a| a.to_string()).collect();
+        let backends: BTreeSet<String> = backends.map(|a| a.to_string()).collect();
         let name = host.name();
-        let is = theirs.members;
-        ensure!(is == leads_to, "{name} leads to {is:?}, not {leads_to:?}");
+        let actual = theirs.members;
+        ensure!(
+            actual == backends,
+            "{name} forwards to {actual:?}, not {backends:?}"
+        );
         let port = SocketAddr::new(host.address().into(), PUBLISHED);
         let page = host.in_network(|| ask(port));
         page.with_context(|| format!("port {PUBLISHED} of {name}"))?;
@@ -231,8 +250,8 @@ fn same_forwarding(cluster: &Cluster) -> Result<()> {
                 "{name} has {known:?} for {key:?}, others {forwarded:?}"
             );
         }
-        let strange = forwarding_table.keys().find(|key| !all.contains_key(key));
-        ensure!(strange.is_none(), "{name} alone has {strange:?}");
+        let unexpected = forwarding_table.keys().find(|key| !all.contains_key(key));
+        ensure!(unexpected.is_none(), "{name} alone has {unexpected:?}");
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use test_support::DEADLINE;
 
 /// The registry of these tests runs on `m1`.
 const REGISTRY: &str = "10.211.0.11:5000";
-/// Long enough that tries without a pause stand out.
+/// Long enough to tell a delayed retry from an immediate one.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 #[test]
@@ -36,14 +36,14 @@ fn images_come_from_a_registry() -> Result<()> {
         ("by tag, pulled by each host", by_tag),
         ("by digest, pulled by each host", by_digest),
         ("Docker's command line pins the digest", pinned_by_docker),
-        ("an image that is not there", an_absent_image),
+        ("a missing image", an_absent_image),
         ("pull, save, load, and half a tar", pull_save_load),
     ];
     let api = cluster.host("m1").api();
     for (what, step) in steps {
         story.step(what, || step(&cluster, &api))?;
     }
-    story.step("without the registry, a tag that is here is used", || {
+    story.step("without the registry, the local tag is used", || {
         registry.stop()?;
         the_registry_is_gone(&cluster, &api)
     })?;
@@ -59,13 +59,17 @@ fn start_registry(host: &Host) -> Result<Background> {
         "storage": {"filesystem": {"rootdirectory": storage}},
         "http": {"addr": REGISTRY},
     });
-    // JSON is YAML, which it reads.
+    // The registry reads YAML, which is a superset of JSON.
     fs::write(&config, text.to_string())?;
     let command = ["docker-registry", "serve", &config.display().to_string()];
     let registry = host.run("registry", &command)?;
     let address = REGISTRY.parse()?;
     eventually("the registry listens", DEADLINE, || {
-        ensure!(registry.runs(), "it ended:\n{}", registry.output());
+        ensure!(
+            registry.runs(),
+            "the registry exited:\n{}",
+            registry.output()
+        );
         let connect = || Ok(std::net::TcpStream::connect_timeout(&address, DEADLINE)?);
         host.in_network(connect).map(drop)
     })?;
@@ -86,7 +90,7 @@ fn rootfs_marked(marker: &str) -> Result<Vec<u8>> {
     Ok(tar.into_inner()?)
 }
 
-/// Makes an image, saves it from a daemon, puts it into the registry and forgets it. Returns its digest there.
+/// Creates an image, pushes it to the registry and removes it from the daemon. Returns its digest in the registry.
 fn publish(cluster: &Cluster, name: &str, marker: &str) -> Result<String> {
     let host = cluster.host("m1");
     host.api().upload(
@@ -95,14 +99,14 @@ fn publish(cluster: &Cluster, name: &str, marker: &str) -> Result<String> {
     )?;
     let archive = host.dir().join("seed.tar");
     let digest = host.dir().join("seed.digest");
-    host.docker(&["image", "save", "-o", &shown(&archive), "seed:1"])?;
+    host.docker(&["image", "save", "-o", &path_string(&archive), "seed:1"])?;
     let output = host.exec(&[
         "skopeo",
         "--insecure-policy",
         "copy",
         "--dest-tls-verify=false",
         "--digestfile",
-        &shown(&digest),
+        &path_string(&digest),
         &format!("docker-archive:{}", archive.display()),
         &format!("docker://{REGISTRY}/{name}"),
     ])?;
@@ -115,11 +119,11 @@ fn publish(cluster: &Cluster, name: &str, marker: &str) -> Result<String> {
     Ok(fs::read_to_string(digest)?.trim().to_owned())
 }
 
-fn shown(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
-fn says_its_marker(name: &str, image: &str) -> Service {
+fn marker_service(name: &str, image: &str) -> Service {
     Service::named(name)
         .replicas(3)
         .runs("echo $(cat /etc/marker); trap 'exit 0' TERM; sleep 1000000 & wait")
@@ -127,14 +131,14 @@ fn says_its_marker(name: &str, image: &str) -> Service {
         .updates("stop-first", 0)
 }
 
-/// Each host has the image under this digest, and each task told this marker.
+/// Checks that each host has the image with this digest, and that each task printed this marker.
 fn on_every_host(cluster: &Cluster, service: &str, digest: &str, marker: &str) -> Result<()> {
     let api = cluster.host("m1").api();
     let serving = settled(&api, service, 3, DEADLINE)?;
     has_image_everywhere(cluster, digest)?;
     for task in &serving {
         let id = task["ID"].as_str().context("no ID")?;
-        eventually("a task tells its marker", DEADLINE, || {
+        eventually("a task prints its marker", DEADLINE, || {
             let path = format!("/tasks/{id}/logs?stdout=1&stderr=1");
             let log = api.send(Method::GET, &path, None)?.text();
             ensure!(log.contains(marker), "no {marker} in {log:?}");
@@ -161,12 +165,12 @@ fn by_tag(cluster: &Cluster, api: &Api) -> Result<()> {
     for host in cluster.hosts() {
         ensure!(host.api().get("/images/json")? == json!([]));
     }
-    says_its_marker("app", &format!("{REGISTRY}/app:1")).create(api)?;
+    marker_service("app", &format!("{REGISTRY}/app:1")).create(api)?;
     on_every_host(cluster, "app", &first, "marker-one")?;
     // The tag moves, and an unpinned service gets the new image.
     let second = publish(cluster, "app:1", "marker-two")?;
     ensure!(first != second);
-    // A daemon does not ask for a tag again within some seconds: it may take more than one update.
+    // A daemon does not resolve a tag again for a few seconds, so this may take more than one update.
     eventually("the tag's new image runs", DEADLINE, || {
         force_update(api, "app")?;
         ensure!(update_over(api, "app", DEADLINE)? == "completed");
@@ -178,9 +182,9 @@ fn by_tag(cluster: &Cluster, api: &Api) -> Result<()> {
 fn by_digest(cluster: &Cluster, api: &Api) -> Result<()> {
     let digest = publish(cluster, "other:1", "marker-other")?;
     let image = format!("{REGISTRY}/other@{digest}");
-    says_its_marker("other", &image).create(api)?;
+    marker_service("other", &image).create(api)?;
     on_every_host(cluster, "other", &digest, "marker-other")?;
-    // One that the registry does not have is not replaced by another of that name.
+    // A digest that the registry lacks does not fall back to another image of the same name.
     let absent = format!("{REGISTRY}/other@sha256:{}", "0".repeat(64));
     update(api, "other", |spec| {
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(absent);
@@ -198,15 +202,21 @@ fn by_digest(cluster: &Cluster, api: &Api) -> Result<()> {
 fn pinned_by_docker(cluster: &Cluster, api: &Api) -> Result<()> {
     let image = format!("{REGISTRY}/pinned:1");
     let digest = publish(cluster, "pinned:1", "marker-pinned")?;
-    let told = api.get(&format!("/distribution/{image}/json"))?;
-    ensure!(told["Descriptor"]["digest"] == digest, "{told}");
+    let distribution = api.get(&format!("/distribution/{image}/json"))?;
     ensure!(
-        told["Descriptor"]["size"]
+        distribution["Descriptor"]["digest"] == digest,
+        "{distribution}"
+    );
+    ensure!(
+        distribution["Descriptor"]["size"]
             .as_u64()
             .is_some_and(|size| size > 0),
-        "{told}"
+        "{distribution}"
     );
-    ensure!(told["Platforms"][0]["os"] == "linux", "{told}");
+    ensure!(
+        distribution["Platforms"][0]["os"] == "linux",
+        "{distribution}"
+    );
     let host = cluster.host("m1");
     host.docker(&[
         "service",
@@ -246,7 +256,7 @@ fn an_absent_image(cluster: &Cluster, api: &Api) -> Result<()> {
         .with("/TaskTemplate/ContainerSpec/Image", json!(image))
         .with("/TaskTemplate/RestartPolicy/Delay", json!(delay))
         .create(api)?;
-    let tried = eventually("it was tried four times", DEADLINE, || {
+    let tried = eventually("four tasks were rejected", DEADLINE, || {
         let mut tasks = tasks(api, "absent")?;
         tasks.retain(|task| task["Status"]["State"] == "rejected");
         ensure!(tasks.len() >= 4, "{}", summary(api, "absent")?);
@@ -254,8 +264,8 @@ fn an_absent_image(cluster: &Cluster, api: &Api) -> Result<()> {
     })?;
     let mut at: Vec<f64> = tried.iter().map(rejected_at).collect::<Result<_>>()?;
     at.sort_by(f64::total_cmp);
-    // The second one is prepared while its delay runs; from then on each waits for the delay of the one before. What
-    // a slow registry adds to the second is missing from the pause after it, hence the sum, and less than two delays.
+    // The second task is prepared during its delay; each later one waits for the delay of the one before. A slow
+    // registry delays the second and shortens the next gap, so check the sum of two gaps against less than two delays.
     ensure!(
         at[3] - at[1] >= RESTART_DELAY.as_secs_f64() * 1.5,
         "tried again too soon, at {at:?}:\n{}",
@@ -271,13 +281,13 @@ fn an_absent_image(cluster: &Cluster, api: &Api) -> Result<()> {
             "{listed}"
         );
     }
-    // As soon as somebody pushes it, it runs.
+    // The service runs as soon as the image is pushed.
     publish(cluster, "absent:1", "marker-late")?;
     settled(api, "absent", 1, DEADLINE)?;
     api.delete("/services/absent").map(drop)
 }
 
-/// Seconds since midnight: midnight itself makes a pause of hours of it, which the test allows.
+/// Seconds since midnight. A run across midnight yields a gap of hours, which the test tolerates.
 fn rejected_at(task: &Value) -> Result<f64> {
     let text = task["Status"]["Timestamp"].as_str().context("no time")?;
     let clock = text.split(['T', 'Z']).nth(1).context("no time of day")?;
@@ -289,26 +299,26 @@ fn rejected_at(task: &Value) -> Result<f64> {
 fn pull_save_load(cluster: &Cluster, _: &Api) -> Result<()> {
     let (image, host) = (format!("{REGISTRY}/spare:1"), cluster.host("w1"));
     let digest = publish(cluster, "spare:1", "marker-spare")?;
-    let said = host.docker(&["pull", &image])?;
+    let printed = host.docker(&["pull", &image])?;
     ensure!(
-        said.contains(&format!("Digest: {digest}"))
-            && said.contains(&format!("Status: Downloaded newer image for {image}")),
-        "{said}"
+        printed.contains(&format!("Digest: {digest}"))
+            && printed.contains(&format!("Status: Downloaded newer image for {image}")),
+        "{printed}"
     );
-    let said = host.docker(&["pull", &image])?;
+    let printed = host.docker(&["pull", &image])?;
     ensure!(
-        said.contains(&format!("Status: Image is up to date for {image}")),
-        "{said}"
+        printed.contains(&format!("Status: Image is up to date for {image}")),
+        "{printed}"
     );
     let absent = host.try_docker(&["pull", &format!("{REGISTRY}/spare:2")])?;
-    let said = String::from_utf8_lossy(&absent.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&absent.stderr).into_owned();
     ensure!(
-        !absent.status.success() && said.contains("spare:2"),
-        "{said}"
+        !absent.status.success() && printed.contains("spare:2"),
+        "{printed}"
     );
 
     let id = |image: &str| host.docker(&["image", "inspect", "--format", "{{.Id}}", image]);
-    // Clients that look at the status only are told, too.
+    // The HTTP status also reports the error, for clients that ignore the body.
     let path = format!("/images/create?fromImage={REGISTRY}/spare&tag=2");
     let reply = host.api().send(Method::POST, &path, None)?;
     ensure!(reply.status == 404, "{}: {}", reply.status, reply.text());
@@ -317,18 +327,24 @@ fn pull_save_load(cluster: &Cluster, _: &Api) -> Result<()> {
     host.docker(&["image", "rm", &format!("{REGISTRY}/spare:3")])?;
 
     let (before, archive) = (id(&image)?, host.dir().join("spare.tar"));
-    host.docker(&["image", "save", "-o", &shown(&archive), &image])?;
+    host.docker(&["image", "save", "-o", &path_string(&archive), &image])?;
     host.docker(&["image", "rm", &image])?;
-    ensure!(id(&image).is_err(), "it is still there");
+    ensure!(id(&image).is_err(), "the image still exists");
     let listed = host.api().get("/images/json")?;
     half_a_tar(host, &archive)?;
     ensure!(
         host.api().get("/images/json")? == listed,
         "half a tar changed something"
     );
-    let said = host.docker(&["image", "load", "-i", &shown(&archive)])?;
-    ensure!(said.contains(&format!("Loaded image: {image}")), "{said}");
-    ensure!(id(&image)? == before, "the image changed on its way");
+    let printed = host.docker(&["image", "load", "-i", &path_string(&archive)])?;
+    ensure!(
+        printed.contains(&format!("Loaded image: {image}")),
+        "{printed}"
+    );
+    ensure!(
+        id(&image)? == before,
+        "the image changed between save and load"
+    );
     Ok(())
 }
 
@@ -337,13 +353,13 @@ fn half_a_tar(host: &Host, archive: &Path) -> Result<()> {
     let whole = fs::read(archive)?;
     fs::write(&half, &whole[..whole.len() / 2])?;
     for refused in [
-        host.try_docker(&["image", "load", "-i", &shown(&half)])?,
-        host.try_cli(&["image", "load", "-i", &shown(&half)])?,
+        host.try_docker(&["image", "load", "-i", &path_string(&half)])?,
+        host.try_cli(&["image", "load", "-i", &path_string(&half)])?,
     ] {
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+        let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
         ensure!(
-            !refused.status.success() && !said.is_empty(),
-            "half a tar was loaded: {said}"
+            !refused.status.success() && !printed.is_empty(),
+            "half a tar was loaded: {printed}"
         );
     }
     Ok(())
@@ -359,14 +375,17 @@ fn the_registry_is_gone(cluster: &Cluster, api: &Api) -> Result<()> {
     let digest = api.get(&format!("/images/{REGISTRY}/app:1/json"))?["RepoDigests"][0].clone();
     let digest = digest.as_str().and_then(|text| text.split('@').nth(1));
     on_every_host(cluster, "app", digest.context("no digest")?, "marker-two")?;
-    // What is neither here nor there is still refused with a reason.
+    // An image that is not on the host either is still rejected with a reason.
     let image = format!("{REGISTRY}/nowhere:1");
     Service::named("nowhere")
         .with("/TaskTemplate/ContainerSpec/Image", json!(image))
         .create(api)?;
     eventually("the task is rejected", DEADLINE, || {
-        let said = summary(api, "nowhere")?;
-        ensure!(said.contains("rejected") && said.contains(&image), "{said}");
+        let printed = summary(api, "nowhere")?;
+        ensure!(
+            printed.contains("rejected") && printed.contains(&image),
+            "{printed}"
+        );
         Ok(())
     })
 }

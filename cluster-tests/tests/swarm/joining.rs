@@ -12,15 +12,15 @@ use cluster_tests::hosts::{Api, Cluster, Host, IMAGE, Story, eventually};
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
-/// A service that asks for it is moved only when no node has come or gone for this long.
-const QUIET: Duration = Duration::from_secs(30);
-/// And then one task after the other, with a pause that no busy machine makes shorter.
+/// An auto-rebalanced service moves only when no node has joined or left for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(30);
+/// The minimum pause between two moves. A busy machine can only make it longer.
 const BETWEEN_MOVES: Duration = Duration::from_secs(10);
-/// From the daemon that joined to our knowing it.
+/// Allows for the delay between a join and the test noticing it.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
 #[test]
-fn hosts_join_and_get_their_share() -> Result<()> {
+fn hosts_join_with_labels_and_receive_tasks() -> Result<()> {
     let story = Story::begin("joining");
     let cluster = story.step("four hosts, one allows privileges", || {
         Cluster::builder()
@@ -35,12 +35,16 @@ fn hosts_join_and_get_their_share() -> Result<()> {
     let address = host.address().to_string();
     let init = ["--listen-addr", &listen, "--advertise-addr", &address];
     ensure!(state(host)? == "inactive");
-    let told = host.docker_refuses("node ls", &[])?;
-    ensure!(told.contains("This node is not a swarm manager"), "{told}");
-    let told = host.docker_words("swarm init", &init)?;
+    let printed = host.docker_refuses("node ls", &[])?;
     ensure!(
-        told.contains("is now a manager") && told.contains("docker swarm join --token SWMTKN-1-"),
-        "{told}"
+        printed.contains("This node is not a swarm manager"),
+        "{printed}"
+    );
+    let printed = host.docker_words("swarm init", &init)?;
+    ensure!(
+        printed.contains("is now a manager")
+            && printed.contains("docker swarm join --token SWMTKN-1-"),
+        "{printed}"
     );
     ensure!(state(host)? == "active");
     let listed = host.docker_words("node ls", &[])?;
@@ -48,7 +52,7 @@ fn hosts_join_and_get_their_share() -> Result<()> {
         listed.contains(" * ") && listed.contains("Leader"),
         "{listed}"
     );
-    story.step("a token's labels come with the host", || {
+    story.step("a token's labels are applied to the joining node", || {
         labelled_token(&cluster, &api)
     })?;
     story.step("a token that was removed, and another one", || {
@@ -60,7 +64,9 @@ fn hosts_join_and_get_their_share() -> Result<()> {
     story.step("privileges and devices where they are allowed", || {
         allowed(&cluster, &api)
     })?;
-    story.step("and where they are not", || not_allowed(&cluster, &api))?;
+    story.step("privileges and devices where they are not allowed", || {
+        not_allowed(&cluster, &api)
+    })?;
     story.step("tasks move to the late host, slowly", || {
         late.moves(&cluster, &api)
     })?;
@@ -87,7 +93,7 @@ fn join(host: &Host, token: &str) -> Result<std::process::Output> {
     ])
 }
 
-fn joins(host: &Host, token: &str) -> Result<()> {
+fn ensure_joins(host: &Host, token: &str) -> Result<()> {
     let output = join(host, token)?;
     ensure!(
         output.status.success(),
@@ -109,11 +115,13 @@ fn ready(api: &Api, name: &str) -> Result<Value> {
 
 fn labelled_token(cluster: &Cluster, api: &Api) -> Result<()> {
     let (host, w1) = (cluster.host("m1"), cluster.host("w1"));
-    let told = host.cli_words("swarm token create rack7 --label rack=7 --label row=b", &[])?;
+    let printed = host.cli_words("swarm token create rack7 --label rack=7 --label row=b", &[])?;
     let token = host.cli_words("swarm token ls --format {{.Token}}", &[])?;
     ensure!(
-        token.starts_with("SWMTKN-1-") && told.contains("swarm join") && told.contains(&token),
-        "{told}"
+        token.starts_with("SWMTKN-1-")
+            && printed.contains("swarm join")
+            && printed.contains(&token),
+        "{printed}"
     );
     let listed = host.cli_words("swarm token ls", &[])?;
     ensure!(
@@ -122,7 +130,7 @@ fn labelled_token(cluster: &Cluster, api: &Api) -> Result<()> {
     );
     let twice = host.cli_refuses("swarm token create rack7 --label rack=9", &[])?;
     ensure!(twice.contains("rack7"), "{twice}");
-    joins(w1, &token)?;
+    ensure_joins(w1, &token)?;
     let node = ready(api, "w1")?;
     ensure!(
         node["Spec"]["Labels"] == json!({"rack": "7", "row": "b"})
@@ -130,7 +138,7 @@ fn labelled_token(cluster: &Cluster, api: &Api) -> Result<()> {
         "{}",
         node["Spec"]
     );
-    // They are labels as any other: services go by them.
+    // Constraints match these labels like any other.
     let create =
         "service create -q --name racked --no-resolve-image --constraint node.labels.rack==7";
     host.docker_words(create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
@@ -144,17 +152,17 @@ fn removed_token(cluster: &Cluster, api: &Api) -> Result<()> {
     let old = host.cli_words("swarm token ls --format {{.Token}}", &[])?;
     host.cli_words("swarm token rm rack7", &[])?;
     let output = join(w2, &old)?;
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(
         !output.status.success()
-            && told.contains("A valid join token is necessary to join this cluster"),
-        "{told}"
+            && printed.contains("A valid join token is necessary to join this cluster"),
+        "{printed}"
     );
     ensure!(
         ready(api, "w1")?["Spec"]["Labels"]["rack"] == "7",
-        "who joined with it stays as he is"
+        "removing the token changed the labels of a node that joined with it"
     );
-    // The same name again is another secret.
+    // A new token with the same name has a different secret.
     let fresh = host.cli_words("swarm token create -q rack7 --label rack=8", &[])?;
     ensure!(fresh != old, "the removed token is valid again");
     // A token spliced from two valid ones is invalid.
@@ -162,11 +170,14 @@ fn removed_token(cluster: &Cluster, api: &Api) -> Result<()> {
     let (own_ca, _) = fresh.rsplit_once('-').context("no token")?;
     let mixed = format!("{own_ca}-{}", "0".repeat(25));
     ensure!(!join(w2, &mixed)?.status.success());
-    joins(w2, &fresh)?;
+    ensure_joins(w2, &fresh)?;
     ensure!(ready(api, "w2")?["Spec"]["Labels"] == json!({"rack": "8"}));
     // A worker cannot set its own labels.
-    let told = w2.docker_refuses("node update --label-add rack=7 w2", &[])?;
-    ensure!(told.contains("This node is not a swarm manager"), "{told}");
+    let printed = w2.docker_refuses("node update --label-add rack=7 w2", &[])?;
+    ensure!(
+        printed.contains("This node is not a swarm manager"),
+        "{printed}"
+    );
     // A node that leaves and rejoins with a plain token has no labels.
     w2.docker_words("swarm leave", &[])?;
     let id = api.get("/nodes/w2")?["ID"]
@@ -179,7 +190,7 @@ fn removed_token(cluster: &Cluster, api: &Api) -> Result<()> {
         Ok(())
     })?;
     host.docker_words("node rm", &[&id])?;
-    joins(w2, &plain)?;
+    ensure_joins(w2, &plain)?;
     let spec = ready(api, "w2")?["Spec"].clone();
     ensure!(
         spec["Labels"].as_object().is_none_or(|l| l.is_empty()),
@@ -188,17 +199,17 @@ fn removed_token(cluster: &Cluster, api: &Api) -> Result<()> {
     Ok(())
 }
 
-/// What is seen of a service's tasks on the host that joined last.
-struct Late {
+/// Tracks the tasks that move to the host that joined last.
+struct LateJoiner {
     joined: Instant,
     watch: Watch,
     stop: Arc<AtomicBool>,
-    /// When it had its first task, its second one, and so on.
+    /// The times at which the host got its first task, its second one, and so on.
     arrivals: JoinHandle<Vec<Instant>>,
     stay: std::collections::BTreeSet<String>,
 }
 
-fn late_host(cluster: &Cluster, api: &Api) -> Result<Late> {
+fn late_host(cluster: &Cluster, api: &Api) -> Result<LateJoiner> {
     let host = cluster.host("m1");
     let create = "service create -d --no-resolve-image --replicas 9 --update-order start-first --update-monitor 200ms";
     for (name, auto) in [
@@ -212,14 +223,14 @@ fn late_host(cluster: &Cluster, api: &Api) -> Result<Late> {
     let stay = ids(&settled(api, "stays", 9, DEADLINE)?);
     let watch = Watch::start(api.clone(), "moves");
     let token = host.docker_words("swarm join-token -q worker", &[])?;
-    joins(cluster.host("w3"), &token)?;
+    ensure_joins(cluster.host("w3"), &token)?;
     let id = ready(api, "w3")?["ID"].clone();
     let stop = Arc::new(AtomicBool::new(false));
     let (stopped, api) = (stop.clone(), api.clone());
     let arrivals = std::thread::spawn(move || {
         let mut arrivals = Vec::new();
         loop {
-            // Read before the look, so that the last look sees what made the others stop.
+            // Read the flag before polling, so that the last poll sees the final state.
             let is_last = stopped.load(Ordering::Relaxed);
             let there = serving(&api, "moves").unwrap_or_default();
             let there = there.iter().filter(|task| task["NodeID"] == id).count();
@@ -232,7 +243,7 @@ fn late_host(cluster: &Cluster, api: &Api) -> Result<Late> {
             std::thread::sleep(Duration::from_millis(100));
         }
     });
-    Ok(Late {
+    Ok(LateJoiner {
         joined: Instant::now(),
         watch,
         stop,
@@ -241,7 +252,7 @@ fn late_host(cluster: &Cluster, api: &Api) -> Result<Late> {
     })
 }
 
-impl Late {
+impl LateJoiner {
     /// Nine tasks on three hosts become nine on four: two moves, one after the other, and never fewer than nine.
     fn moves(self, cluster: &Cluster, api: &Api) -> Result<()> {
         let id = cluster.nodes()?["w3"]["ID"].clone();
@@ -253,7 +264,10 @@ impl Late {
         })?;
         settled(api, "moves", 9, DEADLINE)?;
         self.stop.store(true, Ordering::Relaxed);
-        let arrivals = self.arrivals.join().map_err(|_| anyhow!("it panicked"))?;
+        let arrivals = self
+            .arrivals
+            .join()
+            .map_err(|_| anyhow!("the thread panicked"))?;
         let seen = self.watch.stop()?;
         ensure!(seen.least == 9 && seen.going_on <= 10, "{seen:?}");
         ensure!(arrivals.len() == 2, "{arrivals:?}");
@@ -265,35 +279,44 @@ impl Late {
             pause.as_secs_f64()
         );
         ensure!(
-            first + TOLERANCE >= QUIET && pause + TOLERANCE >= BETWEEN_MOVES,
+            first + TOLERANCE >= QUIET_PERIOD && pause + TOLERANCE >= BETWEEN_MOVES,
             "too fast: {first:?} {pause:?}"
         );
         ensure!(
             self.stay == ids(&serving(api, "stays")?),
-            "nobody asked for that: {}",
+            "a service without auto-rebalance moved: {}",
             summary(api, "stays")?
         );
         let more = cluster
             .host("m1")
             .cli_words("service rebalance --dry-run moves", &[])?;
-        ensure!(!more.contains("w3"), "it is not even: {more}");
+        ensure!(
+            !more.contains("w3"),
+            "the service is still unbalanced: {more}"
+        );
         Ok(())
     }
 }
 
-/// What a container says that a service of these options runs on `node`.
-fn said(cluster: &Cluster, node: &str, options: &str, command: &str, word: &str) -> Result<()> {
+/// Runs `command` on `node` in a service with these options, and waits until it prints `word`.
+fn wait_for_task_output(
+    cluster: &Cluster,
+    node: &str,
+    options: &str,
+    command: &str,
+    word: &str,
+) -> Result<()> {
     let host = cluster.host("m1");
     let create = format!(
         "service create -d --name can --no-resolve-image --constraint node.hostname=={node} {options}"
     );
     let command = format!("{command}; {RUN_UNTIL_STOPPED}");
     host.cli_words(&create, &[IMAGE, "sh", "-c", &command])?;
-    eventually(&format!("it says {word}"), DEADLINE, || {
-        let said = host.docker_words("service logs --raw can", &[])?;
+    eventually(&format!("the task prints {word}"), DEADLINE, || {
+        let logs = host.docker_words("service logs --raw can", &[])?;
         ensure!(
-            said.contains(word),
-            "{said}\n{}",
+            logs.contains(word),
+            "{logs}\n{}",
             summary(&host.api(), "can")?
         );
         Ok(())
@@ -304,9 +327,9 @@ fn said(cluster: &Cluster, node: &str, options: &str, command: &str, word: &str)
 fn allowed(cluster: &Cluster, api: &Api) -> Result<()> {
     // Neither is possible in a container that has only Docker's usual rights.
     let mount = "mount -t tmpfs none /tmp && echo mounted";
-    said(cluster, "w1", "--privileged", mount, "mounted")?;
+    wait_for_task_output(cluster, "w1", "--privileged", mount, "mounted")?;
     let open = "ls -l /dev/tunnel && exec 3<>/dev/tunnel && echo opened";
-    said(
+    wait_for_task_output(
         cluster,
         "w1",
         "--device /dev/net/tun:/dev/tunnel:rw",
@@ -315,8 +338,8 @@ fn allowed(cluster: &Cluster, api: &Api) -> Result<()> {
     )?;
     // FUSE's device: Docker's default list does not have it.
     let without = "exec 2>&1; mknod /tmp/fuse c 10 229; (exec 3<>/tmp/fuse) || echo closed";
-    said(cluster, "w1", "--cap-add MKNOD", without, "closed")?;
-    // The API says of the container what it is.
+    wait_for_task_output(cluster, "w1", "--cap-add MKNOD", without, "closed")?;
+    // Inspecting the container shows that it is privileged.
     let host = cluster.host("m1");
     let create = "service create -q --name all --privileged --no-resolve-image --constraint node.labels.rack==7";
     host.cli_words(create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
@@ -325,10 +348,10 @@ fn allowed(cluster: &Cluster, api: &Api) -> Result<()> {
         .as_str()
         .context("no container")?;
     let format = ["--format", "{{.HostConfig.Privileged}}", container];
-    let told = cluster
+    let printed = cluster
         .host("w1")
         .docker_words("container inspect", &format)?;
-    ensure!(told == "true", "{told}");
+    ensure!(printed == "true", "{printed}");
     let pretty = host.cli_words("service inspect --pretty all", &[])?;
     ensure!(pretty.to_lowercase().contains("privileged"), "{pretty}");
     host.docker_words("service rm all", &[]).map(drop)
@@ -342,7 +365,7 @@ fn not_allowed(cluster: &Cluster, api: &Api) -> Result<()> {
         );
         host.cli_words(&create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
         let why = "no suitable node (scheduling constraints not satisfied on 3 nodes; devices and privileges not allowed on 1 node)";
-        eventually("the task waits and says why", DEADLINE, || {
+        eventually("the task waits and reports why", DEADLINE, || {
             let listed = host.docker_words("service ps --no-trunc cannot", &[])?;
             ensure!(
                 listed.contains("Pending") && listed.contains(why),
@@ -350,7 +373,7 @@ fn not_allowed(cluster: &Cluster, api: &Api) -> Result<()> {
             );
             Ok(())
         })?;
-        // Where nothing binds it, it goes to a host that allows it.
+        // Without the constraint, the tasks go to a host that allows them.
         let free = "service update -d --no-resolve-image --constraint-rm node.hostname==w2 --replicas 2 cannot";
         host.docker_words(free, &[])?;
         let w1 = api.get("/nodes/w1")?["ID"].clone();

@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use test_support::DEADLINE;
 
 const LINES: usize = 20;
-/// Writes its lines, one more to the standard error, and stays.
-const TALK: &str = "i=0; while [ $i -lt 20 ]; do echo line $i; i=$((i+1)); done; echo mistake >&2; \
+/// Prints `LINES` lines to stdout and one to stderr, then keeps running.
+const PRINT_LINES: &str = "i=0; while [ $i -lt 20 ]; do echo line $i; i=$((i+1)); done; echo mistake >&2; \
                     trap 'exit 0' TERM; sleep 1000000 & wait";
 
 type Step = fn(&Cluster, &Api) -> Result<()>;
 
 #[test]
-fn users_see_what_their_tasks_do() -> Result<()> {
+fn logs_events_and_task_errors_are_reported() -> Result<()> {
     let story = Story::begin("logs and limits");
     let cluster = story.step("1 manager, 2 workers", || {
         Cluster::builder().workers(2).start()
@@ -28,10 +28,16 @@ fn users_see_what_their_tasks_do() -> Result<()> {
         ("events of services, nodes and containers", events),
         ("logs of all hosts, each line with its task", logs),
         ("logs that are followed", followed_logs),
-        ("logs of what is not healthy yet", logs_of_the_unhealthy),
+        (
+            "logs of a task that is not healthy yet",
+            logs_of_the_unhealthy,
+        ),
         ("logs of several hosts and runs, by time", logs_by_time),
-        ("a task that is out of memory says so", out_of_memory),
-        ("what fits nowhere says why and waits", waiting_for_a_node),
+        ("a task that is out of memory reports it", out_of_memory),
+        (
+            "a task that fits no node waits and reports why",
+            waiting_for_a_node,
+        ),
         ("a ulimit beyond the host's", a_ulimit_too_high),
         ("a bind mount without a source", a_bind_without_source),
         ("exit codes and attempts", exit_codes),
@@ -45,21 +51,21 @@ fn users_see_what_their_tasks_do() -> Result<()> {
 
 fn events(cluster: &Cluster, api: &Api) -> Result<()> {
     let host = cluster.host("m1");
-    // From the beginning: what happens before the stream is open is not missed.
+    // Start at time 0, so that events from before the stream opens are not missed.
     let command = ["docker", "events", "--since", "0", "--format", "{{json .}}"];
     let watch = host.follow("events", &command)?;
     let seen = |kind: &str, action: &str, attribute: (&str, &str)| {
         let what = format!("event {kind} {action} with {attribute:?}");
         eventually(&what, DEADLINE, || {
-            let said = watch.output();
-            let found = said.lines().any(|line| {
+            let printed = watch.output();
+            let found = printed.lines().any(|line| {
                 serde_json::from_str::<Value>(line).is_ok_and(|event| {
                     event["Type"] == kind
                         && event["Action"] == action
                         && event["Actor"]["Attributes"][attribute.0] == attribute.1
                 })
             });
-            ensure!(found, "{said}");
+            ensure!(found, "{printed}");
             Ok(())
         })
     };
@@ -85,9 +91,9 @@ fn events(cluster: &Cluster, api: &Api) -> Result<()> {
     api.delete("/services/seen")?;
     seen("service", "remove", ("name", "seen"))?;
     seen("container", "die", ("exitCode", "0"))?;
-    // What has been is told once more, and a stream with an end ends.
+    // Past events are replayed, and a stream with `--until` ends.
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
-    // The last second is not over.
+    // Round up to include the current second.
     let until = (now.as_secs() + 1).to_string();
     let filter = "type=node";
     let past = host.docker(&[
@@ -117,8 +123,9 @@ fn prefixes(cluster: &Cluster, tasks: &[Value], service: &str) -> Result<BTreeMa
 }
 
 /// The lines of one task, without their prefix.
-fn lines_of<'a>(said: &'a str, prefix: &str) -> Vec<&'a str> {
-    said.lines()
+fn lines_of<'a>(printed: &'a str, prefix: &str) -> Vec<&'a str> {
+    printed
+        .lines()
         .filter(|line| line.starts_with(prefix))
         .filter_map(|line| line.split_once("| "))
         .map(|(_, line)| line)
@@ -129,20 +136,20 @@ fn all_lines() -> Vec<String> {
     (0..LINES).map(|number| format!("line {number}")).collect()
 }
 
-/// Every task's lines are there, in order, and nobody else's. Returns what went to the standard error.
-fn complete(cluster: &Cluster, tasks: &[Value], program: &str) -> Result<String> {
+/// Checks that every task's lines are complete and in order. Returns stderr.
+fn ensure_complete_logs(cluster: &Cluster, tasks: &[Value], program: &str) -> Result<String> {
     let (host, prefixes) = (cluster.host("m1"), prefixes(cluster, tasks, "talk")?);
     let args = ["service", "logs", "talk"];
     let output = match program {
         "docker" => host.try_docker(&args)?,
         _ => host.try_cli(&args)?,
     };
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     for prefix in prefixes.values() {
         ensure!(
-            lines_of(&said, prefix) == all_lines(),
-            "{program}: lines of {prefix} in:\n{said}{errors}"
+            lines_of(&printed, prefix) == all_lines(),
+            "{program}: lines of {prefix} in:\n{printed}{errors}"
         );
         ensure!(
             lines_of(&errors, prefix) == ["mistake"],
@@ -153,10 +160,10 @@ fn complete(cluster: &Cluster, tasks: &[Value], program: &str) -> Result<String>
 }
 
 fn logs(cluster: &Cluster, api: &Api) -> Result<()> {
-    // With networks of their own, tasks have sockets in their daemon, which are counted later.
+    // Use the host network: with their own networks, tasks hold sockets in the daemon, which a later step counts.
     Service::named("talk")
         .replicas(6)
-        .runs(TALK)
+        .runs(PRINT_LINES)
         .with("/TaskTemplate/Networks", json!([{"Target": "host"}]))
         .create(api)?;
     let tasks = settled(api, "talk", 6, DEADLINE)?;
@@ -164,7 +171,7 @@ fn logs(cluster: &Cluster, api: &Api) -> Result<()> {
     ensure!(used.len() == 3, "{}", summary(api, "talk")?);
     for program in ["docker", "starling"] {
         let errors = eventually("all lines are there", DEADLINE, || {
-            complete(cluster, &tasks, program)
+            ensure_complete_logs(cluster, &tasks, program)
         })?;
         ensure!(errors.lines().count() == 6, "{errors}");
     }
@@ -187,25 +194,25 @@ fn followed_logs(cluster: &Cluster, api: &Api) -> Result<()> {
     let starling = host.binary()?.display().to_string();
     for (name, program, replicas) in [("docker", "docker", 7), ("starling", starling.as_str(), 8)] {
         let client = host.follow(name, &[program, "service", "logs", "-f", "talk"])?;
-        let told = |tasks: &[Value]| {
+        let wait_for_lines = |tasks: &[Value]| {
             let prefixes = prefixes(cluster, tasks, "talk")?;
             eventually("the stream has every task's lines", DEADLINE, || {
-                let said = client.output();
+                let printed = client.output();
                 for prefix in prefixes.values() {
-                    let mut lines = lines_of(&said, prefix);
+                    let mut lines = lines_of(&printed, prefix);
                     lines.retain(|line| *line != "mistake");
-                    ensure!(lines == all_lines(), "{name}: {prefix} in:\n{said}");
+                    ensure!(lines == all_lines(), "{name}: {prefix} in:\n{printed}");
                 }
-                ensure!(client.runs(), "{name} ended by itself:\n{said}");
+                ensure!(client.runs(), "{name} ended by itself:\n{printed}");
                 Ok(())
             })
         };
-        told(&serving(api, "talk")?)?;
+        wait_for_lines(&serving(api, "talk")?)?;
         // Tasks that come later are followed, too.
         update(api, "talk", |spec| {
             spec["Mode"]["Replicated"]["Replicas"] = replicas.into();
         })?;
-        told(&settled(
+        wait_for_lines(&settled(
             api,
             "talk",
             usize::try_from(replicas).unwrap_or(0),
@@ -228,7 +235,7 @@ fn followed_logs(cluster: &Cluster, api: &Api) -> Result<()> {
     settled(api, "talk", 6, DEADLINE).map(drop)
 }
 
-/// Their output says why they do not get healthy.
+/// The logs of a starting task are available, because they show why it does not become healthy.
 fn logs_of_the_unhealthy(cluster: &Cluster, api: &Api) -> Result<()> {
     let check = json!({
         "Test": ["CMD-SHELL", "false"],
@@ -240,7 +247,7 @@ fn logs_of_the_unhealthy(cluster: &Cluster, api: &Api) -> Result<()> {
         .with("/TaskTemplate/ContainerSpec/Healthcheck", check)
         .create(api)?;
     let host = cluster.host("m1");
-    let task = eventually("its container is there", DEADLINE, || {
+    let task = eventually("its container exists", DEADLINE, || {
         let task = tasks(api, "sick")?.pop().context("no task")?;
         ensure!(
             task["Status"]["ContainerStatus"]["ContainerID"].is_string(),
@@ -251,9 +258,9 @@ fn logs_of_the_unhealthy(cluster: &Cluster, api: &Api) -> Result<()> {
     ensure!(task["Status"]["State"] == "starting", "{task}");
     let id = task["ID"].as_str().context("no ID")?;
     for of in ["sick", id] {
-        eventually("it is heard", DEADLINE, || {
-            let said = host.docker(&["service", "logs", "--raw", of])?;
-            ensure!(said == "no database", "{said:?}");
+        eventually("its output is in the logs", DEADLINE, || {
+            let printed = host.docker(&["service", "logs", "--raw", of])?;
+            ensure!(printed == "no database", "{printed:?}");
             Ok::<_, anyhow::Error>(())
         })?;
     }
@@ -272,14 +279,20 @@ fn logs_by_time(cluster: &Cluster, api: &Api) -> Result<()> {
         spec["TaskTemplate"]["ForceUpdate"] = 1.into();
     })?;
     eventually("two runs of each replica wrote something", DEADLINE, || {
-        let said = host.docker(&["service", "logs", "--timestamps", "turns"])?;
-        let tasks: std::collections::BTreeSet<&str> = said
+        let printed = host.docker(&["service", "logs", "--timestamps", "turns"])?;
+        let tasks: std::collections::BTreeSet<&str> = printed
             .lines()
             .filter_map(|line| line.split(' ').nth(1))
             .collect();
-        ensure!(tasks.len() == 6 && said.lines().count() >= 90, "{said}");
-        let times: Vec<&str> = said.lines().filter_map(|l| l.split(' ').next()).collect();
-        ensure!(times.is_sorted(), "not in the order of time:\n{said}");
+        ensure!(
+            tasks.len() == 6 && printed.lines().count() >= 90,
+            "{printed}"
+        );
+        let times: Vec<&str> = printed
+            .lines()
+            .filter_map(|l| l.split(' ').next())
+            .collect();
+        ensure!(times.is_sorted(), "not in the order of time:\n{printed}");
         Ok::<_, anyhow::Error>(())
     })?;
     api.delete("/services/turns").map(drop)
@@ -302,7 +315,7 @@ fn logs_without_a_host(cluster: &Cluster, api: &Api) -> Result<()> {
     })?;
     serves(api, "talk", 6, DEADLINE)?;
     for program in ["docker", "starling"] {
-        let errors = complete(cluster, &kept, program)?;
+        let errors = ensure_complete_logs(cluster, &kept, program)?;
         ensure!(
             errors.contains("incomplete log stream") && errors.contains("is not available"),
             "{program} does not say what is missing: {errors}"
@@ -313,9 +326,9 @@ fn logs_without_a_host(cluster: &Cluster, api: &Api) -> Result<()> {
     api.delete("/services/talk").map(drop)
 }
 
-/// Waits until a task says one of these words as its error, and returns it.
-fn says(api: &Api, name: &str, words: &str) -> Result<Value> {
-    eventually(&format!("{name} says {words:?}"), DEADLINE, || {
+/// Waits until a task's error contains `words`, and returns the task.
+fn wait_for_task_error(api: &Api, name: &str, words: &str) -> Result<Value> {
+    eventually(&format!("{name} reports {words:?}"), DEADLINE, || {
         let found = tasks(api, name)?.into_iter().find(|task| {
             let error = task["Status"]["Err"].as_str();
             error.is_some_and(|text| text.contains(words))
@@ -333,7 +346,7 @@ fn out_of_memory(cluster: &Cluster, api: &Api) -> Result<()> {
             json!({"Limits": {"MemoryBytes": 16 << 20}}),
         )
         .create(api)?;
-    let task = says(api, "hungry", "task: non-zero exit (137)")?;
+    let task = wait_for_task_error(api, "hungry", "task: non-zero exit (137)")?;
     let error = task["Status"]["Err"].as_str().unwrap_or_default();
     ensure!(error.contains("out of memory"), "{error}");
     ensure!(task["Status"]["State"] == "failed", "{task}");
@@ -383,7 +396,7 @@ fn waiting_for_a_node(cluster: &Cluster, api: &Api) -> Result<()> {
             "no suitable node (scheduling constraints not satisfied on 3 nodes): needs node.labels.disk==ssd",
         ),
     ] {
-        let task = says(api, name, words)?;
+        let task = wait_for_task_error(api, name, words)?;
         ensure!(task["Status"]["State"] == "pending", "{task}");
         let args = ["service", "ps", "--no-trunc", name];
         for listed in [host.docker(&args)?, host.cli(&args)?] {
@@ -411,7 +424,7 @@ fn a_ulimit_too_high(_: &Cluster, api: &Api) -> Result<()> {
         .restarts("none")
         .with("/TaskTemplate/ContainerSpec/Ulimits", files)
         .create(api)?;
-    let task = says(api, "greedy", "hard limit")?;
+    let task = wait_for_task_error(api, "greedy", "hard limit")?;
     ensure!(
         task["Status"]["State"] == "rejected"
             && task["Status"]["Err"]
@@ -428,9 +441,9 @@ fn a_bind_without_source(_: &Cluster, api: &Api) -> Result<()> {
         .restarts("none")
         .with("/TaskTemplate/ContainerSpec/Mounts", mounts)
         .create(api)?;
-    let docker_says =
+    let docker_error =
         "invalid mount config for type \"bind\": bind source path does not exist: /no/such/source";
-    let task = says(api, "bound", docker_says)?;
+    let task = wait_for_task_error(api, "bound", docker_error)?;
     ensure!(task["Status"]["State"] == "rejected", "{task}");
     api.delete("/services/bound").map(drop)
 }
@@ -478,8 +491,8 @@ fn exit_codes(_: &Cluster, api: &Api) -> Result<()> {
             },
         )?;
     }
-    says(api, "missing", "no-such-program")?;
-    says(api, "missing", "executable file not found in $PATH")?;
+    wait_for_task_error(api, "missing", "no-such-program")?;
+    wait_for_task_error(api, "missing", "executable file not found in $PATH")?;
     for name in ["coded", "well", "ill", "missing"] {
         api.delete(&format!("/services/{name}"))?;
     }

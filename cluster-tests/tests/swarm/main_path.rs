@@ -11,11 +11,11 @@ use cluster_tests::hosts::{Api, Cluster, Story, eventually};
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
-/// Gets the leader's API.
+/// A step, which receives the leader's API.
 type Step = fn(&Cluster, &Api) -> Result<()>;
 
 #[test]
-fn services_live_and_die_as_they_were_asked_to() -> Result<()> {
+fn services_are_created_updated_and_removed() -> Result<()> {
     let story = Story::begin("the main path");
     let cluster = story.step("3 managers, 2 workers", || {
         Cluster::builder().managers(3).workers(2).start()
@@ -34,15 +34,21 @@ fn services_live_and_die_as_they_were_asked_to() -> Result<()> {
             "an update that fails is paused and says why",
             a_failing_update_pauses,
         ),
-        ("containers are what was asked for", containers_are_as_asked),
+        ("containers match the spec", containers_match_the_spec),
         ("restart policies", restart_policies),
         (
             "a killed container is replaced",
             a_killed_container_is_replaced,
         ),
-        ("what cannot run says why", what_cannot_run_says_why),
-        ("a drained node's tasks move, and come no more", draining),
-        ("what is removed is gone from every host", removal),
+        (
+            "a task that cannot run reports why",
+            unrunnable_tasks_report_why,
+        ),
+        (
+            "a drained node's tasks move, and it gets no new ones",
+            draining,
+        ),
+        ("removed services are gone from every host", removal),
     ];
     for (what, step) in steps {
         story.step(what, || step(&cluster, &api))?;
@@ -103,7 +109,7 @@ fn labels_restart_nothing(_: &Cluster, api: &Api) -> Result<()> {
         spec["Labels"] = json!({"colour": "green"})
     })?;
     update(api, "web", |_| ())?;
-    // A later service that runs shows that the leader has looked at these updates.
+    // Once a later service runs, the leader has processed these updates.
     Service::named("later").create(api)?;
     settled(api, "later", 1, DEADLINE)?;
     api.delete("/services/later")?;
@@ -162,11 +168,11 @@ fn forced_stop_first(_: &Cluster, api: &Api) -> Result<()> {
     ensure!(before.is_disjoint(&ids(&settled(api, "web", 6, DEADLINE)?)));
     ensure!(
         (4..6).contains(&seen.least),
-        "two of six are out at a time: {seen:?}"
+        "one or two of six should be down at a time: {seen:?}"
     );
     ensure!(
         seen.most <= 6,
-        "new tasks came before old ones went: {seen:?}"
+        "new tasks started before old ones stopped: {seen:?}"
     );
     Ok(())
 }
@@ -188,7 +194,7 @@ fn a_failing_update_pauses(_: &Cluster, api: &Api) -> Result<()> {
         message.as_str().is_some_and(|text| text.contains("paused")),
         "{message}"
     );
-    // A task that ran for a moment lets the next slot begin, before the first failure is known.
+    // A task that runs briefly lets the next slot start updating before the first failure is known.
     ensure!(
         running(api, "web")?.len() >= 4,
         "the failure spread:\n{}",
@@ -200,7 +206,7 @@ fn a_failing_update_pauses(_: &Cluster, api: &Api) -> Result<()> {
     settled(api, "web", 6, DEADLINE).map(|_| ())
 }
 
-fn containers_are_as_asked(_: &Cluster, api: &Api) -> Result<()> {
+fn containers_match_the_spec(_: &Cluster, api: &Api) -> Result<()> {
     let script = "ip -o link | wc -l; hostname; id -u; pwd; echo $COLOUR; cat /sys/fs/cgroup/*/memory.limit_in_bytes \
                   /sys/fs/cgroup/memory.max 2>/dev/null; df /scratch | tail -1; grep CapEff /proc/self/status; echo end";
     Service::named("look")
@@ -219,12 +225,12 @@ fn containers_are_as_asked(_: &Cluster, api: &Api) -> Result<()> {
             json!({"Limits": {"MemoryBytes": 64 << 20}}),
         )
         .create(api)?;
-    let log = eventually("the container has told all", DEADLINE, || {
+    let log = eventually("the container has printed everything", DEADLINE, || {
         let log = logs(api, "look")?;
         ensure!(log.contains("end\n"), "{log}\n{}", summary(api, "look")?);
         Ok::<_, anyhow::Error>(log)
     })?;
-    // Two links: loopback and the way outside. No capabilities, because it is not root.
+    // Two links: loopback and the external one. No capabilities, because the user is not root.
     for line in [
         "2\n",
         "looker\n",
@@ -248,7 +254,7 @@ fn containers_are_as_asked(_: &Cluster, api: &Api) -> Result<()> {
     })
 }
 
-/// Log lines of a service; the frames' headers are cut out, their order is kept.
+/// Returns the logs of a service in order, without the frame headers.
 fn logs(api: &Api, name: &str) -> Result<String> {
     let reply = api.send(
         hyper::Method::GET,
@@ -289,12 +295,12 @@ fn restart_policies(_: &Cluster, api: &Api) -> Result<()> {
             DEADLINE,
             || {
                 let tasks = tasks(api, name)?;
-                let as_told = tasks
+                let in_state = tasks
                     .iter()
                     .filter(|task| task["Status"]["State"] == state)
                     .count();
                 ensure!(
-                    tasks.len() == count && as_told == count,
+                    tasks.len() == count && in_state == count,
                     "{}",
                     summary(api, name)?
                 );
@@ -345,7 +351,7 @@ fn a_killed_container_is_replaced(cluster: &Cluster, api: &Api) -> Result<()> {
     Ok(())
 }
 
-fn what_cannot_run_says_why(_: &Cluster, api: &Api) -> Result<()> {
+fn unrunnable_tasks_report_why(_: &Cluster, api: &Api) -> Result<()> {
     let huge = json!({"Reservations": {"MemoryBytes": 1_i64 << 50}});
     Service::named("nowhere")
         .constraint("node.hostname==nobody")
@@ -366,17 +372,17 @@ fn what_cannot_run_says_why(_: &Cluster, api: &Api) -> Result<()> {
             DEADLINE,
             || {
                 let tasks = tasks(api, name)?;
-                let said = tasks.iter().any(|task| {
+                let reported = tasks.iter().any(|task| {
                     task["Status"]["Err"]
                         .as_str()
                         .is_some_and(|text| text.contains(words))
                 });
-                ensure!(said, "no word of {words:?}:\n{}", summary(api, name)?);
+                ensure!(reported, "no {words:?}:\n{}", summary(api, name)?);
                 Ok(())
             },
         )?;
     }
-    // A node that fits comes: nothing has to be done again by hand.
+    // Once the constraint matches a node, the service starts without further action.
     update(api, "nowhere", |spec| {
         spec["TaskTemplate"]["Placement"]["Constraints"] = json!(["node.hostname==w2"]);
     })?;

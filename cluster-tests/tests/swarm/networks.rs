@@ -1,4 +1,4 @@
-//! Services that find one another by name over hosts, and that users reach on any host. Needs root.
+//! Services reach one another by name across hosts, and clients reach them on any host. Needs root.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use test_support::DEADLINE;
 
 const PUBLISHED: u16 = 8080;
-/// In each order.
+/// The number of forced updates for each update order.
 const FORCED_UPDATES: usize = 3;
 
 #[test]
@@ -41,12 +41,12 @@ fn services_reach_one_another_and_users_reach_them() -> Result<()> {
             .create(&api)?;
         settled(&api, "web", 3, DEADLINE)
     })?;
-    story.step("an inspection shows who is there", || {
+    story.step("network inspect lists the members", || {
         inspect_lists_members(&cluster, &api)
     })?;
-    story.step("it is reached by name from each host", || by_name(&api))?;
+    story.step("web is reached by name from each host", || by_name(&api))?;
     for host in cluster.hosts() {
-        let what = format!("it is reached on {}, wherever it runs", host.name());
+        let what = format!("web is reached on {}, wherever it runs", host.name());
         story.step(&what, || published_on(host))?;
     }
     story.step(
@@ -57,35 +57,37 @@ fn services_reach_one_another_and_users_reach_them() -> Result<()> {
             cluster.hosts().try_for_each(published_on)
         },
     )?;
-    story.step("what others change is repaired, with an event", || {
+    story.step("an external change is repaired, with an event", || {
         repair(cluster.host("w1"))
     })?;
-    story.step("a new daemon disturbs nobody", || {
-        new_daemon(&cluster, &api)
+    story.step("a daemon restart interrupts no traffic", || {
+        daemon_restart(&cluster, &api)
     })?;
-    story.step("an encrypted network leads over hosts, too", || {
+    story.step("an encrypted network works across hosts", || {
         encrypted(&api)
     })?;
     story.step("a service without a network reaches the outside", || {
         outside(&cluster, &api)
     })?;
-    story.step("a port of each host leads to its own task", || {
-        own_ports(&cluster, &api)
+    story.step("a host-mode port reaches the local task", || {
+        host_mode_ports(&cluster, &api)
     })?;
     story.step("a slow response reaches its client", || {
         slow_answer(&cluster, &api)
     })?;
-    story.step("what is removed leaves nothing", || removal(&cluster, &api))?;
+    story.step("removal leaves nothing behind", || removal(&cluster, &api))?;
     cluster.take_down()
 }
 
 /// The manager shows all services and hosts, and its own containers as they are.
 fn inspect_lists_members(cluster: &Cluster, api: &Api) -> Result<()> {
     let task = settled(api, "web", 3, DEADLINE)?.remove(0);
-    let places = task["NetworksAttachments"]
+    let attachments = task["NetworksAttachments"]
         .as_array()
-        .context("no places")?;
-    let names = places.iter().map(|place| &place["Network"]["Spec"]["Name"]);
+        .context("no network attachments")?;
+    let names = attachments
+        .iter()
+        .map(|attachment| &attachment["Network"]["Spec"]["Name"]);
     let names: Vec<&Value> = names.collect();
     ensure!(names == ["ingress", "shop"], "{task}");
     let network = api.get("/networks/shop?verbose=true")?;
@@ -125,24 +127,24 @@ fn by_name(api: &Api) -> Result<()> {
         .with("/Mode", json!({"Global": {}}))
         .with("/TaskTemplate/Networks", json!([{"Target": "shop"}]))
         .create(api)?;
-    eventually("each client has heard each replica", DEADLINE, || {
-        let mut heard = Vec::new();
+    eventually("each client has reached each replica", DEADLINE, || {
+        let mut replies = Vec::new();
         for task in running(api, "client")? {
             let id = task["ID"].as_str().context("a task without an id")?;
             let path = format!("/tasks/{id}/logs?stdout=1&stderr=1&tail=100");
-            let said = api.send(hyper::Method::GET, &path, None)?.text();
-            let lines = said
+            let output = api.send(hyper::Method::GET, &path, None)?.text();
+            let lines = output
                 .lines()
                 .map(|line| line.trim_start_matches(|c: char| !c.is_ascii_alphanumeric()));
-            heard.push(lines.map(str::to_owned).collect::<BTreeSet<_>>());
+            replies.push(lines.map(str::to_owned).collect::<BTreeSet<_>>());
         }
-        let all = heard.len() == 3 && heard.iter().all(|names| names.len() >= 3);
-        ensure!(all, "{heard:?}");
+        let all = replies.len() == 3 && replies.iter().all(|names| names.len() >= 3);
+        ensure!(all, "{replies:?}");
         Ok(())
     })
 }
 
-/// Each request is answered, whatever is updated.
+/// Checks that every request is answered during updates and a drain.
 fn updates_under_load(cluster: &Cluster, api: &Api) -> Result<()> {
     let visitors = Visitors::start(cluster, cluster.hosts(), PUBLISHED)?;
     for order in ["start-first", "stop-first"] {
@@ -158,7 +160,7 @@ fn updates_under_load(cluster: &Cluster, api: &Api) -> Result<()> {
         println!("    {order}: {} requests answered", visits.answered);
         visits.all_answered().context(order)?;
     }
-    // A plain drain: its tasks are replaced after they have gone, while the others serve.
+    // In a plain drain, tasks stop before they are replaced, while the other replicas serve.
     let w2 = cluster.nodes()?["w2"]["ID"].clone();
     let tasks = running(api, "web")?;
     ensure!(tasks.iter().any(|task| task["NodeID"] == w2), "{tasks:#?}");
@@ -212,19 +214,19 @@ fn repair(host: &Host) -> Result<()> {
     let before = tunnels()?;
     let one = before.first().context("no tunnel")?;
     host.exec(&["ip", "link", "delete", one])?;
-    eventually("it is back", DEADLINE, || {
-        let (now, told) = (tunnels()?, events()?);
+    eventually("the VXLAN device is restored", DEADLINE, || {
+        let (now, repair_events) = (tunnels()?, events()?);
         ensure!(
-            now == before && told.contains("network repair"),
-            "{now:?} {told:?}"
+            now == before && repair_events.contains("network repair"),
+            "{now:?} {repair_events:?}"
         );
         Ok(())
     })?;
     published_on(host)
 }
 
-/// A connection over hosts lives on, new ones are answered, and questions for names wait for the next daemon.
-fn new_daemon(cluster: &Cluster, api: &Api) -> Result<()> {
+/// During a daemon restart, a connection between hosts survives, new ones work, and DNS queries wait for the daemon.
+fn daemon_restart(cluster: &Cluster, api: &Api) -> Result<()> {
     let on = |service: Service, host: &str| {
         let networks = json!([{"Target": "shop"}]);
         let service = service.with("/TaskTemplate/Networks", networks);
@@ -237,8 +239,8 @@ fn new_daemon(cluster: &Cluster, api: &Api) -> Result<()> {
     on(Service::named("counts").runs(counts), "w1").create(api)?;
     on(Service::named("asks").runs(asks), "w1").create(api)?;
     let more = |service: &str, than: usize| {
-        eventually(&format!("{service} says more"), DEADLINE, || {
-            let (id, lines) = said(api, service)?;
+        eventually(&format!("{service} prints more"), DEADLINE, || {
+            let (id, lines) = task_output(api, service)?;
             ensure!(lines.len() > than + 20, "{} lines", lines.len());
             Ok::<_, anyhow::Error>((id, lines))
         })
@@ -250,10 +252,10 @@ fn new_daemon(cluster: &Cluster, api: &Api) -> Result<()> {
     }
     cluster.wait_all_ready()?;
     for (service, (id, lines)) in ["counts", "asks"].iter().zip(before) {
-        let (now, said) = more(service, lines.len())?;
+        let (now, output) = more(service, lines.len())?;
         ensure!(now == id, "{service} was restarted");
-        let lost = said.iter().filter(|line| *line == "lost").count();
-        ensure!(lost == 0, "{lost} of {} questions were lost", said.len());
+        let lost = output.iter().filter(|line| *line == "lost").count();
+        ensure!(lost == 0, "{lost} of {} requests were lost", output.len());
     }
     for service in ["echo", "counts", "asks"] {
         api.delete(&format!("/services/{service}"))?;
@@ -261,9 +263,9 @@ fn new_daemon(cluster: &Cluster, api: &Api) -> Result<()> {
     Ok(())
 }
 
-/// The task of a service, and what it has said.
-fn said(api: &Api, service: &str) -> Result<(String, Vec<String>)> {
-    let task = running(api, service)?.pop().context("it does not run")?;
+/// Returns the ID of the service's running task, and its log lines.
+fn task_output(api: &Api, service: &str) -> Result<(String, Vec<String>)> {
+    let task = running(api, service)?.pop().context("no task runs")?;
     let id = task["ID"].as_str().context("a task without an id")?;
     let path = format!("/tasks/{id}/logs?stdout=1&stderr=1");
     let text = api.send(hyper::Method::GET, &path, None)?.text();
@@ -284,7 +286,7 @@ fn encrypted(api: &Api) -> Result<()> {
     let asks = "until printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 2 safe 80 | grep -q 200; do sleep 0.1; done; echo open; sleep 1000";
     on(Service::named("owner").runs(asks), "w1").create(api)?;
     eventually("an answer comes from another host", DEADLINE, || {
-        let (_, lines) = said(api, "owner")?;
+        let (_, lines) = task_output(api, "owner")?;
         ensure!(lines.iter().any(|line| line == "open"), "{lines:?}");
         Ok(())
     })?;
@@ -306,12 +308,13 @@ fn outside(cluster: &Cluster, api: &Api) -> Result<()> {
             .runs(&format!("echo hello | nc -w 5 {ip} {port}; sleep 1000"))
             .with("/TaskTemplate/Networks", networks)
             .create(api)?;
-        let (mut caller, from) = eventually("somebody calls", DEADLINE, || server.accept())?;
+        let (mut caller, from) =
+            eventually("the container connects", DEADLINE, || server.accept())?;
         caller.set_nonblocking(false)?;
         caller.set_read_timeout(Some(DEADLINE))?;
-        let mut said = [0; 5];
-        caller.read_exact(&mut said)?;
-        ensure!(said == *b"hello", "{said:?}");
+        let mut output = [0; 5];
+        caller.read_exact(&mut output)?;
+        ensure!(output == *b"hello", "{output:?}");
         let mut hosts = cluster.hosts();
         ensure!(hosts.any(|host| from.ip() == host.address()), "{from}");
         api.delete("/services/caller")?;
@@ -319,14 +322,14 @@ fn outside(cluster: &Cluster, api: &Api) -> Result<()> {
     Ok(())
 }
 
-fn own_ports(cluster: &Cluster, api: &Api) -> Result<()> {
+fn host_mode_ports(cluster: &Cluster, api: &Api) -> Result<()> {
     let port = json!({"TargetPort": 80, "PublishedPort": 8081, "PublishMode": "host"});
     Service::named("own")
         .runs(SERVE_PAGES)
         .with("/Mode", json!({"Global": {}}))
         .with("/EndpointSpec", json!({"Ports": [port]}))
         .create(api)?;
-    eventually("one runs on each host", DEADLINE, || {
+    eventually("a task runs on each host", DEADLINE, || {
         let count = running(api, "own")?.len();
         ensure!(count == 3, "{count} run");
         Ok(())
@@ -340,7 +343,7 @@ fn own_ports(cluster: &Cluster, api: &Api) -> Result<()> {
         pages.insert(first);
     }
     ensure!(pages.len() == 3, "{pages:?}");
-    // Two tasks on each host, and nobody says which ports.
+    // Two tasks run on each host, with automatically assigned ports.
     let port = json!({"TargetPort": 80, "PublishMode": "host"});
     Service::named("any")
         .replicas(6)
@@ -363,7 +366,7 @@ fn own_ports(cluster: &Cluster, api: &Api) -> Result<()> {
     api.delete("/services/own").map(drop)
 }
 
-/// Longer than clients of a service that says nothing may take.
+/// The response takes longer than the default drain period allows.
 fn slow_answer(cluster: &Cluster, api: &Api) -> Result<()> {
     let port = json!({"TargetPort": 80, "PublishedPort": 8082});
     Service::named("slow")
@@ -389,7 +392,10 @@ fn slow_answer(cluster: &Cluster, api: &Api) -> Result<()> {
 }
 
 fn removal(cluster: &Cluster, api: &Api) -> Result<()> {
-    let refused = api.delete("/networks/shop").err().context("it is in use")?;
+    let refused = api
+        .delete("/networks/shop")
+        .err()
+        .context("a network in use was removed")?;
     ensure!(
         refused.to_string().contains("is in use by service"),
         "{refused:#}"
@@ -400,7 +406,7 @@ fn removal(cluster: &Cluster, api: &Api) -> Result<()> {
         api.delete("/networks/shop")
     })?;
     for host in cluster.hosts() {
-        eventually("no device is left of it", DEADLINE, || {
+        eventually("the network's devices are removed", DEADLINE, || {
             let devices = host.exec(&["ls", "/sys/class/net"])?;
             let devices = String::from_utf8_lossy(&devices.stdout).into_owned();
             ensure!(

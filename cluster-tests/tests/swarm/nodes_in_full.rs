@@ -15,22 +15,28 @@ use test_support::DEADLINE;
 type Step = fn(&Cluster, &Api) -> Result<()>;
 
 #[test]
-fn nodes_do_what_dockers_do() -> Result<()> {
+fn nodes_behave_as_in_docker() -> Result<()> {
     let story = Story::begin("nodes in full");
     let cluster = story.step("3 managers, 2 workers", || {
         Cluster::builder().managers(3).workers(2).start()
     })?;
     let api = cluster.host("m1").api();
     let steps: [(&str, Step); 8] = [
-        ("a worker becomes a manager, and is taken back", promotion),
+        ("a worker is promoted and demoted", promotion),
         ("the leader is demoted", demotion_of_the_leader),
         ("demotions that cost the quorum are refused", refusals),
-        ("a drain moves start-first, so many at a time", gentle_drain),
+        (
+            "a drain moves start-first, with limited parallelism",
+            gentle_drain,
+        ),
         ("labels that change move tasks", enforcement),
-        ("a node that comes back gets what is its", late_joiner),
+        (
+            "a node that comes back gets its global tasks and jobs",
+            late_joiner,
+        ),
         ("rebalance after a node came back", rebalance),
         (
-            "events go on where they stopped, on another manager",
+            "events resume where they stopped, on another manager",
             events,
         ),
     ];
@@ -45,7 +51,7 @@ fn node(api: &Api, name: &str) -> Result<Value> {
 }
 
 /// Waits until the API of `host` answers as a manager's, or as a worker's.
-fn is_manager(cluster: &Cluster, host: &str, expected: bool) -> Result<()> {
+fn wait_for_role(cluster: &Cluster, host: &str, expected: bool) -> Result<()> {
     let api = cluster.host(host).api();
     eventually(
         &format!("{host} is a manager: {expected}"),
@@ -78,7 +84,7 @@ fn promotion(cluster: &Cluster, api: &Api) -> Result<()> {
     let before = settled(api, "stays", 1, DEADLINE)?;
     let host = cluster.host("m1");
     host.docker(&["node", "promote", "w1"])?;
-    is_manager(cluster, "w1", true)?;
+    wait_for_role(cluster, "w1", true)?;
     eventually("four managers", DEADLINE, || {
         let count = managers(api)?;
         ensure!(count == 4, "{count}");
@@ -87,7 +93,7 @@ fn promotion(cluster: &Cluster, api: &Api) -> Result<()> {
     let listed = cluster.host("w1").docker(&["node", "ls"])?;
     ensure!(listed.matches("Reachable").count() == 3, "{listed}");
     host.docker(&["node", "demote", "w1"])?;
-    is_manager(cluster, "w1", false)?;
+    wait_for_role(cluster, "w1", false)?;
     eventually("three managers", DEADLINE, || {
         let count = managers(api)?;
         ensure!(count == 3, "{count}");
@@ -99,7 +105,7 @@ fn promotion(cluster: &Cluster, api: &Api) -> Result<()> {
         "a change of role replaced a task"
     );
     host.docker(&["service", "rm", "stays"])?;
-    // Its session ended with the manager that it was.
+    // The demotion closed w1's session, so wait for it to reconnect.
     cluster.wait_all_ready()
 }
 
@@ -107,9 +113,9 @@ fn demotion_of_the_leader(cluster: &Cluster, _: &Api) -> Result<()> {
     let leader = cluster.leader()?.name().to_owned();
     let other = cluster.follower()?;
     other.docker(&["node", "demote", &leader])?;
-    is_manager(cluster, &leader, false)?;
+    wait_for_role(cluster, &leader, false)?;
     other.docker(&["node", "promote", &leader])?;
-    is_manager(cluster, &leader, true)?;
+    wait_for_role(cluster, &leader, true)?;
     cluster.wait_all_ready()
 }
 
@@ -121,23 +127,23 @@ fn refusals(cluster: &Cluster, _: &Api) -> Result<()> {
         .collect();
     others[0].crash()?;
     let api = leader.api();
-    eventually("a manager is missed", DEADLINE, || {
+    eventually("a manager is unreachable", DEADLINE, || {
         let count = managers(&api)?;
         ensure!(count == 2, "{count}");
         Ok(())
     })?;
     let refused = leader.try_docker(&["node", "demote", others[1].name()])?;
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let output = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
-        !refused.status.success() && said.contains("loss of quorum"),
-        "{said}"
+        !refused.status.success() && output.contains("loss of quorum"),
+        "{output}"
     );
     others[0].start()?;
     cluster.wait_all_ready()
 }
 
-/// Tasks that serve on a node.
-fn on(api: &Api, service: &str, node_id: &Value) -> Result<usize> {
+/// Counts the service's serving tasks on a node.
+fn count_on(api: &Api, service: &str, node_id: &Value) -> Result<usize> {
     Ok(serving(api, service)?
         .iter()
         .filter(|t| t["NodeID"] == *node_id)
@@ -149,7 +155,7 @@ fn gentle_drain(cluster: &Cluster, api: &Api) -> Result<()> {
     Service::named("d").replicas(10).create(api)?;
     settled(api, "d", 10, DEADLINE)?;
     let id = node(api, "w2")?["ID"].clone();
-    ensure!(on(api, "d", &id)? == 2, "{}", summary(api, "d")?);
+    ensure!(count_on(api, "d", &id)? == 2, "{}", summary(api, "d")?);
     let watch = Watch::start(api.clone(), "d");
     host.cli(&[
         "node",
@@ -163,8 +169,8 @@ fn gentle_drain(cluster: &Cluster, api: &Api) -> Result<()> {
     ])?;
     let seen = watch.stop()?;
     ensure!(
-        on(api, "d", &id)? == 0,
-        "the command came back before the tasks had gone"
+        count_on(api, "d", &id)? == 0,
+        "the command returned before the tasks had moved"
     );
     ensure!(seen.least >= 10 && seen.going_on <= 11, "{seen:?}");
     settled(api, "d", 10, DEADLINE)?;
@@ -186,7 +192,7 @@ fn enforcement(cluster: &Cluster, api: &Api) -> Result<()> {
     let w2 = node(api, "w2")?["ID"].clone();
     eventually("both on w2", DEADLINE, || {
         ensure!(
-            on(api, "e", &w2)? == 2 && running(api, "e")?.len() == 2,
+            count_on(api, "e", &w2)? == 2 && running(api, "e")?.len() == 2,
             "{}",
             summary(api, "e")?
         );
@@ -201,7 +207,7 @@ fn enforcement(cluster: &Cluster, api: &Api) -> Result<()> {
         summary(api, "e")?
     );
     host.docker(&["node", "update", "--label-rm", "tier", "w2"])?;
-    eventually("none, and each says why", DEADLINE, || {
+    eventually("no task runs, and each reports why", DEADLINE, || {
         let waits = tasks(api, "e")?;
         let waits = waits.iter().filter(|t| {
             let why = t["Status"]["Err"].as_str().unwrap_or_default();
@@ -277,14 +283,17 @@ fn rebalance(cluster: &Cluster, api: &Api) -> Result<()> {
     settled(api, "rb", 10, DEADLINE)?;
     host.docker(&["node", "update", "--availability", "active", "w1"])?;
     let w1 = node(api, "w1")?["ID"].clone();
-    ensure!(on(api, "rb", &w1)? == 0, "nothing moves by itself");
-    let told = host.cli(&["service", "rebalance", "--dry-run", "rb"])?;
-    ensure!(told.contains("w1"), "{told}");
-    ensure!(on(api, "rb", &w1)? == 0, "a plan moves nothing");
+    ensure!(
+        count_on(api, "rb", &w1)? == 0,
+        "tasks moved without a rebalance"
+    );
+    let printed = host.cli(&["service", "rebalance", "--dry-run", "rb"])?;
+    ensure!(printed.contains("w1"), "{printed}");
+    ensure!(count_on(api, "rb", &w1)? == 0, "the dry run moved tasks");
     let watch = Watch::start(api.clone(), "rb");
     host.cli(&["service", "rebalance", "rb"])?;
     eventually("two of ten on w1", DEADLINE, || {
-        ensure!(on(api, "rb", &w1)? == 2, "{}", summary(api, "rb")?);
+        ensure!(count_on(api, "rb", &w1)? == 2, "{}", summary(api, "rb")?);
         Ok(())
     })?;
     settled(api, "rb", 10, DEADLINE)?;

@@ -1,4 +1,4 @@
-//! One replica stays one replica, whatever becomes of its daemon and its host. Needs root.
+//! A service with one replica does not run twice when its daemon or its host fails. Needs root.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use test_support::{DEADLINE, expect_within};
 
 /// How long tasks run on without their daemon; a minute by default.
 const ABSENCE_LIMIT: &str = "4s";
-/// Takes its time to end, so that a replacement that does not wait is seen beside it.
+/// Exits slowly, so that a replacement that does not wait overlaps with it.
 const SLOW_TO_END: &str = "trap 'sleep 1; exit 0' TERM; sleep 1000000 & wait";
 
 /// The first process of each container of the service.
@@ -26,9 +26,9 @@ fn containers(cluster: &Cluster) -> Vec<Process> {
     found
 }
 
-/// Does the work, and looks all the time that no two containers of the service run.
+/// Runs `work`, and meanwhile checks that two containers of the service never run at the same time.
 fn never_two<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    let (over, most, looks) = (
+    let (over, most, polls) = (
         AtomicBool::new(false),
         AtomicUsize::new(0),
         AtomicUsize::new(0),
@@ -37,7 +37,7 @@ fn never_two<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T
         scope.spawn(|| {
             while !over.load(Ordering::Relaxed) {
                 most.fetch_max(containers(cluster).len(), Ordering::Relaxed);
-                looks.fetch_add(1, Ordering::Relaxed);
+                polls.fetch_add(1, Ordering::Relaxed);
                 std::thread::sleep(Duration::from_millis(10));
             }
         });
@@ -45,14 +45,14 @@ fn never_two<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T
         over.store(true, Ordering::Relaxed);
         done
     })?;
-    let (most, looks) = (most.into_inner(), looks.into_inner());
+    let (most, polls) = (most.into_inner(), polls.into_inner());
     ensure!(most <= 1, "{most} containers ran at the same time");
-    ensure!(looks > 0, "the containers were never counted");
+    ensure!(polls > 0, "the containers were never counted");
     Ok(done)
 }
 
-/// Where the service runs, and the task.
-fn place(cluster: &Cluster) -> Result<(&Host, Value)> {
+/// Returns the service's task and its host.
+fn current_task(cluster: &Cluster) -> Result<(&Host, Value)> {
     let api = cluster.host("m1").api();
     let task = settled(&api, "one", 1, DEADLINE)?.remove(0);
     let node = api.get(&format!("/nodes/{}", task["NodeID"].as_str().unwrap_or("")))?;
@@ -71,7 +71,7 @@ fn node_status(cluster: &Cluster, task: &Value) -> Result<(String, String)> {
 }
 
 /// Waits until the service runs elsewhere.
-fn moves(cluster: &Cluster, from: &Value) -> Result<()> {
+fn wait_for_move(cluster: &Cluster, from: &Value) -> Result<()> {
     let api = cluster.host("m1").api();
     eventually("the task runs on another host", DEADLINE, || {
         let all = tasks(&api, "one")?;
@@ -85,12 +85,12 @@ fn moves(cluster: &Cluster, from: &Value) -> Result<()> {
 }
 
 fn a_restart(cluster: &Cluster) -> Result<()> {
-    let (host, task) = place(cluster)?;
+    let (host, task) = current_task(cluster)?;
     let before = containers(cluster);
     ensure!(before.len() == 1, "{before:?}");
     never_two(cluster, || {
         host.stop_daemon()?;
-        // Longer than a host may be silent.
+        // Wait longer than the heartbeat timeout.
         std::thread::sleep(Duration::from_secs(3));
         let (state, message) = node_status(cluster, &task)?;
         ensure!(state == "disconnected", "{state}: {message}");
@@ -98,7 +98,7 @@ fn a_restart(cluster: &Cluster) -> Result<()> {
         host.start()?;
         cluster.wait_all_ready()
     })?;
-    let (_, after) = place(cluster)?;
+    let (_, after) = current_task(cluster)?;
     ensure!(after["ID"] == task["ID"], "{after}");
     let pids = |all: &[Process]| all.iter().map(|p| p.id).collect::<Vec<_>>();
     let now = containers(cluster);
@@ -107,58 +107,61 @@ fn a_restart(cluster: &Cluster) -> Result<()> {
 }
 
 fn a_stop(cluster: &Cluster, stop: impl Fn(&Host) -> Result<()>) -> Result<()> {
-    let (host, task) = place(cluster)?;
+    let (host, task) = current_task(cluster)?;
     let begin = Instant::now();
     never_two(cluster, || {
         stop(host)?;
-        moves(cluster, &task)
+        wait_for_move(cluster, &task)
     })?;
     let took = begin.elapsed();
     println!("            moved after {:.1} s", took.as_secs_f64());
     ensure!(took > Duration::from_secs(4), "moved after {took:?}");
     host.start()?;
     cluster.wait_all_ready()?;
-    // The host tells what became of its task, in words.
+    // The host reports why its task stopped.
     let api = cluster.host("m1").api();
     eventually("the old task says why it ended", DEADLINE, || {
         let all = tasks(&api, "one")?;
         let old = all.iter().find(|old| old["ID"] == task["ID"]);
-        let status = &old.context("forgotten")?["Status"];
+        let status = &old.context("the old task is not listed")?["Status"];
         let why = status["Err"].as_str().unwrap_or_default();
         ensure!(status["State"] == "shutdown", "{status}");
         ensure!(why.contains("had not come back in time"), "{status}");
         Ok::<_, anyhow::Error>(())
     })?;
-    place(cluster).map(drop)
+    current_task(cluster).map(drop)
 }
 
-/// Its kernel refuses connections where the supervisor took them: nothing can run there any more.
+/// The kernel refuses connections to the supervisor's port, which proves that no task runs there any more.
 fn all_processes_are_killed(cluster: &Cluster) -> Result<()> {
-    let (host, task) = place(cluster)?;
+    let (host, task) = current_task(cluster)?;
     let begin = Instant::now();
     never_two(cluster, || {
         host.kill_all()?;
-        moves(cluster, &task)
+        wait_for_move(cluster, &task)
     })?;
     let took = begin.elapsed();
     println!("            moved after {:.1} s", took.as_secs_f64());
-    // The absence limit and the grace of the task are 14 s.
+    // Waiting for the absence limit and the task's grace period would take 14 s.
     expect_within("the move", took, Duration::from_secs(10));
     host.start()?;
     cluster.wait_all_ready()?;
-    place(cluster).map(drop)
+    current_task(cluster).map(drop)
 }
 
 fn a_shutdown(cluster: &Cluster) -> Result<()> {
-    let (host, task) = place(cluster)?;
-    // As an init script does that knows what it stops the daemon for.
-    let said = host.exec(&["touch", "/run/starling/host-shuts-down"])?;
-    ensure!(said.status.success(), "{said:?}");
+    let (host, task) = current_task(cluster)?;
+    // An init script creates this file when it stops the daemon for a host shutdown.
+    let output = host.exec(&["touch", "/run/starling/host-shuts-down"])?;
+    ensure!(output.status.success(), "{output:?}");
     let begin = Instant::now();
     never_two(cluster, || {
         host.stop_daemon()?;
-        ensure!(begin.elapsed() > Duration::from_secs(1), "no grace");
-        moves(cluster, &task)
+        ensure!(
+            begin.elapsed() > Duration::from_secs(1),
+            "the task got no grace period"
+        );
+        wait_for_move(cluster, &task)
     })?;
     let took = begin.elapsed();
     println!("            moved after {:.1} s", took.as_secs_f64());
@@ -167,30 +170,33 @@ fn a_shutdown(cluster: &Cluster) -> Result<()> {
     host.crash()?;
     host.start()?;
     cluster.wait_all_ready()?;
-    place(cluster).map(drop)
+    current_task(cluster).map(drop)
 }
 
-/// The cluster cannot tell it any more what to stop.
-fn a_removal_behind_its_back(cluster: &Cluster) -> Result<()> {
-    let (host, task) = place(cluster)?;
+/// The managers cannot send a removed node the tasks to stop.
+fn a_removal_during_a_partition(cluster: &Cluster) -> Result<()> {
+    let (host, task) = current_task(cluster)?;
     host.cut()?;
-    moves(cluster, &task)?;
+    wait_for_move(cluster, &task)?;
     let left = host.container_processes();
-    ensure!(!left.is_empty(), "it ran on, since nobody reached it");
+    ensure!(
+        !left.is_empty(),
+        "the container on the partitioned host stopped"
+    );
     cluster
         .host("m1")
         .docker(&["node", "rm", "--force", host.name()])?;
     host.heal()?;
-    eventually("it stops what runs elsewhere", DEADLINE, || {
+    eventually("the removed host stops its container", DEADLINE, || {
         let left = host.container_processes();
         ensure!(left.is_empty(), "{left:#?}");
         Ok::<_, anyhow::Error>(())
     })?;
-    place(cluster).map(drop)
+    current_task(cluster).map(drop)
 }
 
 #[test]
-fn one_replica_is_one_replica() -> Result<()> {
+fn a_single_replica_does_not_run_twice() -> Result<()> {
     let story = Story::begin("one replica");
     let cluster = story.step("1 manager, 2 workers, 1 replica", || {
         let cluster = Cluster::builder()
@@ -201,7 +207,7 @@ fn one_replica_is_one_replica() -> Result<()> {
             .runs(SLOW_TO_END)
             .constraint("node.role==worker")
             .create(&cluster.host("m1").api())?;
-        place(&cluster)?;
+        current_task(&cluster)?;
         Ok(cluster)
     })?;
     story.step("a daemon is restarted: nothing moves", || {
@@ -218,7 +224,7 @@ fn one_replica_is_one_replica() -> Result<()> {
     })?;
     story.step("a host shuts down", || a_shutdown(&cluster))?;
     story.step("a host is removed while it is cut off", || {
-        a_removal_behind_its_back(&cluster)
+        a_removal_during_a_partition(&cluster)
     })?;
     cluster.take_down()
 }

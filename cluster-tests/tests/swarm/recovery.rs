@@ -1,4 +1,4 @@
-//! `swarm init --force-new-cluster`: one manager goes on after the loss of the others. Needs root and Docker's command line.
+//! `swarm init --force-new-cluster`: one manager continues after losing the others. Needs root and Docker's CLI.
 
 use std::collections::BTreeSet;
 
@@ -13,31 +13,33 @@ const REPLICAS: usize = 6;
 const FORCE: &str = "swarm init --force-new-cluster";
 
 #[test]
-fn a_swarm_lives_on_after_the_loss_of_its_majority() -> Result<()> {
+fn a_swarm_recovers_from_quorum_loss() -> Result<()> {
     let story = Story::begin("recovery");
     let cluster = story.step(
         "two managers and a worker, and a host that is in no swarm",
         begin,
     )?;
     let api = cluster.host("m1").api();
-    let before = story.step("a service, a secret, a label of the swarm", || fill(&api))?;
-    story.step("nothing has to be recovered while both are there", || {
+    let before = story.step("a service, a secret, a label of the swarm", || {
+        create_objects(&api)
+    })?;
+    story.step("recovery is refused while both managers run", || {
         refused(&cluster)
     })?;
-    let containers = left(&cluster);
+    let containers = surviving_containers(&cluster);
     ensure!(containers.len() == 4, "{containers:?}");
     cluster.host("m2").crash()?;
-    story.step("the other one goes on alone", || {
-        alone(&cluster, &before, &containers)
+    story.step("the remaining manager recovers alone", || {
+        recover_alone(&cluster, &before, &containers)
     })?;
-    story.step("another host joins with the token of before", || {
+    story.step("another host joins with the old token", || {
         joins(&cluster, &before)
     })?;
     story.step("the lost manager comes back, as a worker", || {
         comes_back(&cluster)
     })?;
     story.step("once more, over HTTP and with an address", || {
-        again(&cluster)
+        recover_over_http(&cluster)
     })?;
     cluster.take_down()
 }
@@ -62,8 +64,8 @@ fn begin() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// What has to be there afterwards.
-struct Before {
+/// The state that must survive the recovery.
+struct SavedState {
     swarm: Value,
     /// Tasks of the hosts that are left.
     tasks: BTreeSet<String>,
@@ -81,7 +83,7 @@ fn tasks_on(api: &Api, name: &str) -> Result<BTreeSet<String>> {
     Ok(ids(&there))
 }
 
-fn fill(api: &Api) -> Result<Before> {
+fn create_objects(api: &Api) -> Result<SavedState> {
     api.post(
         "/secrets/create",
         &json!({"Name": "key", "Data": "c2VjcmV0"}),
@@ -94,7 +96,7 @@ fn fill(api: &Api) -> Result<Before> {
     let replicas = REPLICAS as u64;
     Service::named("web").replicas(replicas).create(api)?;
     settled(api, "web", REPLICAS, DEADLINE)?;
-    Ok(Before {
+    Ok(SavedState {
         swarm: api.get("/swarm")?,
         tasks: &tasks_on(api, "m1")? | &tasks_on(api, "w1")?,
     })
@@ -111,28 +113,32 @@ fn containers(host: &Host) -> Containers {
 }
 
 /// Containers of the hosts that are left.
-fn left(cluster: &Cluster) -> Containers {
+fn surviving_containers(cluster: &Cluster) -> Containers {
     &containers(cluster.host("m1")) | &containers(cluster.host("w1"))
 }
 
 fn refused(cluster: &Cluster) -> Result<()> {
     for host in ["m1", "m2"] {
-        let told = cluster.host(host).docker_refuses(FORCE, &[])?;
-        ensure!(told.contains("the swarm has a leader"), "{told}");
+        let output = cluster.host(host).docker_refuses(FORCE, &[])?;
+        ensure!(output.contains("the swarm has a leader"), "{output}");
     }
     Ok(())
 }
 
-fn alone(cluster: &Cluster, before: &Before, containers_before: &Containers) -> Result<()> {
+fn recover_alone(
+    cluster: &Cluster,
+    before: &SavedState,
+    containers_before: &Containers,
+) -> Result<()> {
     let m1 = cluster.host("m1");
     let api = m1.api();
-    let told = m1.docker_refuses("service ls", &[])?;
-    ensure!(told.contains("--force-new-cluster"), "{told}");
-    let told = m1.docker_words(FORCE, &[])?;
+    let output = m1.docker_refuses("service ls", &[])?;
+    ensure!(output.contains("--force-new-cluster"), "{output}");
+    let output = m1.docker_words(FORCE, &[])?;
     let join = format!("{} {}", before.token("Worker")?, m1.cluster_address());
     ensure!(
-        told.contains("is now a manager") && told.contains(&join),
-        "{told}"
+        output.contains("is now a manager") && output.contains(&join),
+        "{output}"
     );
     let after = api.get("/swarm")?;
     for same in ["ID", "JoinTokens", "TLSInfo", "Spec"] {
@@ -157,7 +163,7 @@ fn alone(cluster: &Cluster, before: &Before, containers_before: &Containers) -> 
         before.tasks,
         summary(&api, "web")?
     );
-    let now = left(cluster);
+    let now = surviving_containers(cluster);
     ensure!(
         now.is_superset(containers_before),
         "{containers_before:?} became {now:?}"
@@ -165,7 +171,7 @@ fn alone(cluster: &Cluster, before: &Before, containers_before: &Containers) -> 
     Ok(())
 }
 
-impl Before {
+impl SavedState {
     fn token(&self, role: &str) -> Result<&str> {
         self.swarm["JoinTokens"][role].as_str().context("no token")
     }
@@ -179,7 +185,7 @@ fn ready(api: &Api, name: &str) -> Result<Value> {
     })
 }
 
-fn joins(cluster: &Cluster, before: &Before) -> Result<()> {
+fn joins(cluster: &Cluster, before: &SavedState) -> Result<()> {
     let (m1, w2) = (cluster.host("m1"), cluster.host("w2"));
     let token = before.token("Manager")?;
     w2.docker_words("swarm join --token", &[token, &m1.cluster_address()])?;
@@ -189,7 +195,7 @@ fn joins(cluster: &Cluster, before: &Before) -> Result<()> {
         "{node}"
     );
     ensure!(w2.api().get("/services/web")?["Spec"]["Name"] == "web");
-    // It goes as it came: the next step is about the one that is left.
+    // Demote w2 again: the next step needs m1 as the only manager.
     m1.docker_words("node demote w2", &[])?;
     eventually("w2 is a worker", DEADLINE, || {
         let info = w2.api().get("/info")?["Swarm"].clone();
@@ -217,7 +223,7 @@ fn comes_back(cluster: &Cluster) -> Result<()> {
         ensure!(all == REPLICAS, "{all}:\n{}", summary(&m1.api(), "web")?);
         Ok(())
     })?;
-    // Everything is as after any demotion.
+    // The node can be promoted, as after any demotion.
     m1.docker_words("node promote m2", &[])?;
     eventually("m2 is a manager again", DEADLINE, || {
         let node = node(&m1.api(), "m2")?;
@@ -227,10 +233,10 @@ fn comes_back(cluster: &Cluster) -> Result<()> {
     })
 }
 
-fn again(cluster: &Cluster) -> Result<()> {
+fn recover_over_http(cluster: &Cluster) -> Result<()> {
     let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));
     let api = m2.api();
-    // Its daemon only: containers run on.
+    // Kill only the daemon: the containers keep running.
     m1.kill_daemon()?;
     let request = json!({
         "ForceNewCluster": true,
@@ -244,7 +250,7 @@ fn again(cluster: &Cluster) -> Result<()> {
         node["ID"] == id && node["ManagerStatus"]["Leader"] == true,
         "{node}"
     );
-    // What is asked for changes, and nothing else.
+    // Only the requested setting changes.
     let spec = api.get("/swarm")?["Spec"].clone();
     ensure!(
         spec["Orchestration"]["TaskHistoryRetentionLimit"] == 3 && spec["Labels"]["room"] == "7",

@@ -21,19 +21,19 @@ const HASH: &str = "$2y$05$abcdefghijklmnopqrstuuKsX0Lt/1qeJcDSmL5k78CZ09Frbfl5C
 /// Base64 of `puller:pulls-only-with-this-7431`, as in Docker's configuration file and in a request's header.
 const BASIC: &str = "cHVsbGVyOnB1bGxzLW9ubHktd2l0aC10aGlzLTc0MzE=";
 
-type Step = fn(&Closed<'_>) -> Result<()>;
+type Step = fn(&Fixture<'_>) -> Result<()>;
 
-/// What the steps share.
-struct Closed<'a> {
+/// The state that the steps share.
+struct Fixture<'a> {
     cluster: &'a Cluster,
     host: &'a Host,
     api: Api,
-    /// Docker's client configuration, where it keeps what was logged in with. It lies outside of the hosts.
+    /// Docker's client configuration, where it stores credentials. It is outside the hosts' directories.
     login: PathBuf,
 }
 
 #[test]
-fn credentials_come_with_the_service() -> Result<()> {
+fn credentials_are_stored_with_the_service() -> Result<()> {
     let story = Story::begin("registry credentials");
     let cluster = story.step("1 manager with a registry, 2 workers, no image", || {
         Cluster::builder()
@@ -44,9 +44,9 @@ fn credentials_come_with_the_service() -> Result<()> {
             .start()
     })?;
     let host = cluster.host("m1");
-    let _registry = story.step("a registry that asks who it is", || start_registry(host))?;
+    let _registry = story.step("a registry that requires a login", || start_registry(host))?;
     let directory = tempfile::tempdir()?;
-    let shared = Closed {
+    let shared = Fixture {
         cluster: &cluster,
         host,
         api: host.api(),
@@ -60,9 +60,15 @@ fn credentials_come_with_the_service() -> Result<()> {
             rejected,
         ),
         ("with the flag a worker pulls", pulled),
-        ("they are kept over an update and a new start", kept),
-        ("no answer and no disk has them", nowhere),
-        ("a stack is written only when they are new", stack),
+        ("credentials survive an update and a restart", kept),
+        (
+            "no response and no file contains the credentials",
+            credentials_do_not_leak,
+        ),
+        (
+            "a stack is updated only when the credentials are new",
+            stack,
+        ),
     ];
     for (what, step) in steps {
         story.step(what, || step(&shared))?;
@@ -81,25 +87,29 @@ fn start_registry(host: &Host) -> Result<Background> {
         "auth": {"htpasswd": {"realm": "closed", "path": users}},
         "http": {"addr": REGISTRY},
     });
-    // JSON is YAML, which it reads.
+    // The registry reads YAML, which is a superset of JSON.
     fs::write(&config, text.to_string())?;
-    let command = ["docker-registry", "serve", &shown(&config)];
+    let command = ["docker-registry", "serve", &path_string(&config)];
     let registry = host.run("registry", &command)?;
     let address = REGISTRY.parse()?;
     eventually("the registry listens", DEADLINE, || {
-        ensure!(registry.runs(), "it ended:\n{}", registry.output());
+        ensure!(
+            registry.runs(),
+            "the registry exited:\n{}",
+            registry.output()
+        );
         let connect = || Ok(std::net::TcpStream::connect_timeout(&address, DEADLINE)?);
         host.in_network(connect).map(drop)
     })?;
     Ok(registry)
 }
 
-fn shown(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
-impl Closed<'_> {
-    /// Docker's client, which knows the password, or one that does not.
+impl Fixture<'_> {
+    /// Runs Docker's client, with or without stored credentials.
     fn docker(&self, logged_in: bool, line: &str, more: &[&str]) -> Result<String> {
         let config = self.login.join(if logged_in { "in" } else { "out" });
         let line = format!("--config {} {line}", config.display());
@@ -112,12 +122,12 @@ impl Closed<'_> {
     }
 }
 
-fn prepare(story: &Closed<'_>) -> Result<()> {
-    let host = story.host;
+fn prepare(fixture: &Fixture<'_>) -> Result<()> {
+    let host = fixture.host;
     host.api()
         .upload("/images/create?fromSrc=-&repo=seed&tag=1", rootfs_tar()?)?;
     let archive = host.dir().join("seed.tar");
-    host.docker(&["image", "save", "-o", &shown(&archive), "seed:1"])?;
+    host.docker(&["image", "save", "-o", &path_string(&archive), "seed:1"])?;
     let output = host.exec(&[
         "skopeo",
         "--insecure-policy",
@@ -138,26 +148,26 @@ fn prepare(story: &Closed<'_>) -> Result<()> {
     Ok(())
 }
 
-fn login(story: &Closed<'_>) -> Result<()> {
-    let file = story.login.join("in/config.json");
-    let config = format!("--config {} login", shown(&story.login.join("in")));
+fn login(fixture: &Fixture<'_>) -> Result<()> {
+    let file = fixture.login.join("in/config.json");
+    let config = format!("--config {} login", path_string(&fixture.login.join("in")));
     let wrong = ["-u", USER, "-p", "wrong", REGISTRY];
-    let said = story.host.docker_refuses(&config, &wrong)?;
-    ensure!(said.contains("unauthorized"), "{said}");
+    let printed = fixture.host.docker_refuses(&config, &wrong)?;
+    ensure!(printed.contains("unauthorized"), "{printed}");
     ensure!(!file.exists(), "a wrong password is kept");
-    let said = story.docker(true, "login", &["-u", USER, "-p", PASSWORD, REGISTRY])?;
-    ensure!(said.contains("Login Succeeded"), "{said}");
+    let printed = fixture.docker(true, "login", &["-u", USER, "-p", PASSWORD, REGISTRY])?;
+    ensure!(printed.contains("Login Succeeded"), "{printed}");
     let kept: Value = serde_json::from_slice(&fs::read(&file)?)?;
     ensure!(kept["auths"][REGISTRY]["auth"] == BASIC, "{kept}");
     Ok(())
 }
 
-fn rejected(story: &Closed<'_>) -> Result<()> {
+fn rejected(fixture: &Fixture<'_>) -> Result<()> {
     let create =
         "service create -d --name closed --restart-delay 200ms --constraint node.hostname==w1";
-    story.docker(false, create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
+    fixture.docker(false, create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
     eventually("the task is rejected, and it says why", DEADLINE, || {
-        let listed = story.docker(false, "service ps --no-trunc closed", &[])?;
+        let listed = fixture.docker(false, "service ps --no-trunc closed", &[])?;
         ensure!(
             listed.contains("Rejected") && listed.contains(IMAGE),
             "{listed}"
@@ -170,49 +180,49 @@ fn rejected(story: &Closed<'_>) -> Result<()> {
         );
         Ok(())
     })?;
-    ensure!(!story.image_on("w1")?);
-    // A client that is logged in, and does not give it along, changes nothing.
-    story.docker(
+    ensure!(!fixture.image_on("w1")?);
+    // A logged-in client changes nothing unless it sends its credentials.
+    fixture.docker(
         true,
         "service update -d --label-add a=b --no-resolve-image closed",
         &[],
     )?;
-    story.docker(false, "service rm closed", &[]).map(drop)
+    fixture.docker(false, "service rm closed", &[]).map(drop)
 }
 
-fn pulled(story: &Closed<'_>) -> Result<()> {
+fn pulled(fixture: &Fixture<'_>) -> Result<()> {
     let create = "service create -q --with-registry-auth --name closed --restart-delay 200ms --update-monitor 200ms --constraint node.hostname==w1";
-    story.docker(true, create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
-    settled(&story.api, "closed", 1, DEADLINE)?;
-    ensure!(story.image_on("w1")? && !story.image_on("w2")?);
+    fixture.docker(true, create, &[IMAGE, "sh", "-c", RUN_UNTIL_STOPPED])?;
+    settled(&fixture.api, "closed", 1, DEADLINE)?;
+    ensure!(fixture.image_on("w1")? && !fixture.image_on("w2")?);
     // The client asked the daemon for the digest, with the same credentials.
     let format = "{{.Spec.TaskTemplate.ContainerSpec.Image}}";
-    let pinned = story.docker(false, "service inspect --format", &[format, "closed"])?;
+    let pinned = fixture.docker(false, "service inspect --format", &[format, "closed"])?;
     ensure!(pinned.starts_with(&format!("{IMAGE}@sha256:")), "{pinned}");
     Ok(())
 }
 
-fn kept(story: &Closed<'_>) -> Result<()> {
-    // The managers know them also after a new start: they come with the sealed log.
-    story.host.kill_daemon()?;
-    story.host.start()?;
-    story.cluster.wait_all_ready()?;
-    let before = ids(&settled(&story.api, "closed", 1, DEADLINE)?);
-    // A client that knows no password moves the service: what is kept goes along, as in Docker.
+fn kept(fixture: &Fixture<'_>) -> Result<()> {
+    // The credentials survive a manager restart, because they are in the encrypted log.
+    fixture.host.kill_daemon()?;
+    fixture.host.start()?;
+    fixture.cluster.wait_all_ready()?;
+    let before = ids(&settled(&fixture.api, "closed", 1, DEADLINE)?);
+    // A client without credentials moves the service. The stored credentials are used, as in Docker.
     let update = "service update -q --no-resolve-image --constraint-rm node.hostname==w1 --constraint-add node.hostname==w2 closed";
-    story.docker(false, update, &[])?;
-    let after = settled(&story.api, "closed", 1, DEADLINE)?;
+    fixture.docker(false, update, &[])?;
+    let after = settled(&fixture.api, "closed", 1, DEADLINE)?;
     ensure!(
         before.is_disjoint(&ids(&after)),
         "{}",
-        summary(&story.api, "closed")?
+        summary(&fixture.api, "closed")?
     );
-    ensure!(story.image_on("w2")?);
+    ensure!(fixture.image_on("w2")?);
     Ok(())
 }
 
-fn stack(story: &Closed<'_>) -> Result<()> {
-    let file = story.login.join("compose.yaml");
+fn stack(fixture: &Fixture<'_>) -> Result<()> {
+    let file = fixture.login.join("compose.yaml");
     let web = json!({"image": IMAGE, "command": ["sh", "-c", RUN_UNTIL_STOPPED]});
     fs::write(&file, json!({"services": {"web": web}}).to_string())?;
     for (config, flags, expected) in [
@@ -220,24 +230,24 @@ fn stack(story: &Closed<'_>) -> Result<()> {
         ("in", "--with-registry-auth", "Updating service"),
         ("in", "--with-registry-auth", "is up to date"),
         ("in", "--resolve-image changed", "is up to date"),
-        // The registry does not tell this client the digest.
+        // This client cannot resolve the digest.
         ("out", "", "is up to date"),
     ] {
         let line = format!(
             "--config {} stack deploy {flags} st -c",
-            shown(&story.login.join(config))
+            path_string(&fixture.login.join(config))
         );
-        let said = story.host.cli_words(&line, &[&shown(&file)])?;
-        ensure!(said.contains(expected), "{line}: {said}");
+        let printed = fixture.host.cli_words(&line, &[&path_string(&file)])?;
+        ensure!(printed.contains(expected), "{line}: {printed}");
     }
-    let tasks = settled(&story.api, "st_web", 1, DEADLINE)?;
+    let tasks = settled(&fixture.api, "st_web", 1, DEADLINE)?;
     let image = tasks[0]["Spec"]["ContainerSpec"]["Image"].to_string();
     ensure!(image.contains("closed:1@sha256:"), "{image}");
     Ok(())
 }
 
-fn nowhere(story: &Closed<'_>) -> Result<()> {
-    let tasks = settled(&story.api, "closed", 1, DEADLINE)?;
+fn credentials_do_not_leak(fixture: &Fixture<'_>) -> Result<()> {
+    let tasks = settled(&fixture.api, "closed", 1, DEADLINE)?;
     let task = tasks[0]["ID"].as_str().context("no ID")?;
     let container = tasks[0]["Status"]["ContainerStatus"]["ContainerID"]
         .as_str()
@@ -253,29 +263,29 @@ fn nowhere(story: &Closed<'_>) -> Result<()> {
         ("w2", "/info".to_owned()),
         ("w2", "/images/json?digests=1".to_owned()),
     ] {
-        let reply = story
+        let reply = fixture
             .cluster
             .host(host)
             .api()
             .send(Method::GET, &path, None)?;
         ensure!(reply.status == 200, "{path}: {}", reply.text());
-        free_of_it(&path, &reply.body)?;
+        ensure_no_credentials(&path, &reply.body)?;
     }
     let inspected: Value =
-        serde_json::from_str(&story.docker(false, "service inspect closed", &[])?)?;
+        serde_json::from_str(&fixture.docker(false, "service inspect closed", &[])?)?;
     ensure!(
         inspected[0]["PreviousSpec"].is_object(),
-        "the previous spec is among them"
+        "the checked responses have no previous spec"
     );
     let mut files = 0;
-    for host in story.cluster.hosts() {
+    for host in fixture.cluster.hosts() {
         files += search(host.dir())?;
     }
     ensure!(files > 20, "only {files} files were looked at");
     Ok(())
 }
 
-fn free_of_it(what: &str, bytes: &[u8]) -> Result<()> {
+fn ensure_no_credentials(what: &str, bytes: &[u8]) -> Result<()> {
     for text in [PASSWORD, BASIC, BASIC.trim_end_matches('=')] {
         let found = bytes
             .windows(text.len())
@@ -285,7 +295,7 @@ fn free_of_it(what: &str, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Looks into each file below `dir`, and returns how many there were.
+/// Checks that no file below `dir` contains the credentials, and returns the number of files.
 fn search(dir: &Path) -> Result<usize> {
     let mut files = 0;
     for entry in fs::read_dir(dir).into_iter().flatten() {
@@ -296,8 +306,8 @@ fn search(dir: &Path) -> Result<usize> {
         } else if kind.is_file()
             && let Ok(bytes) = fs::read(&path)
         {
-            // What goes away meanwhile holds nothing any more.
-            free_of_it(&shown(&path), &bytes)?;
+            // A file that was removed in the meantime is skipped.
+            ensure_no_credentials(&path_string(&path), &bytes)?;
             files += 1;
         }
     }

@@ -1,5 +1,5 @@
-//! What released versions stored opens, whole: each archive in `data/` is a data root that a released binary wrote,
-//! beside what its user saw. Needs root.
+//! Data roots of released versions open without loss. Each archive in `data/` is a data root that a released binary
+//! wrote, stored beside what its API returned. Needs root.
 
 use std::fs;
 use std::path::Path;
@@ -67,7 +67,7 @@ fn open_recorded(version: &str) -> Result<()> {
     let cluster = stored::one_host().without_swarm().without_start().start()?;
     let host = cluster.host("m1");
     stored::unpack(&expected.with_extension("tar.gz"), &host.dir().join("data"))?;
-    story.step("it opens, and all is there", || {
+    story.step("the data root opens with all its objects", || {
         host.start()?;
         cluster.wait_all_ready()?;
         let before = serde_json::from_slice(&fs::read(&expected)?)?;
@@ -97,7 +97,7 @@ fn open_recorded(version: &str) -> Result<()> {
         })?;
         serves(&host.api(), "web", 2, DEADLINE).map(drop)
     })?;
-    story.step("and it opens once more", || {
+    story.step("it opens again after a crash", || {
         host.crash()?;
         host.start()?;
         settled(&host.api(), "web", 2, DEADLINE).map(drop)

@@ -1,5 +1,5 @@
-//! What an operator meets on a longer day: crash loops, nodes that come and go under global services, updates that
-//! fail, events over a change of leader. With the real `docker` command line on several hosts.
+//! Longer scenarios: crash loops, nodes that leave and return under global services, failed updates, and events
+//! across a change of leader. They use the real `docker` command line on several hosts.
 //! Needs root and Docker's command line.
 
 mod changes;
@@ -20,7 +20,7 @@ const QUICK: &str =
 type Step = fn(&Cluster) -> Result<()>;
 
 #[test]
-fn operators_find_what_they_know() -> Result<()> {
+fn updates_events_and_crash_loops_work_across_managers() -> Result<()> {
     let story = Story::begin("services, further");
     let cluster = story.step("3 managers, 2 workers", || {
         Cluster::builder()
@@ -40,13 +40,13 @@ fn operators_find_what_they_know() -> Result<()> {
     })?;
     let steps: [(&str, Step); 13] = [
         (
-            "what changes tasks, and what does not",
-            changes::replace_what_they_must,
+            "only some changes replace tasks",
+            changes::replace_only_affected_tasks,
         ),
         ("a bad image pauses the update", failures::paused),
-        ("or takes it back", failures::rolled_back),
+        ("a failed update is rolled back", failures::rolled_back),
         ("an old version is refused", failures::out_of_sequence),
-        ("words of promotion and demotion", failures::roles),
+        ("messages of promotion and demotion", failures::roles),
         (
             "templates in environment, mounts, secrets, configs",
             templates::values,
@@ -80,18 +80,18 @@ fn operators_find_what_they_know() -> Result<()> {
     cluster.take_down()
 }
 
-/// `docker service create` of one that runs a shell command, waiting for it unless `options` say otherwise.
+/// Creates a service that runs a shell command, and waits for it unless `options` has `-d`.
 fn create(host: &Host, name: &str, options: &str, command: &str) -> Result<String> {
     let line = format!("service create -q --name {name} {QUICK} {options}");
     host.docker_words(&line, &[IMAGE, "sh", "-c", command])
 }
 
-/// Output of all tasks of a service, once each of `expected` is in it.
-fn says(host: &Host, service: &str, expected: &[&str]) -> Result<String> {
-    eventually(&format!("{service} says {expected:?}"), DEADLINE, || {
-        let said = host.docker_words("service logs --raw", &[service])?;
-        let missing = expected.iter().find(|text| !said.contains(**text));
-        ensure!(missing.is_none(), "{missing:?} is not in:\n{said}");
-        Ok(said)
+/// Waits until the service's logs contain each of `expected`, and returns them.
+fn wait_for_logs(host: &Host, service: &str, expected: &[&str]) -> Result<String> {
+    eventually(&format!("{service} logs {expected:?}"), DEADLINE, || {
+        let output = host.docker_words("service logs --raw", &[service])?;
+        let missing = expected.iter().find(|text| !output.contains(**text));
+        ensure!(missing.is_none(), "{missing:?} is not in:\n{output}");
+        Ok(output)
     })
 }

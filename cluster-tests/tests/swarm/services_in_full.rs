@@ -16,7 +16,7 @@ use test_support::DEADLINE;
 type Step = fn(&Cluster, &Host, &Api) -> Result<()>;
 
 #[test]
-fn services_do_what_dockers_do() -> Result<()> {
+fn services_behave_as_in_docker() -> Result<()> {
     let story = Story::begin("services in full");
     let cluster = story.step("1 manager, 2 workers", || {
         Cluster::builder()
@@ -43,22 +43,19 @@ fn services_do_what_dockers_do() -> Result<()> {
         ),
         ("an unhealthy container is replaced", changes::unhealthy),
         (
-            "rollback by hand, there and back, and to a number",
+            "manual rollback, repeated, and to a revision",
             changes::rollback,
         ),
         ("volumes of all kinds", containers::volumes),
-        ("what a container may be", containers::container_options),
+        ("container options", containers::container_options),
         ("entrypoint, user, signals, binds", containers::more_options),
         (
             "templates, generic resources, preferences",
             containers::placement,
         ),
-        ("a plan tells what happens", changes::plan),
+        ("a dry run shows the changes", changes::plan),
         ("stop, start, restart one task", changes::stop_and_start),
-        (
-            "what crashes again and again is started more slowly",
-            changes::back_off,
-        ),
+        ("a crash loop backs off", changes::back_off),
     ];
     for (what, step) in steps {
         story.step(what, || step(&cluster, host, &api))?;
@@ -66,17 +63,17 @@ fn services_do_what_dockers_do() -> Result<()> {
     cluster.take_down()
 }
 
-/// Output of all tasks of a service, once each of `expected` is in it.
-fn says(host: &Host, service: &str, expected: &[&str]) -> Result<String> {
-    eventually(&format!("{service} says {expected:?}"), DEADLINE, || {
-        let said = host.docker(&["service", "logs", "--raw", service])?;
-        let missing = expected.iter().find(|text| !said.contains(**text));
-        ensure!(missing.is_none(), "{missing:?} is not in:\n{said}");
-        Ok(said)
+/// Waits until the service's logs contain each of `expected`, and returns them.
+fn wait_for_logs(host: &Host, service: &str, expected: &[&str]) -> Result<String> {
+    eventually(&format!("{service} logs {expected:?}"), DEADLINE, || {
+        let printed = host.docker(&["service", "logs", "--raw", service])?;
+        let missing = expected.iter().find(|text| !printed.contains(**text));
+        ensure!(missing.is_none(), "{missing:?} is not in:\n{printed}");
+        Ok(printed)
     })
 }
 
-/// Tasks of a service by the node that they serve on.
+/// Counts the service's serving tasks on each node.
 fn by_node(api: &Api, name: &str) -> Result<BTreeMap<String, usize>> {
     let mut nodes = BTreeMap::new();
     for task in serving(api, name)? {
@@ -88,10 +85,10 @@ fn by_node(api: &Api, name: &str) -> Result<BTreeMap<String, usize>> {
 
 fn refused(host: &Host, args: &[&str], text: &str) -> Result<()> {
     let output = host.try_docker(args)?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(
-        !output.status.success() && said.contains(text),
-        "docker {args:?}: {}: {said}",
+        !output.status.success() && printed.contains(text),
+        "docker {args:?}: {}: {printed}",
         output.status
     );
     Ok(())

@@ -18,7 +18,7 @@ x-quick: &quick {update_config: {monitor: 200ms}, restart_policy: {delay: 100ms}
 x-base: &base {image: "IMAGE", command: [sh, -c, "RUNS"], deploy: *quick}
 "#;
 
-/// Only what Docker's stacks have too.
+/// A file that uses only features that Docker's stacks also have.
 const CLASSIC: &str = r#"
 services:
   web:
@@ -68,7 +68,7 @@ secrets: {password: {environment: PASSWORD}}
 configs: {site: {content: "-site$VERSION"}}
 "#;
 
-/// The manager, and files beside it.
+/// The manager host, whose directory holds the stack's files.
 struct Shell<'a>(&'a Host);
 
 impl Shell<'_> {
@@ -79,7 +79,7 @@ impl Shell<'_> {
         Ok(path.display().to_string())
     }
 
-    /// The command line that deploys this text.
+    /// Writes `text` as the stack file, and returns the command line that deploys it.
     fn deploy(&self, stack: &str, text: &str) -> Result<String> {
         let text = [BASE, text]
             .concat()
@@ -91,7 +91,7 @@ impl Shell<'_> {
         ))
     }
 
-    /// The ids and versions of all that a stack can have.
+    /// Returns the IDs and versions of all services, secrets, configs and networks.
     fn objects(&self) -> Result<BTreeSet<String>> {
         let mut all = BTreeSet::new();
         for path in ["/services", "/secrets", "/configs", "/networks"] {
@@ -118,7 +118,7 @@ impl Shell<'_> {
     }
 }
 
-fn says(text: String, parts: &[&str]) -> Result<()> {
+fn ensure_contains(text: String, parts: &[&str]) -> Result<()> {
     ensure!(
         parts.iter().all(|it| text.contains(it)),
         "not all of {parts:?} in:\n{text}"
@@ -131,12 +131,12 @@ fn stacks() -> Result<()> {
     let story = Story::begin("stacks");
     let cluster = Cluster::builder().workers(1).start()?;
     let shell = Shell(cluster.host("m1"));
-    // Tasks are to keep their ids, also if the machine stalls.
+    // A long heartbeat period prevents tasks from being replaced if the machine stalls.
     shell
         .0
         .cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     story.step("a change of tool restarts nothing", || both_tools(&shell))?;
-    story.step("what is refused or only tried changes nothing", || {
+    story.step("refused deployments and dry runs change nothing", || {
         refusals(&shell)
     })?;
     story.step("a failed migration keeps the old version", || {
@@ -144,10 +144,10 @@ fn stacks() -> Result<()> {
     })?;
     story.step("secrets rotate", || rotation(&shell))?;
     story.step(
-        "a wait ends with the reason; prune and rm leave nothing",
-        || endings(&shell),
+        "a failed wait reports the reason; prune and rm leave nothing",
+        || failures_and_removal(&shell),
     )?;
-    says(
+    ensure_contains(
         cluster
             .host("w1")
             .cli_refuses(&shell.release(1, "one")?, &[])?,
@@ -165,9 +165,10 @@ fn one_node() -> Result<()> {
         "an image that is rebuilt under its name is deployed",
         || rebuilt(&shell),
     )?;
-    story.step("--depends-on holds a service, also over a restart", || {
-        held(shell.0)
-    })?;
+    story.step(
+        "--depends-on delays a service, also across a restart",
+        || depends_on(shell.0),
+    )?;
     story.step("a task and its host reach each other", || own_host(&shell))?;
     story.step(
         "an update loses no request, and prunes nothing of a profile",
@@ -196,23 +197,23 @@ fn rebuilt(shell: &Shell) -> Result<()> {
     host.cli_words(&deploy, &[])?;
     build("two")?;
     let warned = host.try_cli(&Vec::from_iter(never.split(' ')))?.stderr;
-    says(
+    ensure_contains(
         String::from_utf8(warned)?,
         &["does not update shop_job, shop_web"],
     )?;
-    says(shell.in_web("echo $VERSION")?, &["one"])?;
-    says(
+    ensure_contains(shell.in_web("echo $VERSION")?, &["one"])?;
+    ensure_contains(
         host.cli_words(&deploy, &[])?,
         &["Updating service shop_job"],
     )?;
-    says(shell.in_web("echo $VERSION")?, &["two"])?;
-    says(
+    ensure_contains(shell.in_web("echo $VERSION")?, &["two"])?;
+    ensure_contains(
         host.cli_words(&deploy, &[])?,
         &["shop_job is up to date", "shop_web is up to date"],
     )
 }
 
-fn held(host: &Host) -> Result<()> {
+fn depends_on(host: &Host) -> Result<()> {
     let (api, create) = (
         host.api(),
         "service create --no-resolve-image --init --name",
@@ -220,25 +221,28 @@ fn held(host: &Host) -> Result<()> {
     let job =
         format!("{create} job -d --mode replicated-job --restart-condition none {IMAGE} false");
     let app = format!("{create} app --depends-on job:completed {IMAGE} sleep 600");
-    says(
+    ensure_contains(
         host.cli_refuses(&app.replace("--init", "--dry-run"), &[])?,
         &["no such service"],
     )?;
     host.cli_words(&job, &[])?;
-    says(
+    ensure_contains(
         host.cli_refuses(&app, &[])?,
         &["waits for job", "non-zero exit (1)"],
     )?;
     host.docker_words("service update -d --env-add A=1 app", &[])?;
     host.kill_daemon()?;
     host.start()?;
-    eventually("a circle is refused", DEADLINE, || {
-        says(
+    eventually("a dependency cycle is refused", DEADLINE, || {
+        ensure_contains(
             host.cli_refuses("service update --depends-on app job", &[])?,
             &["would wait for itself"],
         )
     })?;
-    ensure!(tasks(&api, "app")?.is_empty(), "it has not waited");
+    ensure!(
+        tasks(&api, "app")?.is_empty(),
+        "app did not wait for the job"
+    );
     host.cli_words("service update -d --args true job", &[])?;
     settled(&api, "app", 1, DEADLINE)?;
     host.cli_words("service update -d app --depends-on", &[""])?;
@@ -257,7 +261,7 @@ fn both_tools(shell: &Shell) -> Result<()> {
         "Creating config old_site\n",
         "Creating service old_web\n",
     ];
-    says(host.cli_words(&deploy, &["--detach=false"])?, &made)?;
+    ensure_contains(host.cli_words(&deploy, &["--detach=false"])?, &made)?;
     for name in ["old_web", "old_agent"] {
         host.cli_words("service update -f", &[name])?;
     }
@@ -270,14 +274,14 @@ fn both_tools(shell: &Shell) -> Result<()> {
     let dockers = [spec("old_web")?, spec("old_agent")?];
     ensure!(ours == dockers, "{}\n{}", json!(ours), json!(dockers));
     let before = shell.objects()?;
-    says(
+    ensure_contains(
         host.cli_words(&deploy, &["--detach=false"])?,
         &["Service old_web is up to date"],
     )?;
     let file = host.dir().join("stack.yaml");
-    let understood = host.cli_words("stack config -c", &[&file.to_string_lossy()])?;
-    let understood = shell.write("elsewhere/understood.yaml", &understood)?;
-    host.cli_words(DEPLOY, &["-c", &understood, "old"])?;
+    let normalized = host.cli_words("stack config -c", &[&file.to_string_lossy()])?;
+    let normalized = shell.write("elsewhere/understood.yaml", &normalized)?;
+    host.cli_words(DEPLOY, &["-c", &normalized, "old"])?;
     ensure!(shell.objects()? == before, "something was written");
     for line in [
         "stack ls",
@@ -295,7 +299,7 @@ fn both_tools(shell: &Shell) -> Result<()> {
     )?;
     host.cli_words(&scaled, &[])?;
     ensure!(ids(&settled(&api, "old_web", 2, DEADLINE)?).is_superset(&first));
-    says(
+    ensure_contains(
         host.docker_words("stack rm old", &[])?,
         &["secret old_key", "network old_front"],
     )
@@ -326,7 +330,7 @@ fn refusals(shell: &Shell) -> Result<()> {
         ),
         ("name: host", "name: absent", "declared as external"),
     ] {
-        says(
+        ensure_contains(
             shell
                 .0
                 .cli_refuses(&shell.deploy("bad", &CLASSIC.replace(good, bad))?, &[])?,
@@ -340,14 +344,14 @@ fn refusals(shell: &Shell) -> Result<()> {
     let line = shell.deploy("bad", &nowhere)? + " --dry-run";
     let tried = shell.0.try_cli(&Vec::from_iter(line.split(' ')))?;
     assert_eq!(tried.status.code(), Some(3));
-    says(
+    ensure_contains(
         String::from_utf8(tried.stderr)?,
         &["would fail to run: bad_web"],
     )?;
     let plan = shell
         .0
         .cli_words(&shell.release(1, "one")?, &["--dry-run"])?;
-    says(
+    ensure_contains(
         plan,
         &[
             "create secret shop_password",
@@ -363,19 +367,19 @@ fn migrations(shell: &Shell) -> Result<()> {
     let (host, api) = (shell.0, shell.0.api());
     let shown = || shell.in_web("echo $VERSION-$(cat /run/secrets/password /site)");
     shell.write("gate/1", "")?;
-    says(
+    ensure_contains(
         host.cli_words(&shell.release(1, "one")?, &[])?,
         &["shop_once: completed"],
     )?;
-    says(shell.in_web("grep /dev/shm /proc/mounts")?, &["size=3072k"])?;
+    ensure_contains(shell.in_web("grep /dev/shm /proc/mounts")?, &["size=3072k"])?;
     let db = ids(&running(&api, "shop_db")?);
 
     let second = shell.release(2, "two")?;
-    says(
+    ensure_contains(
         host.cli_refuses(&second, &[])?,
         &["shop_migrate", "non-zero exit (1)"],
     )?;
-    says(shown()?, &["1-one-site1"])?;
+    ensure_contains(shown()?, &["1-one-site1"])?;
     let killed = ids(&running(&api, "shop_web")?);
     host.cli_words(
         "kill",
@@ -383,11 +387,11 @@ fn migrations(shell: &Shell) -> Result<()> {
     )?;
     eventually("the old version runs again", DEADLINE, || {
         ensure!(!ids(&running(&api, "shop_web")?).is_subset(&killed));
-        says(shown()?, &["1-one-site1"])
+        ensure_contains(shown()?, &["1-one-site1"])
     })?;
 
     shell.write("gate/2", "")?;
-    says(
+    ensure_contains(
         host.cli_words(&second, &[])?,
         &[
             "Updating service shop_migrate",
@@ -395,10 +399,13 @@ fn migrations(shell: &Shell) -> Result<()> {
             "shop_once is up to date",
         ],
     )?;
-    says(shown()?, &["2-two-site2"])?;
+    ensure_contains(shown()?, &["2-two-site2"])?;
     let (before, runs) = (shell.objects()?, ids(&tasks(&api, "shop_migrate")?));
-    let said = host.cli_words(&second, &[])?;
-    ensure!(shell.objects()? == before, "something was written:\n{said}");
+    let printed = host.cli_words(&second, &[])?;
+    ensure!(
+        shell.objects()? == before,
+        "something was written:\n{printed}"
+    );
     ensure!(
         ids(&tasks(&api, "shop_migrate")?).is_subset(&runs)
             && ids(&running(&api, "shop_db")?) == db
@@ -408,7 +415,7 @@ fn migrations(shell: &Shell) -> Result<()> {
 
 fn rotation(shell: &Shell) -> Result<()> {
     let (host, third) = (shell.0, shell.release(2, "three")?);
-    says(
+    ensure_contains(
         host.cli_words(&third, &["--dry-run"])?,
         &[
             "create secret shop_password.v3",
@@ -417,28 +424,28 @@ fn rotation(shell: &Shell) -> Result<()> {
         ],
     )?;
     host.cli_words(&third, &[])?;
-    says(shell.in_web("cat /run/secrets/password")?, &["three"])?;
+    ensure_contains(shell.in_web("cat /run/secrets/password")?, &["three"])?;
     let names = host.cli_words("secret ls --format {{.Name}}", &[])?;
     ensure!(
         names.lines().eq(["shop_password.v2", "shop_password.v3"]),
         "{names}"
     );
     host.cli_words("service rollback -d shop_web", &[])?;
-    eventually("the secret before is back", DEADLINE, || {
-        says(shell.in_web("cat /run/secrets/password")?, &["two"])
+    eventually("the previous secret is back", DEADLINE, || {
+        ensure_contains(shell.in_web("cat /run/secrets/password")?, &["two"])
     })
 }
 
-fn endings(shell: &Shell) -> Result<()> {
+fn failures_and_removal(shell: &Shell) -> Result<()> {
     let host = shell.0;
     let undone = "services: {db: {<<: *base, command: 'false', healthcheck: {test: 'false'}, deploy: {update_config: {failure_action: rollback}}}}";
-    says(
+    ensure_contains(
         host.cli_refuses(&shell.deploy("shop", undone)?, &["--detach=false"])?,
         &["shop_db: service update rolled back", "without --prune"],
     )?;
-    // While the rollback is still watched.
+    // Deploy again while the rollback is still being monitored.
     let good = "services: {db: {<<: *base, healthcheck: {test: 'true', interval: 200ms}}}";
-    says(
+    ensure_contains(
         host.cli_words(&shell.deploy("shop", good)?, &["--detach=false"])?,
         &["shop_db is up to date", "shop_db: converged"],
     )?;
@@ -446,7 +453,7 @@ fn endings(shell: &Shell) -> Result<()> {
         "shop",
         "services: {crash: {<<: *base, command: sh -c 'exit 7', healthcheck: {test: 'false'}}}",
     )?;
-    says(
+    ensure_contains(
         host.cli_refuses(&crashes, &["--prune", "--detach=false"])?,
         &["shop_crash", "keep exiting", "(7)"],
     )?;
@@ -455,7 +462,7 @@ fn endings(shell: &Shell) -> Result<()> {
             .trim()
             == "shop_crash"
     );
-    says(
+    ensure_contains(
         host.cli_words("stack rm --detach=false shop", &[])?,
         &["Removing service shop_crash"],
     )?;
@@ -463,7 +470,7 @@ fn endings(shell: &Shell) -> Result<()> {
         let left = host.cli_words(kind, &["ls"])?;
         ensure!(!left.contains("shop"), "{left}");
     }
-    says(
+    ensure_contains(
         host.cli_refuses("stack ps absent", &[])?,
         &["nothing found in stack: absent"],
     )
@@ -482,7 +489,7 @@ services:
     ports: [{target: 80, published: 8088, mode: host, host_ip: 127.0.0.1}]
 "#;
     host.cli_words(&shell.deploy("near", file)?, &["--detach=false"])?;
-    says(
+    ensure_contains(
         host.cli_words("stack ps near", &[])?,
         &[" 127.0.0.1:8088->80/tcp"],
     )?;
@@ -490,7 +497,7 @@ services:
         "compose -p near -f {}/stack.yaml up -d",
         host.dir().display()
     );
-    says(host.cli_refuses(&up, &[])?, &["near_default", "with -p"])?;
+    ensure_contains(host.cli_refuses(&up, &[])?, &["near_default", "with -p"])?;
     ensure!(!host.cli_words("ps -a", &[])?.contains("near-web"));
     host.cli_words(
         "service create --name by-hand --init --network near_default --host up:host-gateway",
@@ -528,12 +535,14 @@ services:
     let page = || host.in_network(|| ask("127.0.0.1:8090".parse()?));
     for manager in cluster.managers() {
         let page = || manager.in_network(|| ask("127.0.0.1:8090".parse()?));
-        eventually("the port answers", DEADLINE, || says(page()?, &["one"]))?;
+        eventually("the port answers", DEADLINE, || {
+            ensure_contains(page()?, &["one"])
+        })?;
     }
     let visitors = Visitors::start(cluster, cluster.managers(), 8090)?;
     deploy("two", "--prune")?;
     eventually("the new page is served", DEADLINE, || {
-        says(page()?, &["two"])
+        ensure_contains(page()?, &["two"])
     })?;
     visitors.stop()?.all_answered()?;
     settled(&host.api(), "load_tools", 1, DEADLINE).map(drop)
@@ -556,8 +565,11 @@ fn the_example_runs_as_the_readme_says() -> Result<()> {
         host.binary()?.display()
     );
     let output = host.exec(&["sh", "-ec", &script])?;
-    let said = String::from_utf8([output.stdout, output.stderr].concat())?;
-    ensure!(output.status.success(), "{said}");
-    says(said, &["it is built if the pull fails", "today: apples\n"])?;
+    let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+    ensure!(output.status.success(), "{printed}");
+    ensure_contains(
+        printed,
+        &["it is built if the pull fails", "today: apples\n"],
+    )?;
     cluster.take_down()
 }

@@ -1,4 +1,4 @@
-//! From each released binary to this one, host by host, under load.
+//! A rolling upgrade from each released binary to this one, under load.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -57,7 +57,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     let containers = containers(&cluster);
     let writers = Writers::start(&cluster, "upgrade");
     let leader = cluster.leader()?.name().to_owned();
-    // The leader goes in the middle: before and after it, members of both versions follow one of the other.
+    // Upgrade the leader in the middle, so that each version follows a leader of the other version.
     let (leaders, others): (Vec<&Host>, Vec<&Host>) =
         cluster.hosts().partition(|host| host.name() == leader);
     let mut order = others;
@@ -67,7 +67,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         story.step(&format!("upgrade {}", host.name()), || {
             upgrade(&cluster, host, new)?;
             if old_managers.remove(host.name()) {
-                ask_an_upgraded(
+                check_feature_gates(
                     host,
                     round,
                     !has_networks && !old_managers.is_empty(),
@@ -100,11 +100,14 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         ensure!(gone.is_empty(), "containers that ended: {gone:?}");
         Ok(())
     })?;
-    story.step("what was refused is taken now", || {
+    story.step("the refused features are accepted now", || {
         let manager = cluster.follower()?;
-        ask_an_upgraded(manager, 0, false, false)?;
+        check_feature_gates(manager, 0, false, false)?;
         let spec = &manager.api().get("/swarm")?["Spec"];
-        ensure!(spec["Starling"].is_null(), "claims came unasked: {spec}");
+        ensure!(
+            spec["Starling"].is_null(),
+            "the upgrade enabled claims: {spec}"
+        );
         manager.cli_words(TURN_CLAIMS_ON, &[]).map(drop)
     })?;
     cluster.take_down()
@@ -171,7 +174,7 @@ fn traffic_flows(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// What a person would do while half of the cluster is upgraded: new services and updates, on this very host.
+/// Upgrades a host, then creates and updates a service on it while the cluster has mixed versions.
 fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
     host.upgrade(binary)?;
     cluster.wait_all_ready()?;
@@ -188,8 +191,13 @@ fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
     })
 }
 
-/// What hosts of 0.1.0 would lose is refused by name, whoever leads; all else works.
-fn ask_an_upgraded(manager: &Host, round: u16, old_managers: bool, old_hosts: bool) -> Result<()> {
+/// Checks that features that 0.1.0 hosts would drop are refused by name under any leader, and that the rest works.
+fn check_feature_gates(
+    manager: &Host,
+    round: u16,
+    old_managers: bool,
+    old_hosts: bool,
+) -> Result<()> {
     let create = "service create -d --no-resolve-image --replicas 0";
     for known in [
         format!(
@@ -230,7 +238,7 @@ fn ask_an_upgraded(manager: &Host, round: u16, old_managers: bool, old_hosts: bo
                 "{new}: {refusal}"
             );
         } else {
-            // The leader may not have heard of the last upgrade yet.
+            // The leader may not know about the last upgrade yet.
             eventually(&new, DEADLINE, || manager.cli_words(&new, &[]))?;
         }
     }
@@ -243,7 +251,7 @@ fn containers(cluster: &Cluster) -> BTreeSet<(String, String, i32)> {
     let all = hosts.flat_map(|host| {
         let mut processes = host.container_processes();
         processes.sort_by_key(|process| (process.id.start_time, process.id.pid));
-        // The others come and go: a server's children, and commands that were run in it.
+        // Later processes are short-lived: a server's children, and commands run with `exec`.
         let mut seen = BTreeSet::new();
         processes.retain(|process| seen.insert(process.group.clone()));
         let name = host.name().to_owned();

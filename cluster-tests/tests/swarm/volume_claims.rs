@@ -31,16 +31,16 @@ fn has_started(host: &Host, times: usize) -> Result<()> {
     })
 }
 
-fn a_task_says(manager: &Host, service: &str, words: &str) -> Result<()> {
+fn wait_for_task_error(manager: &Host, service: &str, words: &str) -> Result<()> {
     eventually(words, DEADLINE, || {
-        let says = |task: &Value| {
+        let has_error = |task: &Value| {
             task["Status"]["Err"]
                 .as_str()
                 .is_some_and(|e| e.contains(words))
         };
         let all = tasks(&manager.api(), service)?;
         ensure!(
-            all.iter().any(says),
+            all.iter().any(has_error),
             "{}",
             summary(&manager.api(), service)?
         );
@@ -89,8 +89,8 @@ fn a_database_stays_with_its_volume() -> Result<()> {
     )?;
     story.step("the host is cut off: only the cache moves", || {
         worker.cut()?;
-        a_task_says(manager, "db", "waits for volume data on host w1")?;
-        a_task_says(manager, "nfs_writer", "waits for host w1")?;
+        wait_for_task_error(manager, "db", "waits for volume data on host w1")?;
+        wait_for_task_error(manager, "nfs_writer", "waits for host w1")?;
         eventually("the cache runs on the manager", DEADLINE, || {
             manager.docker_words("volume inspect cache", &[])
         })?;
@@ -110,15 +110,15 @@ fn a_database_stays_with_its_volume() -> Result<()> {
         has_started(worker, 2)
     })?;
     story.step("a drain names the volume, and the slot waits", || {
-        let said = manager.try_cli(&["node", "drain", "w1"])?;
-        let warning = String::from_utf8_lossy(&said.stderr);
-        ensure!(warning.contains("volume data of service db"), "{said:?}");
-        a_task_says(manager, "db", "on host w1: the node is drained")
+        let output = manager.try_cli(&["node", "drain", "w1"])?;
+        let warning = String::from_utf8_lossy(&output.stderr);
+        ensure!(warning.contains("volume data of service db"), "{output:?}");
+        wait_for_task_error(manager, "db", "on host w1: the node is drained")
     })?;
     story.step("a volume that is missing or replaced is an error", || {
         fs::remove_dir_all(volume(worker))?;
         manager.docker_words("node update --availability active w1", &[])?;
-        a_task_says(
+        wait_for_task_error(
             manager,
             "db",
             "the claimed volume data on host w1 is missing",
@@ -126,9 +126,9 @@ fn a_database_stays_with_its_volume() -> Result<()> {
         ensure!(!volume(worker).exists() && !volume(manager).exists());
         fs::create_dir_all(volume(worker).join("_data"))?;
         manager.docker_words("service update -d --force db", &[])?;
-        a_task_says(manager, "db", "was replaced by another one")
+        wait_for_task_error(manager, "db", "was replaced by another one")
     })?;
-    story.step("an operator gives the data up", || {
+    story.step("an operator releases the volume", || {
         manager.docker_words("node update --availability pause w1", &[])?;
         manager.cli_words("volume release data", &[])?;
         manager.docker_words("service update -d --force db", &[])?;
@@ -168,7 +168,7 @@ fn claims_are_turned_on_later_and_a_missing_image_stops_nothing() -> Result<()> 
             Ok(())
         },
     )?;
-    story.step("an image that cannot be had pauses the update", || {
+    story.step("an image that cannot be pulled pauses the update", || {
         let missing = format!("sha256:{}", "0".repeat(64));
         let update = "service update --no-resolve-image db --image";
         let refusal = manager.cli_refuses(update, &[&missing])?;
@@ -182,7 +182,7 @@ fn claims_are_turned_on_later_and_a_missing_image_stops_nothing() -> Result<()> 
         );
         has_started(manager, 1)
     })?;
-    story.step("the next one takes over the port and the data", || {
+    story.step("the next update takes over the port and the data", || {
         let update = "service update -d --no-resolve-image --force db --image";
         manager.docker_words(update, &[IMAGE])?;
         has_started(manager, 2)?;
@@ -202,18 +202,21 @@ fn a_host_keeps_claimed_volumes_without_a_manager_and_after_joining_again() -> R
         ensure!(left.split_whitespace().eq(names.split(' ')), "{left}");
         Ok(())
     };
-    story.step("a second replica on a claimed volume is warned of", || {
-        create(
-            manager,
-            "db",
-            "--mount source=data,target=/data --constraint node.role==worker",
-        )?;
-        let said = manager.try_cli(&["service", "update", "-d", "--replicas=2", "db"])?;
-        let warning = String::from_utf8_lossy(&said.stderr);
-        ensure!(warning.contains("all replicas run there"), "{said:?}");
-        manager.docker_words("service rm db", &[])?;
-        has_no_container(worker)
-    })?;
+    story.step(
+        "a second replica on a claimed volume causes a warning",
+        || {
+            create(
+                manager,
+                "db",
+                "--mount source=data,target=/data --constraint node.role==worker",
+            )?;
+            let output = manager.try_cli(&["service", "update", "-d", "--replicas=2", "db"])?;
+            let warning = String::from_utf8_lossy(&output.stderr);
+            ensure!(warning.contains("all replicas run there"), "{output:?}");
+            manager.docker_words("service rm db", &[])?;
+            has_no_container(worker)
+        },
+    )?;
     story.step("no manager answers", || {
         worker.cli_words("volume create other", &[])?;
         worker.cut()?;

@@ -1,4 +1,4 @@
-//! The cache and the disk.
+//! Cache retention: the size budget, pruning, and a full disk.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Host, eventually};
@@ -6,8 +6,8 @@ use cluster_tests::hosts::{Host, eventually};
 use super::{one_host, sh};
 use test_support::DEADLINE;
 
-/// Waits until exactly these of the `words` are in descriptions of records.
-fn kept(host: &Host, words: &[&str], wanted: &[&str]) -> Result<()> {
+/// Waits until, out of `words`, exactly `wanted` occur in the descriptions of the cache records.
+fn wait_for_records(host: &Host, words: &[&str], wanted: &[&str]) -> Result<()> {
     eventually("the cache's records", DEADLINE, || {
         let records = host.api().get("/v1.47/system/df")?["BuildCache"].to_string();
         ensure!(
@@ -33,7 +33,7 @@ fn the_budget_spares_the_last_build_of_each_dockerfile() -> Result<()> {
         stage old; build
         stage new; build"#,
     )?;
-    kept(
+    wait_for_records(
         host,
         &["ran-other", "ran-old", "ran-new"],
         &["ran-other", "ran-new"],
@@ -44,7 +44,7 @@ fn the_budget_spares_the_last_build_of_each_dockerfile() -> Result<()> {
         Ok(())
     })?;
     host.stop_daemon()?;
-    // With a digit less, all of this was in the 1970s.
+    // Dropping one digit moves all timestamps to the 1970s.
     sh(
         host,
         r#"sed -Ei 's/("(began|ended|last_used)":[0-9]{18})[0-9]/\1/g' ../data/builder/steps-1.jsonl
@@ -52,11 +52,11 @@ fn the_budget_spares_the_last_build_of_each_dockerfile() -> Result<()> {
     )?;
     host.start()?;
     sh(host, r#"file "FROM $I" 'RUN echo ran-third'; build"#)?;
-    kept(host, &["ran-other", "ran-new"], &["ran-other"])
+    wait_for_records(host, &["ran-other", "ran-new"], &["ran-other"])
 }
 
 #[test]
-fn prune_removes_what_its_filters_say() -> Result<()> {
+fn prune_honors_its_filters() -> Result<()> {
     let cluster = one_host(&[])?;
     let host = cluster.host("m1");
     let all = ["exec.cachemount", "source.local", "ran-make", "COPY --from"];
@@ -69,25 +69,25 @@ fn prune_removes_what_its_filters_say() -> Result<()> {
         docker builder prune -af --filter until=1h
         docker builder prune -af --keep-storage 1GB"#,
     )?;
-    kept(host, &all, &all)?;
+    wait_for_records(host, &all, &all)?;
     sh(
         host,
         "docker builder prune -f --filter type=exec.cachemount",
     )?;
-    kept(host, &all, &all[1..])?;
+    wait_for_records(host, &all, &all[1..])?;
     sh(host, "starling builder prune -f; layers 2")?;
-    kept(host, &all, &all[3..])?;
+    wait_for_records(host, &all, &all[3..])?;
     sh(
         host,
         "build; ran; starling builder prune -af; inside a cat f; starling rmi a; layers 1",
     )?;
     host.kill_daemon()?;
     host.start()?;
-    kept(host, &all, &[])
+    wait_for_records(host, &all, &[])
 }
 
 #[test]
-fn a_full_disk_and_lost_files_cost_only_their_steps() -> Result<()> {
+fn a_full_disk_or_a_lost_layer_reruns_only_affected_steps() -> Result<()> {
     let cluster = one_host(&[])?;
     let host = cluster.host("m1");
     host.stop_daemon()?;
@@ -99,14 +99,14 @@ fn a_full_disk_and_lost_files_cost_only_their_steps() -> Result<()> {
         r#"
         file "FROM $I" 'RUN echo ran-first | tee first' 'RUN echo ran-large; head -c 2000000 /dev/zero >large'
         not cat /dev/zero >../data/ballast
-        not build -t a; said 'No space left'; said 'builder prune'
+        not build -t a; logged 'No space left'; logged 'builder prune'
         truncate -s -3000000 ../data/ballast
-        not build -t a; ran first large; said 'No space left'; not starling image inspect a:latest
-        empty() { same "$(ls ../data/images/tmp)" ''; }; soon empty
+        not build -t a; ran first large; logged 'No space left'; not starling image inspect a:latest
+        empty() { same "$(ls ../data/images/tmp)" ''; }; retry empty
         rm ../data/ballast; build -t a; ran large; starling rmi a"#,
     )?;
     host.kill_daemon()?;
-    // What a power loss may do: the index has a step whose layer never got its name, and ends in half a line.
+    // Simulate a power loss: the index lists a step whose layer is missing, and its last line is truncated.
     sh(
         host,
         r#"

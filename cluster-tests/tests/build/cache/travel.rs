@@ -1,4 +1,4 @@
-//! Two hosts, and a registry that asks for a password.
+//! Base images and caches shared between two hosts, through a registry that requires a password.
 
 use std::net::TcpStream;
 
@@ -9,12 +9,12 @@ use serde_json::json;
 use super::sh;
 use test_support::DEADLINE;
 
-/// It runs on `m1`.
+/// The registry runs on `m1`.
 pub(crate) const REGISTRY: &str = "10.211.0.11:5000";
 const LOGIN: &str = "echo pulls-only-with-this-7431 | starling login -u puller --password-stdin $R";
 const HTPASSWD: &str = "puller:$2y$05$abcdefghijklmnopqrstuuKsX0Lt/1qeJcDSmL5k78CZ09Frbfl5C";
 
-/// Both are logged in; `m1` has built and pushed `$R/base`.
+/// Starts two hosts that are logged in to the registry. `m1` has built and pushed `$R/base`.
 fn two_hosts() -> Result<(Cluster, Background)> {
     let cluster = Cluster::builder().workers(1).without_swarm();
     let cluster = cluster
@@ -52,7 +52,7 @@ fn a_local_base_image_needs_no_registry() -> Result<()> {
     sh(
         second,
         r#"
-        file "FROM $R/none"; not build; said "failed to resolve source metadata for $R/none"; said Dockerfile:1
+        file "FROM $R/none"; not build; logged "failed to resolve source metadata for $R/none"; logged Dockerfile:1
         file "FROM $R/base" 'RUN echo ran-$V'
         starling build --check c; not starling inspect $R/base
         build; ran 1"#,
@@ -75,8 +75,8 @@ fn a_local_base_image_needs_no_registry() -> Result<()> {
         r#"
         build -f c/Foreign --platform linux/s390x -t f; same "$(starling image inspect -f '{{.Architecture}}' f)" s390x
         build; ran
-        build --pull; ran; said 'its registry does not respond'
-        starling rmi $R/base; not build; said 'the image is not on this host'"#,
+        build --pull; ran; logged 'its registry does not respond'
+        starling rmi $R/base; not build; logged 'the image is not on this host'"#,
     )
 }
 
@@ -96,7 +96,7 @@ fn caches_are_shared_between_hosts() -> Result<()> {
     sh(
         first,
         r#"
-        build --cache-from $R/cache:max --cache-to type=registry,ref=$R/cache:max,mode=max; ran fetch make user; said 'cannot import a cache'
+        build --cache-from $R/cache:max --cache-to type=registry,ref=$R/cache:max,mode=max; ran fetch make user; logged 'cannot import a cache'
         build --cache-to type=registry,ref=$R/cache:min --cache-to type=local,dest=../../w1/work/max,mode=max; cp id ../../w1/work/plain
         build --build-arg BUILDKIT_INLINE_CACHE=1 -t $R/app --push; cp id ../../w1/work/inline"#,
     )?;
@@ -113,7 +113,7 @@ fn caches_are_shared_between_hosts() -> Result<()> {
         clean_build one --cache-from type=local,src=max --cache-to type=local,dest=max,mode=max; ran; cmp id plain
         clean_build two --cache-from type=local,src=max; ran make
         sed -i s/ran-user/ran-evil/ max/starling-cache.tar
-        clean_build one --cache-from type=local,src=max; said 'the cache is damaged'; same "$(inside $(cat id) cat user)" ran-user
+        clean_build one --cache-from type=local,src=max; logged 'the cache is damaged'; same "$(inside $(cat id) cat user)" ran-user
 
         starling builder prune -af; starling pull $R/app
         DOCKER_BUILDKIT=0 docker build --network none --cache-from $R/app --iidfile id c >log; cmp id plain"#,

@@ -5,13 +5,13 @@ use cluster_tests::hosts::{Host, IMAGE};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::{WEB, host_with_app, interrupt, private_registry, says, web_server, write};
+use super::{WEB, ensure_prints, host_with_app, interrupt, private_registry, web_server, write};
 use cluster_tests::hosts::registries::{serve, sh};
 
 const GIT: &str = "127.0.0.1:9418";
 const PLUGINS: &str = "STARLING_DOCKER_PLUGINS";
 
-fn with_plugins(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
+fn with_plugins(scenario: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
     let Ok(plugins) = std::env::var(PLUGINS) else {
         test_support::not_checked(&format!(
             "{PLUGINS} names no directory with docker-buildx and docker-compose"
@@ -36,7 +36,7 @@ fn with_plugins(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
         ],
     )?;
     sh(host, "chmod +x plugins/docker-buildx")?;
-    story(host)?;
+    scenario(host)?;
     cluster.take_down()
 }
 
@@ -44,7 +44,7 @@ fn with_plugins(story: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
 fn an_image_is_built_changed_and_pruned() -> Result<()> {
     with_plugins(|host| {
         let build = "docker buildx build -t a -t b:1 --build-arg WORD=x --iidfile id --metadata-file meta app";
-        says(
+        ensure_prints(
             host,
             build,
             &[
@@ -65,7 +65,7 @@ fn an_image_is_built_changed_and_pruned() -> Result<()> {
             meta["image.name"],
             "docker.io/library/a:latest,docker.io/library/b:1"
         );
-        says(host, build, &["CACHED", &id])?;
+        ensure_prints(host, build, &["CACHED", &id])?;
         assert_eq!(
             sh(
                 host,
@@ -73,13 +73,13 @@ fn an_image_is_built_changed_and_pruned() -> Result<()> {
             )?,
             "two\nmade-x"
         );
-        says(host, "docker buildx ls", &["running", "linux/"])?;
-        says(
+        ensure_prints(host, "docker buildx ls", &["running", "linux/"])?;
+        ensure_prints(
             host,
             "docker buildx du --verbose",
             &["regular", "source.local"],
         )?;
-        says(host, "docker buildx prune -af", &["RECLAIMABLE"])?;
+        ensure_prints(host, "docker buildx prune -af", &["RECLAIMABLE"])?;
         assert_eq!(host.api().get("/system/df")?["BuildCache"], json!([]));
         Ok(())
     })
@@ -96,7 +96,7 @@ fn the_session_transfers_inputs_and_outputs() -> Result<()> {
             )?,
             "hello\nhello"
         );
-        says(
+        ensure_prints(
             host,
             "tar -czC app . | docker buildx build -",
             &[" made-none\n"],
@@ -115,12 +115,12 @@ fn the_session_transfers_inputs_and_outputs() -> Result<()> {
         let named = format!(
             "docker buildx build --build-context tools=tools --build-context other=docker-image://{IMAGE} --add-host gateway=host-gateway"
         );
-        says(
+        ensure_prints(
             host,
             &format!("cc -static -o tools/keys tools/keys.c; ! {named} - <named"),
             &["--ssh"],
         )?;
-        says(
+        ensure_prints(
             host,
             &format!("{named} --ssh default=key - <named"),
             &["keys: 1", " gateway\n"],
@@ -148,36 +148,39 @@ fn remote_contexts_are_built_unless_they_have_a_policy() -> Result<()> {
             format!("http://{WEB}/plain.tar"),
             format!("git://{GIT}/app.git#main"),
         ] {
-            says(
+            ensure_prints(
                 host,
                 &format!("docker buildx build --no-cache {context}"),
                 &[" made-none\n"],
             )?;
         }
         for context in ["app", &format!("http://{WEB}/ruled.tar")] {
-            says(
+            ensure_prints(
                 host,
                 &format!("! docker buildx build {context}"),
                 &["source policies are not supported"],
             )?;
         }
-        // Progress of the search would race with its error, which the client does not survive.
-        let said = sh(
+        // Progress output for the policy lookup would race with its error and crash the client.
+        let printed = sh(
             host,
             &format!("! docker buildx build http://{WEB}/missing.tar 2>&1"),
         )?;
-        ensure!(said.contains("404") && !said.contains("panic"), "{said}");
-        let said = sh(
+        ensure!(
+            printed.contains("404") && !printed.contains("panic"),
+            "{printed}"
+        );
+        let printed = sh(
             host,
             &format!("! docker buildx build http://{WEB}/ruled.tar 2>&1"),
         )?;
-        ensure!(!said.contains("load remote build context"), "{said}");
+        ensure!(!printed.contains("load remote build context"), "{printed}");
         sh(host, "docker buildx build --policy disabled=true app").map(drop)
     })
 }
 
 #[test]
-fn a_pushed_image_is_a_cache() -> Result<()> {
+fn a_pushed_image_works_as_a_cache_source() -> Result<()> {
     with_plugins(|host| {
         let _registry = private_registry(host)?;
         write(
@@ -202,9 +205,9 @@ fn a_pushed_image_is_a_cache() -> Result<()> {
 }
 
 #[test]
-fn what_goes_wrong_is_shown() -> Result<()> {
+fn errors_and_warnings_are_shown() -> Result<()> {
     with_plugins(|host| {
-        says(
+        ensure_prints(
             host,
             "! docker buildx build -f app/failing app",
             &[
@@ -216,27 +219,27 @@ fn what_goes_wrong_is_shown() -> Result<()> {
             ],
         )?;
         write(host, &[("doubtful", "FROM BASE as a\n")])?;
-        says(
+        ensure_prints(
             host,
             "docker buildx build - <doubtful",
             &["1 warning found", "FromAsCasing: ", "(line 1)"],
         )?;
-        says(
+        ensure_prints(
             host,
             "! docker buildx build --check - <doubtful",
             &["WARNING: FromAsCasing", "1 | >>> FROM"],
         )?;
-        says(
+        ensure_prints(
             host,
             "docker buildx build --check -f app/failing app",
             &["no warnings found"],
         )?;
-        says(
+        ensure_prints(
             host,
             "! echo FORM x | docker buildx build --check -",
             &["unknown instruction", "1 | >>> FORM"],
         )?;
-        for (flags, words) in [
+        for (flags, expected) in [
             (
                 "--build-arg BUILDKIT_SYNTAX=other/frontend",
                 "other/frontend",
@@ -245,10 +248,10 @@ fn what_goes_wrong_is_shown() -> Result<()> {
             ("-o type=image,odd=1", "odd=1 is not supported"),
             ("--call outline", "--call=outline is not supported"),
         ] {
-            says(
+            ensure_prints(
                 host,
                 &format!("! docker buildx build {flags} app"),
-                &[words],
+                &[expected],
             )?;
         }
         interrupt(
@@ -259,7 +262,7 @@ fn what_goes_wrong_is_shown() -> Result<()> {
     })
 }
 
-/// Adds to `app` a Compose file, and a second one with a service that is built on the first one's.
+/// Adds two Compose files to `app`. The second one's service is built on the image of the first one's.
 fn two_services(host: &Host) -> Result<()> {
     let base = json!({"context": ".", "args": {"WORD": "below"}});
     let top = json!({"context": ".", "dockerfile": "top", "additional_contexts": {"below": "service:base"}});
@@ -290,9 +293,9 @@ fn bake_builds_one_target_on_another() -> Result<()> {
     })
 }
 
-/// More than fits into the windows and queues on the way, through the session that two targets share.
+/// Two targets share one session, and transfer more data than its flow-control windows and queues hold.
 #[test]
-fn a_context_comes_back_as_it_was() -> Result<()> {
+fn a_large_context_is_exported_unchanged() -> Result<()> {
     with_plugins(|host| {
         let target = |output| json!({"context": "tree", "output": [output]});
         let bake = json!({"target": {"a": target("type=local,dest=a"), "b": target("type=tar,dest=b.tar")}});
@@ -322,12 +325,12 @@ fn a_context_comes_back_as_it_was() -> Result<()> {
 fn compose_builds_through_both_apis() -> Result<()> {
     with_plugins(|host| {
         two_services(host)?;
-        says(
+        ensure_prints(
             host,
             "cd app; DOCKER_BUILDKIT=0 docker compose build; docker rmi base",
             &["Successfully tagged base"],
         )?;
-        says(host, "cd app; docker compose build", &["CACHED"])?;
+        ensure_prints(host, "cd app; docker compose build", &["CACHED"])?;
         assert_eq!(sh(host, "docker run --rm base")?, "one\nmade-below");
         sh(
             host,

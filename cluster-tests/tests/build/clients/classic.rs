@@ -4,16 +4,16 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Host, IMAGE};
 use nix::sys::signal::Signal;
 
-use super::{WEB, host_with_app, interrupt, private_registry, says, web_server, write};
+use super::{WEB, ensure_prints, host_with_app, interrupt, private_registry, web_server, write};
 use cluster_tests::hosts::registries::sh;
 
-/// Where Debian 12 has version 20.10, the last with a client of BuildKit built in.
+/// Debian 12 installs version 20.10 here, the last one with a built-in BuildKit client.
 const OLD_DOCKER: &str = "/usr/bin/docker";
 const BUILD: &str = "DOCKER_BUILDKIT=0 docker build";
 
-fn builds_in_the_classic_way(host: &Host, docker: &str) -> Result<()> {
+fn check_classic_builds(host: &Host, docker: &str) -> Result<()> {
     let build = format!("DOCKER_BUILDKIT=0 {docker} build");
-    says(
+    ensure_prints(
         host,
         &format!("{build} -t a -t b:1 --build-arg WORD=x --build-arg IDLE=1 --iidfile id app"),
         &[
@@ -26,7 +26,7 @@ fn builds_in_the_classic_way(host: &Host, docker: &str) -> Result<()> {
         ],
     )?;
     assert_eq!(sh(host, "docker run --rm b:1")?, "one\nmade-x");
-    says(
+    ensure_prints(
         host,
         &format!("{build} --build-arg WORD=x app"),
         &["/src/word\n ---> Using cache\n"],
@@ -36,7 +36,7 @@ fn builds_in_the_classic_way(host: &Host, docker: &str) -> Result<()> {
         sh(host, "cat id")?
     );
     for flag in ["", "-q"] {
-        says(
+        ensure_prints(
             host,
             &format!("{build} {flag} -f app/failing app || echo status $?"),
             &["42\n", "exit 7' returned a non-zero code: 7\n", "status 7"],
@@ -49,7 +49,7 @@ fn builds_in_the_classic_way(host: &Host, docker: &str) -> Result<()> {
 fn the_command_line_without_buildx() -> Result<()> {
     let cluster = host_with_app()?;
     let host = cluster.host("m1");
-    builds_in_the_classic_way(host, "docker")?;
+    check_classic_builds(host, "docker")?;
     write(
         host,
         &[(
@@ -58,7 +58,7 @@ fn the_command_line_without_buildx() -> Result<()> {
         )],
     )?;
     let flags = "--add-host db:192.0.2.9 --ulimit nofile=77 --shm-size 3m --network none -m 64m --label k=v -t s";
-    says(
+    ensure_prints(
         host,
         &format!("{BUILD} {flags} - <settings; docker inspect s"),
         &[
@@ -69,7 +69,7 @@ fn the_command_line_without_buildx() -> Result<()> {
             r#""k": "v""#,
         ],
     )?;
-    says(
+    ensure_prints(
         host,
         &format!("! echo FORM x | {BUILD} -"),
         &[
@@ -77,12 +77,12 @@ fn the_command_line_without_buildx() -> Result<()> {
             "line 1: unknown instruction: FORM",
         ],
     )?;
-    says(
+    ensure_prints(
         host,
         &format!("! tar -cC app src | {BUILD} -"),
         &["Cannot locate specified Dockerfile: Dockerfile"],
     )?;
-    says(
+    ensure_prints(
         host,
         &format!("! printf 'FROM scratch\\nCOPY src/b.log /' | {BUILD} -f - app"),
         &[
@@ -91,27 +91,27 @@ fn the_command_line_without_buildx() -> Result<()> {
     )?;
     interrupt(host, BUILD, Signal::SIGKILL)?;
 
-    says(host, "docker system df -v", &["regular"])?;
-    let kept = || {
+    ensure_prints(host, "docker system df -v", &["regular"])?;
+    let cache_records = || {
         Ok::<_, anyhow::Error>(
             host.api().get("/system/df")?["BuildCache"]
                 .as_array()
                 .map_or(0, Vec::len),
         )
     };
-    let before = kept()?;
+    let before = cache_records()?;
     sh(
         host,
         "DOCKER_BUILDKIT=0 docker builder prune -af --filter until=1h",
     )?;
-    ensure!(before > 0 && kept()? == before);
-    says(
+    ensure!(before > 0 && cache_records()? == before);
+    ensure_prints(
         host,
         "DOCKER_BUILDKIT=0 docker builder prune -af",
         &["Deleted build cache objects"],
     )?;
-    assert_eq!(kept()?, 0);
-    says(
+    assert_eq!(cache_records()?, 0);
+    ensure_prints(
         host,
         "docker events --since 1 --until $(date +%s.%N)",
         &["image create", "name=b:1", "builder prune"],
@@ -128,8 +128,8 @@ fn a_remote_context_on_a_private_base() -> Result<()> {
     sh(host, "tar -cC app src | docker import - $R/base; docker push $R/base; docker rmi $R/base
               printf \"FROM $R/base\\nCOPY password /\" >Dockerfile; tar -czf www/c.tgz Dockerfile password")?;
     let build = format!("{BUILD} http://{WEB}/c.tgz");
-    says(host, &format!("! DOCKER_CONFIG=nobody {build}"), &["/base"])?;
-    says(host, &build, &["Pull complete", "Successfully built"])?;
+    ensure_prints(host, &format!("! DOCKER_CONFIG=nobody {build}"), &["/base"])?;
+    ensure_prints(host, &build, &["Pull complete", "Successfully built"])?;
     cluster.take_down()
 }
 
@@ -138,15 +138,15 @@ fn the_command_line_of_debian_12() -> Result<()> {
     let version = std::process::Command::new(OLD_DOCKER)
         .arg("--version")
         .output();
-    if !version.is_ok_and(|said| said.stdout.starts_with(b"Docker version 20.10")) {
+    if !version.is_ok_and(|output| output.stdout.starts_with(b"Docker version 20.10")) {
         test_support::not_checked(&format!("{OLD_DOCKER} is not version 20.10"));
         return Ok(());
     }
     let cluster = host_with_app()?;
     let host = cluster.host("m1");
-    builds_in_the_classic_way(host, OLD_DOCKER)?;
-    // The answer to its ping is enough to make it use a session.
-    says(
+    check_classic_builds(host, OLD_DOCKER)?;
+    // The daemon's ping response is enough to make this client use a session.
+    ensure_prints(
         host,
         &format!("{OLD_DOCKER} build --progress plain -t new --iidfile id app"),
         &[
@@ -171,7 +171,7 @@ fn the_command_line_of_debian_12() -> Result<()> {
         )?,
         "hello"
     );
-    says(
+    ensure_prints(
         host,
         &format!("! {build} -f app/failing app"),
         &[" 42\n", "exit code: 7"],
@@ -195,7 +195,7 @@ fn docker_py() -> Result<()> {
             include_str!("../../../clients/docker_py_build.py"),
         )],
     )?;
-    says(
+    ensure_prints(
         host,
         &format!("timeout 180 '{python}' build.py"),
         &["all is well"],

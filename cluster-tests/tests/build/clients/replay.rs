@@ -1,4 +1,4 @@
-//! The calls of versions of buildx that are not at hand, and in the orders that real clients take only by chance.
+//! Replays the calls of buildx versions that are not installed, in orders that real clients produce only by chance.
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -16,19 +16,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 
-use super::{host_with_app, step_runs};
+use super::{host_with_app, wait_for_step};
 use cluster_tests::hosts::registries::sh;
 use test_support::DEADLINE;
 
-fn replay(story: impl AsyncFnOnce(&Host, &Channel) -> Result<()>) -> Result<()> {
+fn replay(scenario: impl AsyncFnOnce(&Host, &Channel) -> Result<()>) -> Result<()> {
     let cluster = host_with_app()?;
     let host = cluster.host("m1");
     let calls = async {
-        // By such a trial buildx chooses its driver.
+        // buildx opens a trial connection like this to choose its driver.
         drop(upgraded(host, "grpc", "").await?);
         let (channel, connection) = grpc::connect(upgraded(host, "grpc", "").await?).await?;
         tokio::spawn(connection);
-        tokio::time::timeout(DEADLINE, story(host, &channel)).await?
+        tokio::time::timeout(DEADLINE, scenario(host, &channel)).await?
     };
     tokio::runtime::Runtime::new()?.block_on(calls)?;
     cluster.take_down()
@@ -51,7 +51,7 @@ async fn upgraded(host: &Host, path: &str, headers: &str) -> Result<Box<UnixStre
     Ok(Box::new(stream))
 }
 
-/// Offers `app`, under whichever name, and nothing else.
+/// Opens a session that serves the directory `app` for any requested name, and supports no other call.
 async fn session(host: &Host, id: &str) -> Result<JoinHandle<()>> {
     let stream = upgraded(host, "session", &format!("{}: {id}\r\n", names::SESSION_ID)).await?;
     let app = host.dir().join("app");
@@ -73,7 +73,7 @@ async fn session(host: &Host, id: &str) -> Result<JoinHandle<()>> {
     Ok(tokio::spawn(grpc::serve(stream, handler)))
 }
 
-/// Sends a call of the bridge, and does not wait for its answer.
+/// Sends a bridge call without waiting for its response.
 async fn bridge(
     channel: &Channel,
     method: &'static str,
@@ -99,7 +99,7 @@ async fn status(channel: &Channel, build: &str) -> Input {
         .await
 }
 
-/// The names of the vertexes that have ended, when the stream has.
+/// Reads the status stream to its end, and returns the names of the completed vertexes.
 async fn finished(mut status: Input) -> Result<String> {
     let mut names = String::new();
     while let Some(StatusResponse { vertexes, .. }) = status.next().await? {
@@ -126,7 +126,7 @@ fn pair(key: &str, value: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn old_and_new_versions_with_their_calls_in_the_worst_order() -> Result<()> {
+fn old_and_new_clients_build_with_reordered_calls() -> Result<()> {
     replay(async |host, channel| {
         let workers: ListWorkersResponse = channel.unary(names::LIST_WORKERS, &Empty {}).await?;
         assert_eq!(workers.record[0].platforms[0].os, "linux");
@@ -181,7 +181,7 @@ fn old_and_new_versions_with_their_calls_in_the_worst_order() -> Result<()> {
                 ..Default::default()
             };
             let mut built = bridge(channel, names::BRIDGE_SOLVE, id, &front).await?;
-            // When this is answered, the daemon has the calls before it.
+            // Once this call returns, the daemon has received the earlier ones.
             channel
                 .unary::<InfoResponse>(names::INFO, &Empty {})
                 .await?;
@@ -225,7 +225,7 @@ fn old_and_new_versions_with_their_calls_in_the_worst_order() -> Result<()> {
 }
 
 #[test]
-fn refusals_and_a_session_that_ends() -> Result<()> {
+fn unsupported_requests_and_a_closed_session_fail() -> Result<()> {
     replay(async |host, channel| {
         let graph = Some(Definition {
             def: vec!["step".into()],
@@ -234,7 +234,7 @@ fn refusals_and_a_session_that_ends() -> Result<()> {
         let policy = Some(SourcePolicy {
             rules: vec![Empty {}],
         });
-        for (request, words) in [
+        for (request, expected) in [
             (
                 SolveRequest {
                     definition: graph,
@@ -261,10 +261,10 @@ fn refusals_and_a_session_that_ends() -> Result<()> {
                 .unary::<Empty>(names::SOLVE, &request)
                 .await
                 .err()
-                .context(words)?;
-            ensure!(refusal.message().contains(words), "{refusal}");
+                .context(expected)?;
+            ensure!(refusal.message().contains(expected), "{refusal}");
         }
-        let offered = session(host, "d").await?;
+        let session_task = session(host, "d").await?;
         let endless = SolveRequest {
             frontend: "dockerfile.v0".into(),
             frontend_attrs: pair("filename", "endless"),
@@ -279,14 +279,14 @@ fn refusals_and_a_session_that_ends() -> Result<()> {
             .logs
             .is_empty()
         {}
-        offered.abort();
+        session_task.abort();
         ensure!(
             solved
                 .end()
                 .await
                 .is_err_and(|status| status.message().contains("closed its session"))
         );
-        tokio::task::block_in_place(|| step_runs(host, false))
+        tokio::task::block_in_place(|| wait_for_step(host, false))
     })
 }
 
@@ -306,10 +306,10 @@ fn a_build_is_cancelled_by_its_id() -> Result<()> {
         std::fs::read(host.dir().join("app/endless"))?,
     );
     let build = std::thread::spawn(move || api.upload("/build?buildid=mine", dockerfile));
-    step_runs(host, true)?;
+    wait_for_step(host, true)?;
     host.api().post("/build/cancel?id=mine", &Value::Null)?;
     let ended = build.join().expect("the client's thread");
     ensure!(ended.is_err_and(|error| error.to_string().contains("build canceled")));
-    step_runs(host, false)?;
+    wait_for_step(host, false)?;
     cluster.take_down()
 }

@@ -27,11 +27,11 @@ volumes: {data: }
 "#;
 
 #[test]
-fn a_project_lives_in_the_order_of_its_dependencies() -> Result<()> {
-    story(|_, app| {
-        app.describe(SHOP)?;
+fn lifecycle_commands_follow_dependency_order() -> Result<()> {
+    with_app(|_, app| {
+        app.write_compose_file(SHOP)?;
         app.write("note", "hello")?;
-        has(&app.compose("up --plan")?, "create   volume app_data")?;
+        ensure_contains(&app.compose("up --plan")?, "create   volume app_data")?;
         assert_eq!(app.states()?, "");
         app.compose("up --wait")?;
         let ids = app.compose("ps -aq")?;
@@ -56,14 +56,14 @@ fn a_project_lives_in_the_order_of_its_dependencies() -> Result<()> {
 
         assert_eq!(app.compose("logs db")?, "db-1  | serving");
         assert_eq!(app.compose("port web 80")?, "0.0.0.0:8080");
-        has(
+        ensure_contains(
             &app.compose("ps --format json db")?,
             r#""Health":"healthy""#,
         )?;
-        has(&app.compose("top web")?, "sleep 600")?;
-        has(&app.compose("images")?, "starling-test")?;
-        has(&app.compose("ls -a")?, "exited(1), running(2)")?;
-        has(
+        ensure_contains(&app.compose("top web")?, "sleep 600")?;
+        ensure_contains(&app.compose("images")?, "starling-test")?;
+        ensure_contains(&app.compose("ls -a")?, "exited(1), running(2)")?;
+        ensure_contains(
             &app.compose("events --json --since 10m --until 0s web")?,
             r#""action":"restart""#,
         )?;
@@ -71,38 +71,38 @@ fn a_project_lives_in_the_order_of_its_dependencies() -> Result<()> {
         app.compose(&format!("cp {dir}/note db:/copy"))?;
         app.compose(&format!("cp db:/copy {dir}/back"))?;
         assert_eq!(fs::read_to_string(app.dir.join("back"))?, "hello");
-        app.exits(1, "exec web false")?;
+        app.expect_exit(1, "exec web false")?;
         assert_eq!(app.compose("run --rm -e A=b web printf %s -x")?, "-x");
-        app.exits(1, "run --rm --no-deps --entrypoint false web")?;
+        app.expect_exit(1, "run --rm --no-deps --entrypoint false web")?;
 
         app.compose("pause db")?;
         assert_eq!(app.compose("ps --services --status paused")?, "db");
         app.compose("unpause")?;
         app.compose("kill web")?;
-        app.exits(137, "wait web")?;
+        app.expect_exit(137, "wait web")?;
         app.compose("rm -f web")?;
         app.compose(&format!(
             "run -d --no-deps --service-ports --name once -v {dir}/note:/more web"
         ))?;
-        has(
+        ensure_contains(
             &app.host.cli_words("port once", &[])?,
             "80/tcp -> 0.0.0.0:8080",
         )?;
         assert_eq!(app.host.cli_words("exec once cat /more", &[])?, "hello");
-        has(&app.compose("stats --no-stream db")?, "app-db-1")?;
+        ensure_contains(&app.compose("stats --no-stream db")?, "app-db-1")?;
         app.host.cli_words("rm -f once", &[])?;
         app.compose("create")?;
-        has(&app.states()?, "app-web-1=created")?;
+        ensure_contains(&app.states()?, "app-web-1=created")?;
 
         let before = app.states()?;
-        has(
+        ensure_contains(
             &app.compose("down -v --dry-run")?,
             "remove   volume app_data",
         )?;
         assert_eq!(app.states()?, before);
         app.host.cli_words("volume inspect app_data", &[])?;
 
-        // Without the file.
+        // These commands work without the Compose file.
         app.host.cli_words("compose -p app stop", &[])?;
         assert_eq!(app.compose("ps -q")?, "");
         app.host.cli_words("compose -p app start --wait", &[])?;
@@ -116,8 +116,8 @@ fn a_project_lives_in_the_order_of_its_dependencies() -> Result<()> {
 }
 
 #[test]
-fn what_cannot_start_says_why() -> Result<()> {
-    story(|_, app| {
+fn a_failed_start_reports_its_cause() -> Result<()> {
+    with_app(|_, app| {
         for (first, condition, why) in [
             (
                 "healthcheck: {test: 'echo no disk; false', interval: 20ms, retries: 1}",
@@ -146,46 +146,49 @@ fn what_cannot_start_says_why() -> Result<()> {
                 "No such image: absent",
             ),
         ] {
-            app.describe(&format!("services:\n  a: {{<<: *idle, {first}}}\n  b: {{<<: *idle, depends_on: {{a: {{condition: service_{condition}}}}}}}"))?;
-            has(&app.exits(1, "up -d")?, why)?;
-            has(&app.states()?, "app-b-1=created")?;
+            app.write_compose_file(&format!("services:\n  a: {{<<: *idle, {first}}}\n  b: {{<<: *idle, depends_on: {{a: {{condition: service_{condition}}}}}}}"))?;
+            ensure_contains(&app.expect_exit(1, "up -d")?, why)?;
+            ensure_contains(&app.states()?, "app-b-1=created")?;
         }
         Ok(())
     })
 }
 
 #[test]
-fn wait_is_for_all_services_and_an_optional_dependency_holds_up_none() -> Result<()> {
-    story(|_, app| {
-        let sick = |retries| {
+fn wait_covers_all_services_and_optional_dependencies_do_not_block() -> Result<()> {
+    with_app(|_, app| {
+        let unhealthy_service = |retries| {
             format!(
                 "a: {{<<: *idle, healthcheck: {{test: 'false', interval: 100ms, retries: {retries}}}}}"
             )
         };
-        app.describe(&format!("services: {{{}}}", sick(100_000)))?;
+        app.write_compose_file(&format!("services: {{{}}}", unhealthy_service(100_000)))?;
         app.compose("up -d")?;
-        has(
-            &app.exits(1, "up --wait --wait-timeout 1")?,
+        ensure_contains(
+            &app.expect_exit(1, "up --wait --wait-timeout 1")?,
             "not healthy after 1s",
         )?;
-        app.describe(&format!("services: {{{}}}", sick(1)))?;
-        has(&app.exits(1, "up --wait")?, "app-a-1 is unhealthy")?;
+        app.write_compose_file(&format!("services: {{{}}}", unhealthy_service(1)))?;
+        ensure_contains(&app.expect_exit(1, "up --wait")?, "app-a-1 is unhealthy")?;
 
         let needs = "depends_on: {a: {condition: service_healthy, required: false}}";
-        app.describe(&format!(
+        app.write_compose_file(&format!(
             "services: {{{}, b: {{<<: *idle, {needs}}}}}",
-            sick(1)
+            unhealthy_service(1)
         ))?;
-        has(&app.exits(0, "up -d")?, "optional dependency \"a\" failed")?;
-        has(&app.states()?, "app-b-1=running")
+        ensure_contains(
+            &app.expect_exit(0, "up -d")?,
+            "optional dependency \"a\" failed",
+        )?;
+        ensure_contains(&app.states()?, "app-b-1=running")
     })
 }
 
 #[test]
 fn a_dependency_may_crash_a_few_times_before_it_is_healthy() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         for (runs, code) in [(3, 0), (1000, 1)] {
-            app.describe(&format!(r#"
+            app.write_compose_file(&format!(r#"
 services:
   db:
     <<: *idle
@@ -194,28 +197,28 @@ services:
     healthcheck: {{test: test -e /ready, interval: 50ms, retries: 1000}}
   web: {{<<: *idle, depends_on: {{db: {{condition: service_healthy}}}}}}
 "#))?;
-            app.exits(code, "up -d")?;
+            app.expect_exit(code, "up -d")?;
         }
         Ok(())
     })
 }
 
 #[test]
-fn two_directories_of_one_name_leave_each_other_alone() -> Result<()> {
-    story(|_, app| {
+fn same_named_projects_do_not_affect_each_other() -> Result<()> {
+    with_app(|_, app| {
         let other = App {
             host: app.host,
             dir: app.host.dir().join("other/app"),
         };
-        app.describe("services: {a: *idle, b: *idle}")?;
-        other.describe("services: {a: *idle}")?;
+        app.write_compose_file("services: {a: *idle, b: *idle}")?;
+        other.write_compose_file("services: {a: *idle}")?;
         app.compose("up -d --scale a=3")?;
         for command in ["up -d", "down"] {
-            has(&other.exits(1, command)?, "--adopt")?;
+            ensure_contains(&other.expect_exit(1, command)?, "--adopt")?;
         }
         assert_eq!(app.compose("ps -q")?.lines().count(), 4);
-        has(
-            &other.exits(0, "up -d --adopt")?,
+        ensure_contains(
+            &other.expect_exit(0, "up -d --adopt")?,
             "orphan containers (app-b-1)",
         )?;
         other.compose("up -d --remove-orphans")?;
@@ -224,12 +227,17 @@ fn two_directories_of_one_name_leave_each_other_alone() -> Result<()> {
 
         other.compose("down")?;
         for one in [app, &other] {
-            one.describe("services: {a: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
+            one.write_compose_file(
+                "services: {a: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }",
+            )?;
         }
         app.compose("run --rm a touch /data/kept")?;
-        has(&other.exits(0, "up --plan")?, "app_data holds the data of")?;
-        has(&other.exits(0, "down -v")?, "volume rm app_data")?;
+        ensure_contains(
+            &other.expect_exit(0, "up --plan")?,
+            "app_data holds the data of",
+        )?;
+        ensure_contains(&other.expect_exit(0, "down -v")?, "volume rm app_data")?;
         assert_eq!(app.compose("run --rm a ls /data")?, "kept");
-        has(&app.exits(0, "down -v")?, "Volume app_data Removed")
+        ensure_contains(&app.expect_exit(0, "down -v")?, "Volume app_data Removed")
     })
 }

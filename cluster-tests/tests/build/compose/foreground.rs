@@ -1,12 +1,12 @@
-//! Commands that stay.
+//! Commands that run in the foreground.
 
 use super::*;
 use nix::sys::signal::Signal;
 
 #[test]
 fn up_shows_each_line_once_and_ends_with_its_containers() -> Result<()> {
-    story(|_, app| {
-        app.describe(
+    with_app(|_, app| {
+        app.write_compose_file(
             r#"
 services:
   once: {image: IMAGE, command: printf done, tty: true}
@@ -15,23 +15,26 @@ services:
 "#,
         )?;
         for _ in 0..2 {
-            let said = app.compose("up")?;
+            let output = app.compose("up")?;
             for (line, times) in [
                 ("once-1  | done\n", 1),
                 ("test-1  | try\n", 2),
                 ("test-1 exited with code 4", 2),
             ] {
-                assert_eq!(said.matches(line).count(), times, "{line} in {said}");
+                assert_eq!(output.matches(line).count(), times, "{line} in {output}");
             }
         }
-        app.describe("services: {db: *idle, test: {image: IMAGE, command: sh -c 'exit 5', depends_on: [db]}}")?;
-        app.exits(5, "up --exit-code-from test")?;
+        app.write_compose_file("services: {db: *idle, test: {image: IMAGE, command: sh -c 'exit 5', depends_on: [db]}}")?;
+        app.expect_exit(5, "up --exit-code-from test")?;
         assert_eq!(app.compose("ps -q")?, "");
-        has(&app.exits(1, "up --no-attach tset")?, "no such service")?;
-        let said = app.exits(5, "up --abort-on-container-failure --no-attach test")?;
-        has(&said, "Attaching to db-1\n")?;
-        has(&said, "service \"test\", code 5")?;
-        app.exits(5, "wait --down-project test")?;
+        ensure_contains(
+            &app.expect_exit(1, "up --no-attach tset")?,
+            "no such service",
+        )?;
+        let output = app.expect_exit(5, "up --abort-on-container-failure --no-attach test")?;
+        ensure_contains(&output, "Attaching to db-1\n")?;
+        ensure_contains(&output, "service \"test\", code 5")?;
+        app.expect_exit(5, "wait --down-project test")?;
         assert_eq!(app.compose("ps -q -a db test")?, "");
         Ok(())
     })
@@ -39,46 +42,46 @@ services:
 
 #[test]
 fn ctrl_c_stops_and_the_second_kills() -> Result<()> {
-    story(|_, app| {
-        app.describe(
+    with_app(|_, app| {
+        app.write_compose_file(
             r#"
 services:
   kind: {image: IMAGE, command: sh -c "trap 'echo bye; exit 7' TERM; echo here; sleep 600 & wait"}
   deaf: {image: IMAGE, command: sh -c "echo here; sleep 600", stop_grace_period: 10m}
 "#,
         )?;
-        let mut up = app.begin("up", "up")?;
-        says(&up, "kind-1  | here")?;
-        says(&up, "deaf-1  | here")?;
-        let mut logs = app.begin("logs", "logs -f")?;
-        says(&logs, "kind-1  | here")?;
-        let mut attach = app.begin("attach", "attach --no-stdin kind")?;
-        eventually("it is attached", DEADLINE, || {
-            has(
+        let mut up = app.spawn("up", "up")?;
+        wait_for_output(&up, "kind-1  | here")?;
+        wait_for_output(&up, "deaf-1  | here")?;
+        let mut logs = app.spawn("logs", "logs -f")?;
+        wait_for_output(&logs, "kind-1  | here")?;
+        let mut attach = app.spawn("attach", "attach --no-stdin kind")?;
+        eventually("the client is attached", DEADLINE, || {
+            ensure_contains(
                 &app.compose("events --since 10m --until 0s")?,
                 "container attach",
             )
         })?;
         up.signal(Signal::SIGINT)?;
-        says(&up, "kind-1  | bye")?;
+        wait_for_output(&up, "kind-1  | bye")?;
         up.signal(Signal::SIGINT)?;
         assert_eq!(up.ended(DEADLINE)?.code(), Some(130));
-        has(&up.output(), "deaf-1 exited with code 137")?;
+        ensure_contains(&up.output(), "deaf-1 exited with code 137")?;
         assert_eq!(attach.ended(DEADLINE)?.code(), Some(7));
         assert_eq!(attach.output(), "bye\n");
         assert!(logs.ended(DEADLINE)?.success());
-        has(&logs.output(), "kind-1  | bye")
+        ensure_contains(&logs.output(), "kind-1  | bye")
     })
 }
 
 #[test]
 fn watch_syncs_restarts_executes_and_rebuilds() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         app.write("Dockerfile", "FROM IMAGE\nCOPY version /version")?;
         for name in ["version", "src/first", "settings", "hook/file", "restart"] {
             app.write(name, "1")?;
         }
-        app.describe(
+        app.write_compose_file(
             r#"
 services:
   web:
@@ -94,32 +97,32 @@ services:
         - {path: version, action: rebuild}
 "#,
         )?;
-        let watch = app.begin("watch", "up --watch")?;
-        let shows = |script: &str, wanted: &str| {
-            let look = || {
-                has(
+        let watch = app.spawn("watch", "up --watch")?;
+        let wait_for_script_output = |script: &str, wanted: &str| {
+            let check = || {
+                ensure_contains(
                     &format!("<{}>", app.shell("web", script)?),
                     &format!("<{wanted}>"),
                 )
             };
-            eventually(script, DEADLINE, look).with_context(|| watch.output())
+            eventually(script, DEADLINE, check).with_context(|| watch.output())
         };
-        says(&watch, "Watch enabled")?;
-        shows("cat /src/first", "1")?;
+        wait_for_output(&watch, "Watch enabled")?;
+        wait_for_script_output("cat /src/first", "1")?;
         app.write("src/left.tmp", "")?;
         app.write("src/new/deep/file", "2")?;
         fs::remove_file(app.dir.join("src/first"))?;
-        shows("find /src -type f", "/src/new/deep/file")?;
+        wait_for_script_output("find /src -type f", "/src/new/deep/file")?;
         app.write("hook/file", "3")?;
-        shows("cat /hooked", "3")?;
-        // As editors save, and in one event.
+        wait_for_script_output("cat /hooked", "3")?;
+        // Save by renaming, as editors do. This causes a single event.
         for (name, starts) in [("settings", "4xx"), ("restart", "4xxx")] {
             app.write("saved", "4")?;
             fs::rename(app.dir.join("saved"), app.dir.join(name))?;
-            shows("cat /etc/settings /starts", starts)?;
+            wait_for_script_output("cat /etc/settings /starts", starts)?;
         }
         app.write("version", "5")?;
-        shows("cat /version /src/new/deep/file", "52")?;
+        wait_for_script_output("cat /version /src/new/deep/file", "52")?;
         assert_eq!(
             app.host.cli_words("images -qf dangling=true", &[])?.trim(),
             ""
@@ -130,9 +133,9 @@ services:
 
 #[test]
 fn watch_alone_starts_the_project_and_empties_no_volume() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         app.write("src/var/data/uploads/.gitkeep", "")?;
-        app.describe(
+        app.write_compose_file(
             r#"
 services:
   web:
@@ -141,14 +144,14 @@ services:
     develop: {watch: [{path: src, action: sync, target: /app, initial_sync: true}, {path: scr, action: restart}]}
 "#,
         )?;
-        let watch = app.begin("watch", "watch")?;
-        says(&watch, "scr, which does not exist")?;
-        says(&watch, "Watch enabled")?;
+        let watch = app.spawn("watch", "watch")?;
+        wait_for_output(&watch, "scr, which does not exist")?;
+        wait_for_output(&watch, "Watch enabled")?;
         app.shell("web", "echo kept > /app/var/data/uploads/photo")?;
         fs::remove_dir_all(app.dir.join("src/var"))?;
-        says(&watch, "/app/var/data of app-web-1 is a mount")?;
+        wait_for_output(&watch, "/app/var/data of app-web-1 is a mount")?;
         app.write("src/later", "")?;
-        eventually("the next change is there", DEADLINE, || {
+        eventually("the next change is synced", DEADLINE, || {
             app.shell("web", "ls /app/later")
         })?;
         assert_eq!(app.shell("web", "cat /app/var/data/uploads/photo")?, "kept");
@@ -158,11 +161,11 @@ services:
 
 #[test]
 fn the_exit_code_is_not_that_of_the_container_that_was_replaced() -> Result<()> {
-    story(|_, app| {
-        app.describe("services: {test: *idle}")?;
+    with_app(|_, app| {
+        app.write_compose_file("services: {test: *idle}")?;
         app.compose("up -d")?;
-        // The hook keeps the old container there until the other service aborts it all.
-        app.describe(
+        // The hook keeps the old container around until the other service exits and aborts the run.
+        app.write_compose_file(
             r#"
 services:
   test:
@@ -173,14 +176,14 @@ services:
   other: {image: IMAGE, command: sh -c "until test -e /gate/open; do sleep 0.05; done", volumes: [./gate:/gate]}
 "#,
         )?;
-        app.exits(5, "up --exit-code-from test").map(drop)
+        app.expect_exit(5, "up --exit-code-from test").map(drop)
     })
 }
 
 #[test]
-fn the_exit_code_is_that_of_the_replica_that_ended_and_no_dependency_cuts_it_short() -> Result<()> {
-    story(|_, app| {
-        app.describe(r#"
+fn exit_code_from_uses_the_exited_replica_and_ignores_dependencies() -> Result<()> {
+    with_app(|_, app| {
+        app.write_compose_file(r#"
 services:
   init: {image: IMAGE, command: "true"}
   test: {<<: *idle, scale: 2, depends_on: [init], command: sh -c "test -e /fail || exec sleep 600; sleep 0.5; exit 7"}
@@ -190,6 +193,7 @@ services:
             "cp --index 2 {}/compose.yaml test:/fail",
             app.dir.display()
         ))?;
-        app.exits(7, "up --exit-code-from test test").map(drop)
+        app.expect_exit(7, "up --exit-code-from test test")
+            .map(drop)
     })
 }

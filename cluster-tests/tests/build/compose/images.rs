@@ -5,7 +5,7 @@ use super::*;
 /// Needs docker-registry.
 #[test]
 fn images_are_built_pushed_and_pulled_by_their_policy() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         let dir = app.dir.display();
         app.write("registry.yml", &format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {dir}/blobs}}}}\nhttp: {{addr: '127.0.0.1:5000'}}"))?;
         let registry = app.host.run(
@@ -14,7 +14,7 @@ fn images_are_built_pushed_and_pulled_by_their_policy() -> Result<()> {
         )?;
         app.write("token", "sesame")?;
         app.write("src/Other", "FROM base\nARG WORD\nRUN --mount=type=secret,id=token echo $WORD $(wc -c < /run/secrets/token) >> /word")?;
-        app.describe(r#"
+        app.write_compose_file(r#"
 services:
   base:
     build: {context: src, dockerfile_inline: "FROM IMAGE\nRUN echo base > /word"}
@@ -24,11 +24,11 @@ services:
     build: {context: src, dockerfile: Other, args: [WORD=one], secrets: [token], additional_contexts: {base: "service:base"}}
 secrets: {token: {file: token}}
 "#)?;
-        says(&registry, "listening on")?;
+        wait_for_output(&registry, "listening on")?;
         app.compose("build --build-arg WORD=three web")?;
         app.compose("push")?;
         let pushed = app.compose("config --resolve-image-digests")?;
-        has(&pushed, "web:1@sha256:")?;
+        ensure_contains(&pushed, "web:1@sha256:")?;
         app.compose("build --push --build-arg WORD=two web")?;
         assert_eq!(
             app.compose("run --rm --build web cat /word")?,
@@ -43,9 +43,9 @@ secrets: {token: {file: token}}
             ("daily", false),
             ("always", true),
         ] {
-            app.describe(&format!("services: {{web: {{<<: *idle, image: '127.0.0.1:5000/web:1', pull_policy: {policy}}}}}"))?;
+            app.write_compose_file(&format!("services: {{web: {{<<: *idle, image: '127.0.0.1:5000/web:1', pull_policy: {policy}}}}}"))?;
             assert_eq!(
-                app.exits(0, "create")?.contains("Pulled"),
+                app.expect_exit(0, "create")?.contains("Pulled"),
                 pulls,
                 "{policy}"
             );
@@ -54,10 +54,10 @@ secrets: {token: {file: token}}
     })
 }
 
-/// Such as `db`, on a host with a hundred images.
+/// On a host with many images, a name such as `db` may be the prefix of an ID.
 #[test]
 fn an_image_name_does_not_match_an_id_prefix() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         let id_of = |image| {
             app.host
                 .cli_words("image inspect --format {{.Id}}", &[image])
@@ -65,7 +65,7 @@ fn an_image_name_does_not_match_an_id_prefix() -> Result<()> {
         let id = id_of(IMAGE)?;
         let name = &id["sha256:".len()..][..4];
         app.write("Dockerfile", "FROM IMAGE\nRUN echo built > /word")?;
-        app.describe(&format!(
+        app.write_compose_file(&format!(
             "services: {{db: {{image: '{name}', build: ., pull_policy: never}}}}"
         ))?;
         app.compose("down --rmi all")?;
@@ -98,10 +98,10 @@ RUN false
 const KEYS: &str = "target: wanted, tags: [second], labels: [a=b], extra_hosts: [db=10.1.2.3], shm_size: 8m, \
     ulimits: {nofile: 321}, network: none, privileged: true, entitlements: [network.host], ssh: [key=./key]";
 
-/// With the test above, these are all rows of the manual's table of `build`. Needs OpenSSH's client.
+/// This test and the first one cover every row of the manual's `build` table. Needs OpenSSH's client.
 #[test]
 fn every_key_of_build_reaches_the_builder() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         app.write("Dockerfile", DOCKERFILE)?;
         let key = app.dir.join("key").display().to_string();
         ensure!(
@@ -111,13 +111,13 @@ fn every_key_of_build_reaches_the_builder() -> Result<()> {
                 .success()
         );
         let build = |code, keys: &str| {
-            app.describe(&format!(
+            app.write_compose_file(&format!(
                 "services: {{a: {{build: {{context: ., {KEYS}, {keys}}}}}}}"
             ))?;
-            app.exits(code, "build")
+            app.expect_exit(code, "build")
         };
-        // What each stage has drawn the last time that it ran.
-        let drawn = |keys: &str| {
+        // Builds, and returns the random UUID that each stage wrote when it last ran.
+        let stage_uuids = |keys: &str| {
             build(0, keys)?;
             let both = app
                 .host
@@ -125,35 +125,35 @@ fn every_key_of_build_reaches_the_builder() -> Result<()> {
             let (other, wanted) = both.split_once('\n').context("one line")?;
             anyhow::Ok([other.to_owned(), wanted.to_owned()])
         };
-        let shown = |format| app.host.cli_words("image inspect app-a -f", &[format]);
+        let inspect = |format| app.host.cli_words("image inspect app-a -f", &[format]);
 
         let cache = app.host.dir().join("cache").display().to_string();
-        let first = drawn(&format!("cache_to: ['type=local,mode=max,dest={cache}']"))?;
-        assert_eq!(shown("{{.Config.Labels.a}}")?.trim(), "b");
+        let first = stage_uuids(&format!("cache_to: ['type=local,mode=max,dest={cache}']"))?;
+        assert_eq!(inspect("{{.Config.Labels.a}}")?.trim(), "b");
         app.host.cli_words("rmi app-a second", &[])?;
         app.host.cli_words("builder prune -af", &[])?;
         assert_eq!(
-            drawn(&format!("cache_from: ['type=local,src={cache}']"))?,
+            stage_uuids(&format!("cache_from: ['type=local,src={cache}']"))?,
             first
         );
-        let second = drawn("no_cache_filter: [other]")?;
+        let second = stage_uuids("no_cache_filter: [other]")?;
         assert!(second[0] != first[0] && second[1] == first[1]);
-        let third = drawn("no_cache: true")?;
+        let third = stage_uuids("no_cache: true")?;
         assert!(third[0] != second[0] && third[1] != second[1]);
 
-        let said = build(0, "isolation: hyperv, provenance: true, sbom: true")?;
+        let output = build(0, "isolation: hyperv, provenance: true, sbom: true")?;
         for key in ["isolation", "provenance", "sbom"] {
-            has(&said, &format!("services.a.build.{key}"))?;
+            ensure_contains(&output, &format!("services.a.build.{key}"))?;
         }
 
         // No registry listens there.
         app.host.cli_words("tag", &[IMAGE, "127.0.0.1:1/base"])?;
         app.write("Dockerfile", "FROM 127.0.0.1:1/base AS wanted")?;
-        has(&build(0, "pull: true")?, "its registry does not respond")?;
+        ensure_contains(&build(0, "pull: true")?, "its registry does not respond")?;
         app.write("Dockerfile", "FROM scratch AS wanted\nCOPY Dockerfile /")?;
         build(0, "platforms: [linux/s390x]")?;
-        assert_eq!(shown("{{.Architecture}}")?.trim(), "s390x");
-        has(
+        assert_eq!(inspect("{{.Architecture}}")?.trim(), "s390x");
+        ensure_contains(
             &build(1, "platforms: [linux/s390x, linux/amd64]")?,
             "platforms",
         )

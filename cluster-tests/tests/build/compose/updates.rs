@@ -1,14 +1,14 @@
-//! The second `up`.
+//! Running `up` again on a project that has changed.
 
 use super::*;
 use cluster_tests::hosts::visitors::{Visitors, ask};
 
 #[test]
 fn only_what_has_changed_is_replaced_and_its_data_stays() -> Result<()> {
-    story(|_, app| {
+    with_app(|_, app| {
         app.write("key", "plain")?;
         app.write(".env", "TOKEN=first\nPASSWORD=one")?;
-        app.describe(
+        app.write_compose_file(
             r#"
 services:
   db:
@@ -42,7 +42,7 @@ configs: {motd: {content: welcome}}
         );
         app.write(".env", "TOKEN=second\nPASSWORD=two\nINTERNAL=true")?;
         app.compose("up -d side")?;
-        has(
+        ensure_contains(
             &app.host
                 .cli_words("network inspect -f {{.Internal}} app_default", &[])?,
             "true",
@@ -57,7 +57,7 @@ configs: {motd: {content: welcome}}
     })
 }
 
-/// A version listens when the file `gate/VERSION` is there.
+/// Each version starts to listen once the file `gate/VERSION` exists.
 const WEB: &str = r#"
 services:
   web:
@@ -72,32 +72,32 @@ services:
 
 #[test]
 fn an_update_has_no_gap_even_if_it_fails_or_is_interrupted() -> Result<()> {
-    story(|cluster, app| {
+    with_app(|cluster, app| {
         let page = |address: &str| app.host.in_network(|| ask(address.parse()?));
         let by_name = || {
             app.shell("client", r"for i in 1 2 3 4 5 6; do printf 'GET / HTTP/1.0\r\n\r\n' | nc web 80 | tail -1; done | xargs")
         };
-        app.describe(WEB)?;
+        app.write_compose_file(WEB)?;
         app.write(".env", "V=1")?;
         app.write("gate/1", "")?;
         app.compose("up --wait")?;
         let visitors = Visitors::start(cluster, [app.host].into_iter(), 8080)?;
 
         app.write(".env", "V=broken")?;
-        has(
-            &app.exits(1, "up -d")?,
+        ensure_contains(
+            &app.expect_exit(1, "up -d")?,
             "app-web-1 was not replaced and keeps running",
         )?;
         assert_eq!(app.states()?, "app-client-1=running app-web-1=running");
 
         app.write(".env", "V=2")?;
-        let interrupted = app.begin("interrupted", "up -d")?;
-        says(&interrupted, "_app-web-1 Waiting")?;
+        let interrupted = app.spawn("interrupted", "up -d")?;
+        wait_for_output(&interrupted, "_app-web-1 Waiting")?;
         interrupted.stop()?;
         app.host.kill_daemon()?;
         app.host.start()?;
         assert_eq!(by_name()?, "1 1 1 1 1 1");
-        has(&app.compose("up --plan")?, "_app-web-1 takes over")?;
+        ensure_contains(&app.compose("up --plan")?, "_app-web-1 takes over")?;
         app.write("gate/2", "")?;
         app.compose("up -d")?;
         assert_eq!(by_name()?, "2 2 2 2 2 2");
@@ -108,13 +108,13 @@ fn an_update_has_no_gap_even_if_it_fails_or_is_interrupted() -> Result<()> {
         assert_eq!(app.states()?, "app-client-1=running app-web-1=running");
         visitors.stop()?.all_answered()?;
 
-        // One that dies after it has taken over gives the port back.
-        app.describe(&WEB.replace("order:", "monitor: 5m, order:"))?;
+        // If the new container dies after it has taken over, the port returns to the old one.
+        app.write_compose_file(&WEB.replace("order:", "monitor: 5m, order:"))?;
         app.write(".env", "V=3")?;
         app.write("gate/3", "")?;
-        let mut update = app.begin("update", "up -d")?;
-        eventually("the new one serves", DEADLINE, || {
-            has(&page("127.0.0.1:8080")?, "3")
+        let mut update = app.spawn("update", "up -d")?;
+        eventually("the new container serves", DEADLINE, || {
+            ensure_contains(&page("127.0.0.1:8080")?, "3")
         })?;
         let new = app.host.cli_words("ps -qf name=_app-web-1", &[])?;
         app.host.cli_words("kill", &[new.trim()])?;
@@ -126,17 +126,17 @@ fn an_update_has_no_gap_even_if_it_fails_or_is_interrupted() -> Result<()> {
 }
 
 #[test]
-fn replicas_without_a_check_follow_one_another_as_the_file_says() -> Result<()> {
-    story(|_, app| {
-        let describe = |version| {
+fn replicas_without_a_health_check_follow_update_config() -> Result<()> {
+    with_app(|_, app| {
+        let write_version = |version| {
             let update = "{order: start-first, parallelism: 2, delay: 1s, monitor: 200ms}";
-            app.describe(&format!("services: {{a: {{<<: *idle, environment: [V={version}], deploy: {{replicas: 3, update_config: {update}}}}}}}"))
+            app.write_compose_file(&format!("services: {{a: {{<<: *idle, environment: [V={version}], deploy: {{replicas: 3, update_config: {update}}}}}}}"))
         };
-        describe(1)?;
+        write_version(1)?;
         app.compose("up -d")?;
-        describe(2)?;
+        write_version(2)?;
         app.compose("up -d")?;
-        has(&app.compose("exec --index 3 a env")?, "V=2")?;
+        ensure_contains(&app.compose("exec --index 3 a env")?, "V=2")?;
         let line = "events --since 1 --until 0s -f type=container -f event=start -f event=die --format {{.Action}},{{.TimeNano}}";
         let events = app.host.cli_words(line, &[])?;
         let (actions, times): (Vec<&str>, Vec<&str>) = events
@@ -152,9 +152,9 @@ fn replicas_without_a_check_follow_one_another_as_the_file_says() -> Result<()> 
 }
 
 #[test]
-fn an_up_that_fails_says_so_and_leaves_the_old_version_running() -> Result<()> {
-    story(|_, app| {
-        app.describe(
+fn a_failed_up_reports_it_and_keeps_the_old_version_running() -> Result<()> {
+    with_app(|_, app| {
+        app.write_compose_file(
             r#"
 services:
   db: {<<: *idle, environment: [DB]}
@@ -175,45 +175,48 @@ networks: {default: {labels: {round: "${ROUND:-1}"}}}
         app.shell("web", "echo kept > /data/file")?;
         let web = |format| app.host.cli_words("inspect app-web-1 -f", &[format]);
         let (id, started) = (web("{{.Id}}")?, web("{{.State.StartedAt}}")?);
-        let all_is_well = || {
+        let ensure_running = || {
             assert_eq!(
                 app.states()?,
                 "app-db-1=running app-migrate-1=exited app-web-1=running"
             );
-            has(
+            ensure_contains(
                 &app.shell("web", "ping -c1 database && cat /data/file")?,
                 "kept",
             )
         };
 
-        // Although nothing is to be done for the one that needs it.
+        // A failed migration fails `up`, even though its dependent is unchanged.
         app.write(".env", "MIGRATE=false")?;
-        has(&app.exits(1, "up -d")?, "didn't complete successfully")?;
+        ensure_contains(
+            &app.expect_exit(1, "up -d")?,
+            "didn't complete successfully",
+        )?;
 
-        // The restart for a new `db` is owed until the migration works.
+        // The restart that the new `db` requires is deferred until the migration succeeds.
         app.write(".env", "MIGRATE=false\nDB=2")?;
-        app.exits(1, "up -d")?;
+        app.expect_exit(1, "up -d")?;
         assert_eq!(web("{{.State.StartedAt}}")?, started);
         app.write(".env", "DB=2")?;
         app.compose("up -d")?;
         assert_ne!(web("{{.State.StartedAt}}")?, started);
-        has(&app.compose("up --plan")?, "keep     container app-web-1")?;
+        ensure_contains(&app.compose("up --plan")?, "keep     container app-web-1")?;
 
         app.write(".env", "DB=2\nWEB_USER=nobdy")?;
-        has(
-            &app.exits(1, "up -d")?,
+        ensure_contains(
+            &app.expect_exit(1, "up -d")?,
             "app-web-1 was not replaced and is running again",
         )?;
         assert_eq!(web("{{.Id}}")?, id);
-        all_is_well()?;
+        ensure_running()?;
 
         // A one-off container that recreates the network briefly disconnects the service.
         app.write(".env", "DB=2\nROUND=2")?;
         app.compose("run --rm web true")?;
-        all_is_well()?;
+        ensure_running()?;
 
         fs::remove_file(app.dir.join("web.env"))?;
-        has(&app.exits(1, "up -d")?, "web.env: no such file")?;
+        ensure_contains(&app.expect_exit(1, "up -d")?, "web.env: no such file")?;
         app.compose("down")?;
         assert_eq!(app.states()?, "");
         Ok(())
@@ -222,8 +225,8 @@ networks: {default: {labels: {round: "${ROUND:-1}"}}}
 
 #[test]
 fn dependents_follow_a_container_through_replacement_and_rollback() -> Result<()> {
-    story(|_, app| {
-        app.describe(
+    with_app(|_, app| {
+        app.write_compose_file(
             r#"
 services:
   owner: {<<: *idle, user: "${OWNER:-0}"}
@@ -234,37 +237,37 @@ services:
         )?;
         app.compose("up -d")?;
         app.write(".env", "OWNER=nobdy\nDB=2")?;
-        has(
-            &app.exits(1, "up -d")?,
+        ensure_contains(
+            &app.expect_exit(1, "up -d")?,
             "app-owner-1 was not replaced and is running again",
         )?;
         let namespace = |service| app.shell(service, "readlink /proc/self/ns/net");
         assert_eq!(namespace("side")?, namespace("owner")?);
-        has(&app.shell("web", "cat /etc/hosts")?, "base")
+        ensure_contains(&app.shell("web", "cat /etc/hosts")?, "base")
     })
 }
 
 #[test]
 fn a_replacement_that_is_slow_or_cut_short_leaves_one_version_running() -> Result<()> {
-    story(|_, app| {
-        let describe = |version, grace| {
-            app.describe(&format!("services: {{a: {{image: IMAGE, command: sleep 600, environment: [V={version}], stop_grace_period: {grace}}}}}"))
+    with_app(|_, app| {
+        let write_version = |version, grace| {
+            app.write_compose_file(&format!("services: {{a: {{image: IMAGE, command: sleep 600, environment: [V={version}], stop_grace_period: {grace}}}}}"))
         };
-        describe(1, "2s")?;
+        write_version(1, "2s")?;
         app.compose("up -d")?;
-        describe(2, "10m")?;
-        has(
-            &app.exits(1, "up --wait --wait-timeout 1")?,
+        write_version(2, "10m")?;
+        ensure_contains(
+            &app.expect_exit(1, "up --wait --wait-timeout 1")?,
             "not healthy after 1s",
         )?;
         assert_eq!(app.shell("a", "echo $V")?, "2");
 
-        describe(3, "0s")?;
-        let interrupted = app.begin("interrupted", "up -d")?;
-        says(&interrupted, "Stopping")?;
+        write_version(3, "0s")?;
+        let interrupted = app.spawn("interrupted", "up -d")?;
+        wait_for_output(&interrupted, "Stopping")?;
         interrupted.stop()?;
         app.compose("kill")?;
-        app.exits(137, "wait a")?;
+        app.expect_exit(137, "wait a")?;
         app.compose("start")?;
         assert_eq!(app.compose("ps --format {{.Name}}")?, "app-a-1");
         assert_eq!(app.shell("a", "echo $V")?, "2");

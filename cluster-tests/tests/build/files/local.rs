@@ -11,7 +11,7 @@ fn copy_and_add_with_their_flags() -> Result<()> {
         "mkdir -p src/deep; echo a > src/a; ln src/a src/b; echo c > src/deep/c.md; ln -s /src/a link; chown -R 44 src
         tar -czf packed --owner 3 --group 4 -C src deep; echo plain | gzip > no.tar.gz",
     )?;
-    project.steps(&format!(
+    project.write_dockerfile(&format!(
         "RUN mkdir /out && echo o > /out/o && ln /out/o /out/p && chown 7:8 /out/o && chmod 4750 /out/o && touch /out/gone
         RUN rm /out/gone
         FROM {IMAGE}
@@ -29,7 +29,7 @@ fn copy_and_add_with_their_flags() -> Result<()> {
         text
         END"
     ))?.shell("build .")?;
-    project.shows(
+    project.ensure_image_prints(
         "cd /tmp; stat -c '%n %a %u:%g' /linked $(find . | sort); cat own/link work/END; stat -c %h from/p src/b",
         "/linked 644 1:2
         . 1777 0:0
@@ -54,7 +54,7 @@ fn copy_and_add_with_their_flags() -> Result<()> {
         a\ntext\n2\n2",
     )?;
     project.shell("echo beside > ../beside; ln -s ../beside out")?;
-    for (step, words) in [
+    for (step, expected) in [
         ("COPY ../beside /", "\"/beside\": not found"),
         ("COPY out /", "\"/out\": not found"),
         ("COPY --chown=nobody src /", "unable to find user nobody"),
@@ -63,7 +63,9 @@ fn copy_and_add_with_their_flags() -> Result<()> {
             "mkdir /etc/passwd: not a directory",
         ),
     ] {
-        project.steps(step)?.says("! build .", words)?;
+        project
+            .write_dockerfile(step)?
+            .ensure_prints("! build .", expected)?;
     }
     Ok(())
 }
@@ -77,7 +79,7 @@ fn capabilities_go_from_an_archive_through_a_stage_to_the_output() -> Result<()>
     tar.append_pax_extensions([("SCHILY.xattr.security.capability", &capability[..])])?;
     tar.append_path_with_name(
         project
-            .steps("ADD a.tar /\nFROM scratch\nCOPY --from=0 --chown=1 /ping /")?
+            .write_dockerfile("ADD a.tar /\nFROM scratch\nCOPY --from=0 --chown=1 /ping /")?
             .directory()
             .join("Dockerfile"),
         "ping",
@@ -91,13 +93,13 @@ fn capabilities_go_from_an_archive_through_a_stage_to_the_output() -> Result<()>
 }
 
 #[test]
-fn the_cache_follows_contents_however_they_come() -> Result<()> {
+fn the_cache_depends_on_contents_not_on_the_transport() -> Result<()> {
     let project = Project::new()?;
     project.shell(r"printf '#!/bin/sh\r\n' > start.sh; echo one > a; echo s > secret; printf 'secret\nDockerfile\n.dockerignore\n' > .dockerignore")?;
     project
-        .steps("COPY . /app\nRUN cat /proc/sys/kernel/random/uuid > /once")?
+        .write_dockerfile("COPY . /app\nRUN cat /proc/sys/kernel/random/uuid > /once")?
         .shell("build .")?;
-    project.shows("ls -A /app", "a\nstart.sh")?;
+    project.ensure_image_prints("ls -A /app", "a\nstart.sh")?;
     let first = project.layers()?;
     project.host().kill_daemon()?;
     project.host().start()?;
@@ -107,35 +109,35 @@ fn the_cache_follows_contents_however_they_come() -> Result<()> {
         "tar -cz --exclude secret . | build -",
         "tar -c --exclude secret . | busybox bzip2 | DOCKER_BUILDKIT=0 docker build -t app -",
     ] {
-        project.says(script, "the #! line of \"start.sh\"")?;
+        project.ensure_prints(script, "the #! line of \"start.sh\"")?;
         ensure!(project.layers()? == first, "{script} missed the cache");
     }
     project.shell("echo two > a; rm start.sh; : > .dockerignore; build .")?;
-    project.shows("cd /app; echo *; cat a", "Dockerfile a secret\ntwo")
+    project.ensure_image_prints("cd /app; echo *; cat a", "Dockerfile a secret\ntwo")
 }
 
-/// As the files of one checkout or of npm's packages are.
+/// Files from one checkout, or from npm packages, share their modification time.
 #[test]
-fn a_file_of_the_same_size_and_time_is_another_file() -> Result<()> {
+fn a_change_with_the_same_size_and_mtime_is_detected() -> Result<()> {
     let project = Project::new()?;
-    project.steps("COPY a /a\nRUN stat -c %y /a > /time")?;
+    project.write_dockerfile("COPY a /a\nRUN stat -c %y /a > /time")?;
     for word in ["one", "two"] {
         project.shell(&format!(
             "echo {word} > a; touch -d @1000000000.25 a; build ."
         ))?;
-        project.shows("cat /a; grep -o 40.25 /time", &format!("{word}\n40.25"))?;
+        project.ensure_image_prints("cat /a; grep -o 40.25 /time", &format!("{word}\n40.25"))?;
     }
     Ok(())
 }
 
 #[test]
-fn an_ignore_file_behind_a_link_counts_or_is_named() -> Result<()> {
+fn a_symlinked_ignore_file_is_applied_or_reported() -> Result<()> {
     let project = Project::new()?;
-    project.steps("COPY . /app")?.shell(
+    project.write_dockerfile("COPY . /app")?.shell(
         "mkdir app; mv Dockerfile app; echo s > app/secret; echo secret > common; ln -s ../common app/.dockerignore; build app",
     )?;
-    project.shows("ls /app", "Dockerfile")?;
-    project.says(
+    project.ensure_image_prints("ls /app", "Dockerfile")?;
+    project.ensure_prints(
         "rm common; build app",
         ".dockerignore is a symlink to a file that is not in the context",
     )?;

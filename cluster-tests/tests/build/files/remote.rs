@@ -18,12 +18,12 @@ const GIT: &str =
 fn serve(project: &Project, command: &str) -> Result<Background> {
     let script = format!("cd {}; exec {command}", project.directory().display());
     let server = project.host().run("server", &["sh", "-c", &script])?;
-    listens(project, true)?;
+    wait_for_port(project, true)?;
     Ok(server)
 }
 
-fn listens(project: &Project, wanted: bool) -> Result<()> {
-    eventually("the server's port follows", DEADLINE, || {
+fn wait_for_port(project: &Project, wanted: bool) -> Result<()> {
+    eventually("the server's port opens or closes", DEADLINE, || {
         let open = project
             .host()
             .in_network(|| Ok(TcpStream::connect("127.0.0.1:8000").is_ok()))?;
@@ -36,13 +36,13 @@ fn listens(project: &Project, wanted: bool) -> Result<()> {
 fn works_offline(project: &Project, server: Background, failure: &str) -> Result<()> {
     let layers = project.layers()?;
     server.stop()?;
-    listens(project, false)?;
+    wait_for_port(project, false)?;
     project.host().kill_daemon()?;
     project.host().start()?;
-    project.says("build .", "so the cached copy from")?;
+    project.ensure_prints("build .", "so the cached copy from")?;
     ensure!(project.layers()? == layers);
     project
-        .says(
+        .ensure_prints(
             "DOCKER_BUILDKIT=0 docker builder prune -af; ! build .",
             failure,
         )
@@ -52,35 +52,35 @@ fn works_offline(project: &Project, server: Background, failure: &str) -> Result
 #[test]
 fn urls_as_sources_and_contexts() -> Result<()> {
     let project = Project::new()?;
-    project.steps("COPY a /a")?.shell(
+    project.write_dockerfile("COPY a /a")?.shell(
         "echo one > a; tar -czf c.tgz a Dockerfile; cp a 'b c'; touch -d @1000000000 'b c'",
     )?;
     let server = serve(&project, "busybox httpd -f -p 127.0.0.1:8000")?;
     project.shell(&format!("build {WEB}/c.tgz"))?;
-    project.shows("cat /a", "one")?;
-    project.steps("WORKDIR /alone")?.shell(&format!(
+    project.ensure_image_prints("cat /a", "one")?;
+    project.write_dockerfile("WORKDIR /alone")?.shell(&format!(
         "DOCKER_BUILDKIT=0 docker build -t app {WEB}/Dockerfile"
     ))?;
-    project.shows("pwd", "/alone")?;
+    project.ensure_image_prints("pwd", "/alone")?;
 
     let sum = project.shell("sha256sum c.tgz | cut -c-64")?;
     project
-        .steps(&format!("ADD --checksum=sha256:{sum} {WEB}/a /"))?
-        .says("! build .", "digest mismatch")?;
+        .write_dockerfile(&format!("ADD --checksum=sha256:{sum} {WEB}/a /"))?
+        .ensure_prints("! build .", "digest mismatch")?;
     project
-        .steps(&format!("ADD {WEB}/none /"))?
-        .says("! build .", "invalid response status 404")?;
+        .write_dockerfile(&format!("ADD {WEB}/none /"))?
+        .ensure_prints("! build .", "invalid response status 404")?;
     project
-        .steps(&format!(
+        .write_dockerfile(&format!(
             "ADD {WEB}/b%20c {WEB}/c.tgz /d/\nADD --unpack --checksum=sha256:{sum} {WEB}/c.tgz /e"
         ))?
         .shell("build .")?;
-    project.shows(
+    project.ensure_image_prints(
         "echo /d/* /e/*; stat -c '%a %Y' /d/b*",
         "/d/b c /d/c.tgz /e/Dockerfile /e/a\n600 1000000000",
     )?;
     project.shell("echo two > 'b c'; build .")?;
-    project.shows("cat /d/b*", "two")?;
+    project.ensure_image_prints("cat /d/b*", "two")?;
     works_offline(&project, server, "failed to download")
 }
 
@@ -91,7 +91,7 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
         &project,
         "$(git --exec-path)/git-daemon --export-all --base-path=. --listen=127.0.0.1 --port=8000",
     )?;
-    let first = project.steps("COPY . /r")?.shell(&format!(
+    let first = project.write_dockerfile("COPY . /r")?.shell(&format!(
         "{GIT}; git init -qb main s.git; (cd s.git; echo sub > s; git add .; git commit -qm s)
         git init -qb main r.git; cd r.git; mkdir d; cp ../Dockerfile d; echo one > d/a; chmod +x d/a
         git submodule -q add git://127.0.0.1:8000/s.git d/sub; git add .; git commit -qm one; git tag -am v1 v1
@@ -99,11 +99,11 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
         git checkout -q main; git rev-parse HEAD; echo two > d/a; git commit -qam two"
     ))?;
     project.shell(&format!("build {REPOSITORY}#v1:d"))?;
-    project.shows(
+    project.ensure_image_prints(
         "cd /r; cat a; ls -A sub; stat -c %a a sub sub/s",
         "one\ns\n755\n755\n644",
     )?;
-    for (source, words) in [
+    for (source, expected) in [
         (format!("{REPOSITORY}#none"), "does not contain ref none"),
         (format!("{REPOSITORY}#main:../../work"), "has no directory"),
         (
@@ -116,28 +116,28 @@ fn repositories_as_sources_and_contexts() -> Result<()> {
         ),
     ] {
         project
-            .steps(&format!("ADD {source} /r"))?
-            .says("! build .", words)?;
+            .write_dockerfile(&format!("ADD {source} /r"))?
+            .ensure_prints("! build .", expected)?;
     }
     project
-        .steps(&format!(
+        .write_dockerfile(&format!(
             "ADD --keep-git-dir {REPOSITORY}#{first} /old\nADD {REPOSITORY} /new"
         ))?
         .shell("build .")?;
-    project.shows(
+    project.ensure_image_prints(
         "cat /old/d/a /new/d/a /*/.git/HEAD",
         &format!("one\ntwo\n{first}"),
     )?;
     project.shell(&format!(
         "({GIT}; cd r.git; echo three > d/a; git commit -qam three); build ."
     ))?;
-    project.shows("cat /new/d/a", "three")?;
+    project.ensure_image_prints("cat /new/d/a", "three")?;
     project.shell(&format!(
         "{GIT}; cd r.git; echo version https://git-lfs.test/spec/v1 > d/big; git add d/big; git commit -qm big"
     ))?;
-    // As it is fetched, as it was kept, and as a context.
+    // The warning appears for a fresh fetch, for the cached copy, and for a Git context.
     for context in [".", ".", &format!("{REPOSITORY}#main:d")] {
-        project.says(
+        project.ensure_prints(
             &format!("build {context}"),
             "big\": build from a clone after `git lfs pull`",
         )?;
@@ -162,28 +162,32 @@ fn a_custom_ca_is_trusted_once_it_is_configured() -> Result<()> {
     let _server = serve(&project, "python3 https.py")?;
     let steps = ["a /f/", "r.git /g"].map(|rest| format!("ADD https://127.0.0.1:8000/{rest}"));
     for step in &steps {
-        project.steps(step)?.says("! build .", "certificate")?;
+        project
+            .write_dockerfile(step)?
+            .ensure_prints("! build .", "certificate")?;
     }
     host.upgrade(&directory.join("told"))?;
-    project.steps(&steps.join("\n"))?.shell("build .")?;
-    project.shows("cat /f/a /g/a", "file\ngit")?;
+    project
+        .write_dockerfile(&steps.join("\n"))?
+        .shell("build .")?;
+    project.ensure_image_prints("cat /f/a /g/a", "file\ngit")?;
 
     project
-        .steps("ADD https://127.0.0.1:8000/private.git /private")?
-        .says("! build .", "403")?;
+        .write_dockerfile("ADD https://127.0.0.1:8000/private.git /private")?
+        .ensure_prints("! build .", "403")?;
     let header = "Basic $(printf x-access-token:sesame | base64)";
     for (id, value) in [("GIT_AUTH_TOKEN", "sesame"), ("GIT_AUTH_HEADER", header)] {
         project.shell(&format!(
             "DOCKER_BUILDKIT=0 docker builder prune -af; echo {value} >secret; build --secret id={id},src=secret ."
         ))?;
-        project.shows("cat /private/a", "git")?;
+        project.ensure_image_prints("cat /private/a", "git")?;
     }
     Ok(())
 }
 
 #[test]
 fn git_ends_with_its_build_and_shows_no_password() -> Result<()> {
-    git_ends(|_, client| {
+    check_git_exits(|_, client| {
         drop(client);
         Ok(())
     })
@@ -191,10 +195,10 @@ fn git_ends_with_its_build_and_shows_no_password() -> Result<()> {
 
 #[test]
 fn git_ends_with_a_killed_daemon() -> Result<()> {
-    git_ends(|host, _client| host.kill_daemon())
+    check_git_exits(|host, _client| host.kill_daemon())
 }
 
-fn git_ends(end: fn(&Host, Background) -> Result<()>) -> Result<()> {
+fn check_git_exits(end: fn(&Host, Background) -> Result<()>) -> Result<()> {
     let project = Project::new()?;
     let host = project.host();
     let _silent = host.in_network(|| Ok(TcpListener::bind("127.0.0.1:8000")?))?;
@@ -203,18 +207,18 @@ fn git_ends(end: fn(&Host, Background) -> Result<()>) -> Result<()> {
         "build",
         &[&*binary, "build", "http://me:sesame@127.0.0.1:8000/r.git"],
     )?;
-    let runs = |words| {
+    let runs = |expected| {
         host.processes()
             .iter()
-            .any(|process| process.args.contains(words))
+            .any(|process| process.args.contains(expected))
     };
-    eventually("git asks", DEADLINE, || {
+    eventually("git sends its request", DEADLINE, || {
         ensure!(runs("git-remote-http"), "{}", client.output());
         Ok(())
     })?;
     ensure!(!runs("sesame") && !client.output().contains("sesame"));
     end(host, client)?;
-    // Sooner than it would give up.
+    // The deadline is shorter than git's own timeout.
     eventually("git has ended", DEADLINE / 2, || {
         ensure!(!runs("r.git"));
         Ok(())
@@ -226,22 +230,22 @@ fn no_api_shows_the_password_of_a_url() -> Result<()> {
     let project = Project::new()?;
     let url = |credentials| format!("http://{credentials}@127.0.0.1:8000/f");
     let (given, shown) = (url("me:open,sesame"), url("xxxxx"));
-    let hides = |script, words: &str| {
-        let said = project.says(script, words)?;
-        ensure!(!said.contains("sesame"), "{said}");
+    let ensure_password_hidden = |script, expected: &str| {
+        let output = project.ensure_prints(script, expected)?;
+        ensure!(!output.contains("sesame"), "{output}");
         Ok(())
     };
     let classic = "! DOCKER_BUILDKIT=0 docker build .";
     for step in ["ADD", "RUN false"] {
-        project.steps(&format!("{step} {given} /"))?;
+        project.write_dockerfile(&format!("{step} {given} /"))?;
         for (build, mark) in [("! build .", ">>>"), (classic, "Step 2/2 :")] {
-            hides(build, &format!("{mark} {step} {shown} /"))?;
+            ensure_password_hidden(build, &format!("{mark} {step} {shown} /"))?;
         }
     }
-    project.steps(&format!(
+    project.write_dockerfile(&format!(
         "ARG INDEX={given}\nRUN <<END\necho {given} $INDEX >f\nEND"
     ))?;
-    hides("build .", &shown)?;
-    hides("docker history --no-trunc app", &shown)?;
-    project.shows("cat f", &format!("{given} {given}"))
+    ensure_password_hidden("build .", &shown)?;
+    ensure_password_hidden("docker history --no-trunc app", &shown)?;
+    project.ensure_image_prints("cat f", &format!("{given} {given}"))
 }

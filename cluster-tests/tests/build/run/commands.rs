@@ -6,10 +6,10 @@ use cluster_tests::hosts::{Cluster, IMAGE};
 use super::Project;
 
 #[test]
-fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
+fn run_and_onbuild_honor_the_dockerfile_and_flags() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let app = Project::new(cluster.host("m1"), "app")?;
-    let said = app.build(
+    let output = app.build(
         "--add-host db=10.1.2.3 --shm-size 8m --ulimit nofile=321:321 --build-arg B=b --build-arg http_proxy=p",
         r#"RUN echo app:x:7:8::/srv/app:/bin/sh >> /etc/passwd; grep '10.1.2.3.db' /etc/hosts; \
              grep shm.*size=8192k /proc/mounts; test $(ulimit -n) = 321; test $http_proxy = p
@@ -32,8 +32,8 @@ fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
         "7:8 /srv/app /tmp a b buildkitsandbox\nawk"
     );
     ensure!(
-        said.matches(',').count() >= 19999 && said.contains("no end"),
-        "{said}"
+        output.matches(',').count() >= 19999 && output.contains("no end"),
+        "{output}"
     );
     app.build(
         "",
@@ -49,11 +49,11 @@ fn commands_run_as_the_dockerfile_and_the_flags_say() -> Result<()> {
     app.build("-t child", "FROM parent")?;
     app.build("", "FROM child\nRUN echo end >> /log")?;
     assert_eq!(app.run("cat /log")?, "FROM parent\nend");
-    app.nothing_is_left()
+    app.ensure_no_leftovers()
 }
 
 #[test]
-fn networks_and_rights_are_those_that_the_client_allows() -> Result<()> {
+fn host_network_and_insecure_mode_need_allow() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let app = Project::new(host, "app")?;
@@ -62,29 +62,29 @@ fn networks_and_rights_are_those_that_the_client_allows() -> Result<()> {
         "RUN ip route | grep default\nRUN --network=none test -z \"$(ip route)\"; hostname -i",
     )?;
     let on_host = format!("ip address | grep {}/", host.address());
-    let asks = format!("RUN --network=host {on_host}");
-    app.build("--allow network.host", &asks)?;
-    app.fails("", &asks, "network.host is not allowed")?;
+    let host_network_step = format!("RUN --network=host {on_host}");
+    app.build("--allow network.host", &host_network_step)?;
+    app.expect_failure("", &host_network_step, "network.host is not allowed")?;
     app.build("--network host", &format!("RUN {on_host}; true"))?;
 
-    let mounts = "RUN --security=insecure mount -t tmpfs none /tmp";
-    app.fails("", mounts, "security.insecure is not allowed")?;
-    app.build("--allow security.insecure", mounts)?;
-    app.fails(
+    let mount_step = "RUN --security=insecure mount -t tmpfs none /tmp";
+    app.expect_failure("", mount_step, "security.insecure is not allowed")?;
+    app.build("--allow security.insecure", mount_step)?;
+    app.expect_failure(
         "--allow security.insecure",
         "RUN mount -t tmpfs none /tmp",
         "permission denied",
     )?;
 
-    let fetches = "RUN wget -O- web/group | grep root";
-    app.fails("--network inner", fetches, "inner not found")?;
-    app.nothing_is_left()?;
+    let fetch_step = "RUN wget -O- web/group | grep root";
+    app.expect_failure("--network inner", fetch_step, "inner not found")?;
+    app.ensure_no_leftovers()?;
     host.cli_words("network create inner", &[])?;
     host.cli_words(
         &format!("run -d --name web --network inner {IMAGE} httpd -f -h /etc"),
         &[],
     )?;
-    app.build("--network inner", fetches).map(drop)
+    app.build("--network inner", fetch_step).map(drop)
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_failure_names_its_cause() -> Result<()> {
         r"printf '#!/bin/sh\r\ntrue\r\n' > setup; head -c 4096 /bin/true > other
           printf '\376\0' | dd of=other bs=1 seek=18 conv=notrunc; chmod +x setup other",
     )?;
-    for (steps, words) in [
+    for (steps, expected) in [
         (
             "RUN exit 7",
             r#"process "/bin/sh -exc exit 7" did not complete successfully: exit code: 7"#,
@@ -121,12 +121,12 @@ fn a_failure_names_its_cause() -> Result<()> {
         ),
         ("RUN --mount=type=ssh,required true", "--ssh default"),
     ] {
-        app.fails("", steps, words)?;
+        app.expect_failure("", steps, expected)?;
     }
-    app.arguments("", "RUN dd if=/dev/zero of=/dev/null bs=200M count=1")?;
-    let said = app.shell("DOCKER_BUILDKIT=0 docker build --memory 16m . 2>&1 || true")?;
-    ensure!(said.contains("out of memory"), "{said}");
-    app.nothing_is_left()
+    app.prepare_build("", "RUN dd if=/dev/zero of=/dev/null bs=200M count=1")?;
+    let output = app.shell("DOCKER_BUILDKIT=0 docker build --memory 16m . 2>&1 || true")?;
+    ensure!(output.contains("out of memory"), "{output}");
+    app.ensure_no_leftovers()
 }
 
 #[test]
@@ -135,18 +135,18 @@ fn a_failed_step_is_kept_without_its_secrets() -> Result<()> {
     let host = cluster.host("m1");
     let app = Project::new(host, "app")?;
     app.shell("echo hush > ../token; echo source > file")?;
-    let opens = "starling start -ai ";
-    let said = app.fails(
+    let start_hint = "starling start -ai ";
+    let output = app.expect_failure(
         &format!(
             "--keep-failed --secret id=t,src={}/token",
             host.dir().display()
         ),
         "RUN echo before > /tmp/a\nENV A=a\nUSER 7\nWORKDIR /tmp
          RUN --mount=target=/src --mount=type=secret,id=t,env=T,target=/t echo half > b; false",
-        opens,
+        start_hint,
     )?;
-    let name = said
-        .split(opens)
+    let name = output
+        .split(start_hint)
         .nth(1)
         .and_then(|rest| rest.split_whitespace().next())
         .context("no name")?;
@@ -161,5 +161,5 @@ fn a_failed_step_is_kept_without_its_secrets() -> Result<()> {
     ))?;
     ensure!(seen.contains("7 a before half source"), "{seen}");
     host.cli(&["rm", name])?;
-    app.nothing_is_left()
+    app.ensure_no_leftovers()
 }

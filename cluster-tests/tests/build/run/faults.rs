@@ -14,9 +14,9 @@ fn endless(round: &str) -> String {
     )
 }
 
-/// Nothing is left or locked, and what was built before is still used.
-fn goes_on(app: &Project, round: &str, earlier: &str) -> Result<()> {
-    app.nothing_is_left()?;
+/// Checks that nothing is left behind or locked, and that earlier steps are still cached.
+fn ensure_builds_again(app: &Project, round: &str, earlier: &str) -> Result<()> {
+    app.ensure_no_leftovers()?;
     app.build(
         "",
         &format!("{EARLIER}\nRUN echo {round} > /draft\nRUN {MOUNTS} test ! -e /half"),
@@ -34,16 +34,16 @@ fn a_step_is_hidden_and_stops_with_its_client() -> Result<()> {
     let host = cluster.host("m1");
     let app = Project::new(host, "app")?;
     app.build("", EARLIER)?;
-    let build = app.begin(&endless("client"), "42nd")?;
+    let build = app.spawn_build(&endless("client"), "42nd")?;
     assert_eq!(host.cli_words("ps -aq", &[])?, "");
     build.stop()?;
-    app.nothing_is_left()?;
+    app.ensure_no_leftovers()?;
     let events = app.shell("docker events --since 1 --until $(date +%s.%N)")?;
     ensure!(
         events.contains("image") && !events.contains("container"),
         "{events}"
     );
-    goes_on(&app, "client", &app.run("cat /earlier")?)
+    ensure_builds_again(&app, "client", &app.run("cat /earlier")?)
 }
 
 #[test]
@@ -60,16 +60,16 @@ fn a_step_stops_with_its_daemon_its_supervisor_or_its_host() -> Result<()> {
         ("host", Host::crash),
     ];
     for (round, fault) in faults {
-        let mut build = app.begin(&endless(round), "42nd")?;
+        let mut build = app.spawn_build(&endless(round), "42nd")?;
         fault(host)?;
         ensure!(!build.ended(DEADLINE)?.success(), "{}", build.output());
         host.start()?;
-        goes_on(&app, round, &earlier)?;
+        ensure_builds_again(&app, round, &earlier)?;
     }
     Ok(())
 }
 
-/// The images are on a disk of their own, so that a step's directory cannot be moved there either.
+/// The images are on a separate file system, so a step's directory cannot be moved there by a rename.
 #[test]
 fn a_layer_that_does_not_fit_leaves_nothing() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().without_image().start()?;
@@ -80,6 +80,6 @@ fn a_layer_that_does_not_fit_leaves_nothing() -> Result<()> {
     host.start()?;
     cluster.load_image()?;
     app.build("", EARLIER)?;
-    app.fails("", "RUN head -c 9000000 /dev/zero > /big", "No space left")?;
-    goes_on(&app, "full", &app.run("cat /earlier")?)
+    app.expect_failure("", "RUN head -c 9000000 /dev/zero > /big", "No space left")?;
+    ensure_builds_again(&app, "full", &app.run("cat /earlier")?)
 }

@@ -11,10 +11,10 @@ const LISTING: &str = "cd /w; find . ! -type d | sort | xargs stat -c '%N %F %a 
 #[test]
 fn all_changes_survive_save_and_load() -> Result<()> {
     let cluster = Cluster::builder().workers(1).without_swarm().start()?;
-    let here = Project::new(cluster.host("m1"), "app")?;
-    let there = Project::new(cluster.host("w1"), "app")?;
-    std::fs::write(here.directory.join("marked.tar"), with_attribute()?)?;
-    here.build(
+    let source = Project::new(cluster.host("m1"), "app")?;
+    let target = Project::new(cluster.host("w1"), "app")?;
+    std::fs::write(source.directory.join("marked.tar"), with_attribute()?)?;
+    source.build(
         "",
         "WORKDIR /w
          ADD marked.tar .
@@ -26,19 +26,19 @@ fn all_changes_survive_save_and_load() -> Result<()> {
            echo more >> marked; echo kept > /volume/file",
     )?;
     assert_eq!(
-        here.run("find * | sort | xargs; cat /volume/file; stat -c %h link")?,
+        source.run("find * | sort | xargs; cat /volume/file; stat -c %h link")?,
         "again again/b again/sub fifo link linked marked new new/sub new/sub/a symbolic to-dir to-file\nkept\n2"
     );
     let archive = cluster.dir().join("app.tar").display().to_string();
-    here.host.cli(&["save", "-o", &archive, "app"])?;
-    there.host.cli(&["load", "-i", &archive])?;
-    assert_eq!(here.run(LISTING)?, there.run(LISTING)?);
+    source.host.cli(&["save", "-o", &archive, "app"])?;
+    target.host.cli(&["load", "-i", &archive])?;
+    assert_eq!(source.run(LISTING)?, target.run(LISTING)?);
     let size = |of: &Project| {
         of.host
             .cli_words("image inspect --format {{.Size}} app", &[])
     };
-    assert_eq!(size(&here)?, size(&there)?);
-    let marks = there
+    assert_eq!(size(&source)?, size(&target)?);
+    let marks = target
         .shell("tar c --xattrs ../data/images/layers/*/diff/w/marked | grep -ac user.mark=yes")?;
     ensure!(marks == "2", "{marks} layers have the attribute");
     Ok(())

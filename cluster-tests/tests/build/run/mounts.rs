@@ -56,11 +56,11 @@ fn all_mounts(daemon: &[&str]) -> Result<()> {
         app.shell("grep -rls hush-hush ../data ../daemon.log || true")?,
         ""
     );
-    agent_is_reached(&app)?;
-    app.nothing_is_left()
+    check_ssh_agent(&app)?;
+    app.ensure_no_leftovers()
 }
 
-fn agent_is_reached(app: &Project) -> Result<()> {
+fn check_ssh_agent(app: &Project) -> Result<()> {
     if app.shell("command -v ssh-agent").is_err() {
         test_support::not_checked("no ssh-agent");
         return Ok(());
@@ -85,7 +85,7 @@ fn agent_is_reached(app: &Project) -> Result<()> {
 }
 
 #[test]
-fn caches_are_shared_as_asked_and_kept_until_pruned() -> Result<()> {
+fn cache_mounts_honor_sharing_and_are_kept_until_pruned() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let app = Project::new(host, "app")?;
@@ -94,8 +94,8 @@ fn caches_are_shared_as_asked_and_kept_until_pruned() -> Result<()> {
     };
     let holds =
         "touch /c/first; echo $((6*7))nd; until test -e /c/go; do sleep 0.05; done; touch /c/last";
-    let mut first = app.begin(&with("shared", holds), "42nd")?;
-    let mut locked = app.begin(
+    let mut first = app.spawn_build(&with("shared", holds), "42nd")?;
+    let mut locked = app.spawn_build(
         &with("locked", "test -e /c/last"),
         "waiting for the locked cache",
     )?;
@@ -120,10 +120,10 @@ fn secrets_cannot_cover_kernel_files() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let app = Project::new(cluster.host("m1"), "app")?;
     let token = app.shell("echo hush > token; echo $PWD/token")?;
-    app.fails(
+    app.expect_failure(
         &format!("--secret id=token,src={token}"),
         "RUN --mount=type=secret,id=token,target=/proc/version true",
         "it is inside /proc",
     )?;
-    app.nothing_is_left()
+    app.ensure_no_leftovers()
 }

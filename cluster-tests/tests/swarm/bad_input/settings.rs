@@ -15,12 +15,12 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
-/// A daemon that is refused ends at once.
+/// A daemon that refuses to start exits immediately.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
 /// How long an API may take to pull from a registry that does not speak HTTP.
 const REGISTRY_LIMIT: Duration = Duration::from_secs(5);
 
-/// Where a second daemon of a host lives, besides the one that the host came with.
+/// The directory of a second daemon, which runs beside the host's own.
 struct SecondDaemon<'a> {
     host: &'a Host,
     dir: PathBuf,
@@ -58,8 +58,8 @@ impl SecondDaemon<'_> {
     }
 }
 
-/// A daemon that is set by its file alone.
-pub(crate) fn a_daemon_is_set_by_its_file(host: &Host) -> Result<()> {
+/// Runs a daemon that is configured only by its file.
+pub(crate) fn daemon_reads_its_config_file(host: &Host) -> Result<()> {
     let dir = host.dir().join("from-file");
     fs::create_dir_all(&dir)?;
     let second = SecondDaemon { host, dir };
@@ -67,22 +67,22 @@ pub(crate) fn a_daemon_is_set_by_its_file(host: &Host) -> Result<()> {
     let settings = second.settings(registry.local_addr()?.port());
     let file = second.write(&settings.to_string())?;
     let binary = host.binary()?.display().to_string();
-    // Images of this daemon come from a registry unless it is told otherwise; the host's own daemon is told so, too.
+    // Without this variable the daemon would query a registry for its images. The host's own daemon has it too.
     let offline = "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1";
     let command = ["env", offline, &binary, "daemon", "--config-file", &file];
     let mut daemon = host.run("from-file", &command)?;
     let api = ready(&second, &daemon)?;
-    information(&second, &api)?;
+    check_info(&second, &api)?;
     plain_registry(&api, &registry)?;
     container_and_addresses(&second, &api)?;
     signals(&second, &api, &settings, &daemon)?;
-    ends(&second, &mut daemon)
+    check_shutdown(&second, &mut daemon)
 }
 
 fn ready(second: &SecondDaemon, daemon: &Background) -> Result<Api> {
     let apis = ["one.sock", "two.sock"].map(|name| Api::new(&second.path(name)));
     eventually("both sockets answer", DEADLINE, || {
-        ensure!(daemon.runs(), "it ended: {}", daemon.output());
+        ensure!(daemon.runs(), "the daemon exited: {}", daemon.output());
         apis.iter().try_for_each(|api| {
             let reply = api.send(Method::GET, "/_ping", None)?;
             ensure!(reply.status == 200, "{}", reply.text());
@@ -93,7 +93,7 @@ fn ready(second: &SecondDaemon, daemon: &Background) -> Result<Api> {
     Ok(api)
 }
 
-fn information(second: &SecondDaemon, api: &Api) -> Result<()> {
+fn check_info(second: &SecondDaemon, api: &Api) -> Result<()> {
     let info = api.get("/info")?;
     ensure!(info["DockerRootDir"] == second.text("data"), "{info}");
     ensure!(info["Labels"] == json!(["disk=ssd", "row=7"]), "{info}");
@@ -104,14 +104,14 @@ fn information(second: &SecondDaemon, api: &Api) -> Result<()> {
         ensure!(second.path(name).exists(), "no {name}");
     }
     let pid: i32 = fs::read_to_string(second.path("pid"))?.trim().parse()?;
-    // In the host's own numbers: the file is the host's.
+    // The PID belongs to the host's PID namespace, so look it up there.
     let name = second.host.exec(&["cat", &format!("/proc/{pid}/comm")])?;
     let name = String::from_utf8_lossy(&name.stdout).into_owned();
     ensure!(name.trim() == "starling", "process {pid} is {name}");
     Ok(())
 }
 
-/// An insecure registry that does not answer TLS is asked in plain HTTP.
+/// If TLS to an insecure registry fails, the daemon falls back to plain HTTP.
 fn plain_registry(api: &Api, registry: &TcpListener) -> Result<()> {
     let image = format!("{}/none", registry.local_addr()?);
     std::thread::scope(|scope| {
@@ -130,20 +130,20 @@ fn plain_registry(api: &Api, registry: &TcpListener) -> Result<()> {
 fn plain_request(registry: &TcpListener) -> Result<bool> {
     registry.set_nonblocking(true)?;
     let mut asked = false;
-    let looked = eventually("a plain request", REGISTRY_LIMIT, || {
+    let result = eventually("a plain request", REGISTRY_LIMIT, || {
         let (mut stream, _) = registry.accept()?;
         stream.set_nonblocking(false)?;
         stream.set_read_timeout(Some(REGISTRY_LIMIT))?;
         let mut start = [0; 7];
         stream.read_exact(&mut start)?;
         asked = &start == b"GET /v2";
-        ensure!(asked, "it began with {start:?}");
+        ensure!(asked, "the request started with {start:?}");
         Ok(())
     });
-    looked.map(|()| asked)
+    result.map(|()| asked)
 }
 
-/// A swarm that listens on an interface by its name, with one container in the file's cgroup.
+/// Starts a swarm on an interface given by name, and checks that its container is in the configured cgroup.
 fn container_and_addresses(second: &SecondDaemon, api: &Api) -> Result<()> {
     let (name, tag) = IMAGE.split_once(':').context("the test image has a tag")?;
     let import = format!("/images/create?fromSrc=-&repo={name}&tag={tag}");
@@ -170,13 +170,13 @@ fn container_and_addresses(second: &SecondDaemon, api: &Api) -> Result<()> {
         ensure!(running(api, "one")?.len() == 1);
         Ok::<_, anyhow::Error>(())
     })?;
-    let groups = containers_below(&second.cgroup());
+    let groups = count_cgroups(&second.cgroup());
     ensure!(groups == 1, "{groups} cgroups in {}", second.cgroup());
     api.post("/swarm/leave?force=1", &json!({})).map(drop)
 }
 
-/// Groups of containers below a parent, in the hierarchy of process numbers or the only one.
-fn containers_below(parent: &str) -> usize {
+/// Counts the cgroups below `parent`, in the `pids` hierarchy or the unified one.
+fn count_cgroups(parent: &str) -> usize {
     let parent = parent.trim_start_matches('/');
     let roots = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup"].map(Path::new);
     let below = roots
@@ -207,15 +207,15 @@ fn signals(second: &SecondDaemon, api: &Api, settings: &Value, daemon: &Backgrou
     second.write(r#"{"labels": ["#)?;
     daemon.signal(Signal::SIGHUP)?;
     daemon.signal(Signal::SIGUSR1)?;
-    eventually("the bad file is told", DEADLINE, || {
-        let said = daemon.output();
+    eventually("the invalid file is logged", DEADLINE, || {
+        let printed = daemon.output();
         ensure!(
-            said.contains("keeping the current one") && said.contains("EOF while parsing"),
-            "{said}"
+            printed.contains("keeping the current one") && printed.contains("EOF while parsing"),
+            "{printed}"
         );
         ensure!(
-            said.contains("need a restart") && said.contains("hosts"),
-            "{said}"
+            printed.contains("need a restart") && printed.contains("hosts"),
+            "{printed}"
         );
         Ok::<_, anyhow::Error>(())
     })?;
@@ -223,13 +223,16 @@ fn signals(second: &SecondDaemon, api: &Api, settings: &Value, daemon: &Backgrou
     has_labels(json!(["disk=nvme"]))
 }
 
-/// It ends as it was asked to, and what it said was warnings at most.
-fn ends(second: &SecondDaemon, daemon: &mut Background) -> Result<()> {
+/// Checks that the daemon exits cleanly on SIGTERM, and logged nothing below the warning level.
+fn check_shutdown(second: &SecondDaemon, daemon: &mut Background) -> Result<()> {
     daemon.signal(Signal::SIGTERM)?;
     let status = daemon.ended(DEADLINE)?;
-    let said = daemon.output();
-    ensure!(status.success(), "{status}: {said}");
-    ensure!(!said.contains("INFO"), "log-level has no effect: {said}");
+    let printed = daemon.output();
+    ensure!(status.success(), "{status}: {printed}");
+    ensure!(
+        !printed.contains("INFO"),
+        "log-level has no effect: {printed}"
+    );
     for name in ["pid", "one.sock", "two.sock"] {
         ensure!(!second.path(name).exists(), "{name} is left");
     }
@@ -250,13 +253,13 @@ pub(crate) fn invalid_settings(host: &Host) -> Result<()> {
         command.extend(flags);
         refused(&host.exec(&command)?)
     };
-    let said = with(&file, &["--data-root", "/var/lib/two", "--label", "c=d"])?;
+    let printed = with(&file, &["--data-root", "/var/lib/two", "--label", "c=d"])?;
     let expected = format!(
         "unable to configure the daemon with file {file}: the following directives are specified both as a flag and in \
          the configuration file: data-root: (from flag: /var/lib/two, from file: /var/lib/one), \
          labels: (from flag: [c=d], from file: [a=b])"
     );
-    ensure!(said.contains(&expected), "{said}");
+    ensure!(printed.contains(&expected), "{printed}");
     for (text, words) in [
         (
             r#"{"storage-driver": "zfs"}"#,
@@ -278,23 +281,23 @@ pub(crate) fn invalid_settings(host: &Host) -> Result<()> {
             "log-level 'loud' is not one of trace, debug",
         ),
     ] {
-        let said = with(&second.write(text)?, &[])?;
-        ensure!(said.contains(words), "no word of {words:?} in: {said}");
-        ensure!(said.contains(&file), "{file} is not named: {said}");
+        let printed = with(&second.write(text)?, &[])?;
+        ensure!(printed.contains(words), "no {words:?} in: {printed}");
+        ensure!(printed.contains(&file), "{file} is not named: {printed}");
     }
     let missing = second.text("missing.json");
-    let said = with(&missing, &[])?;
+    let printed = with(&missing, &[])?;
     ensure!(
-        said.contains(&missing) && said.contains("No such file or directory"),
-        "{said}"
+        printed.contains(&missing) && printed.contains("No such file or directory"),
+        "{printed}"
     );
     Ok(())
 }
 
 /// The output of a daemon that refused to start.
 fn refused(output: &Output) -> Result<String> {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     let status = output.status.code();
-    ensure!(status == Some(1), "{}: {said}", output.status);
-    Ok(said)
+    ensure!(status == Some(1), "{}: {printed}", output.status);
+    Ok(printed)
 }

@@ -8,7 +8,7 @@ use cluster_tests::hosts::{Cluster, eventually};
 
 use super::{DEADLINE, create};
 
-pub(super) fn replace_what_they_must(cluster: &Cluster) -> Result<()> {
+pub(super) fn replace_only_affected_tasks(cluster: &Cluster) -> Result<()> {
     let (host, api) = (cluster.host("m3"), cluster.host("m3").api());
     let options = "--replicas 4 --constraint node.role==worker";
     create(host, "keep", options, RUN_UNTIL_STOPPED)?;
@@ -34,7 +34,7 @@ pub(super) fn replace_what_they_must(cluster: &Cluster) -> Result<()> {
             summary(&api, "keep")?
         );
     }
-    // Only those move that are not where they may be.
+    // Only the tasks that violate the new constraint move.
     let w1 = cluster.nodes()?["w1"]["ID"].clone();
     let there: BTreeSet<String> = ids(&first)
         .into_iter()

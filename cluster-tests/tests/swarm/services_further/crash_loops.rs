@@ -9,7 +9,7 @@ use cluster_tests::hosts::{Api, Cluster, Host, eventually};
 use super::{DEADLINE, create};
 use test_support::expect_within;
 
-/// The delay of the policy, which the first restarts have.
+/// The restart policy's delay, which applies to the first restarts.
 const DELAY: Duration = Duration::from_millis(500);
 /// The fourth restart waits this long, the fifth twice as long, and so on.
 const FOURTH: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ const SLOW: Duration = Duration::from_millis(1500);
 pub(super) fn slows_down(cluster: &Cluster) -> Result<()> {
     let leader = cluster.leader()?;
     leader.docker_words("swarm update --task-history-limit 12", &[])?;
-    // Last of all --restart-delay counts.
+    // The last `--restart-delay` wins.
     create(
         leader,
         "crash",
@@ -75,7 +75,7 @@ pub(super) fn slows_down(cluster: &Cluster) -> Result<()> {
 }
 
 fn waits(host: &Host, reason: &str) -> Result<String> {
-    eventually(&format!("the task says {reason:?}"), DEADLINE, || {
+    eventually(&format!("the task reports {reason:?}"), DEADLINE, || {
         let listed = host.docker_words("service ps --no-trunc crash", &[])?;
         ensure!(listed.contains(reason), "{listed}");
         Ok(listed)
@@ -107,7 +107,7 @@ fn seconds(text: &str) -> Result<f64> {
     })
 }
 
-/// A lower limit takes the oldest away, and only those.
+/// Checks that a lower history limit removes only the oldest tasks.
 fn history(cluster: &Cluster) -> Result<()> {
     let (host, api) = (cluster.leader()?, cluster.leader()?.api());
     let before = tasks(&api, "crash")?.len();
@@ -115,7 +115,7 @@ fn history(cluster: &Cluster) -> Result<()> {
     host.docker_words("swarm update --task-history-limit 2", &[])?;
     eventually("two tasks of the slot are left", DEADLINE, || {
         let left = tasks(&api, "crash")?;
-        // The one that waits for its turn may be beside them.
+        // A third task may be waiting for its restart delay.
         ensure!(
             left.len() <= 3,
             "{} of {before}\n{}",

@@ -1,4 +1,4 @@
-//! What has happened, by time and by index.
+//! Cluster events, queried by time and by index.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{DEADLINE, create};
 
-/// Time as `--since` and `--until` take it: seconds with nine digits behind the point.
+/// The current time in the format of `--since` and `--until`: seconds with nine decimals.
 fn now() -> Result<String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     Ok(format!("{}.{:09}", now.as_secs(), now.subsec_nanos()))
@@ -70,31 +70,31 @@ pub(super) fn attributes(cluster: &Cluster) -> Result<()> {
     };
     for kind in ["secret", "config"] {
         let line = "{{.Type}} {{.Action}} {{.Actor.Attributes.name}} {{.Scope}}";
-        let told = listed(&format!("--filter type={kind}"), line)?;
+        let received = listed(&format!("--filter type={kind}"), line)?;
         let name = if kind == "secret" { "evs" } else { "evc" };
         let expected = ["create", "update", "remove"]
             .map(|action| format!("{kind} {action} {name} swarm"))
             .join("\n");
-        ensure!(told == expected, "{told}\ninstead of\n{expected}");
+        ensure!(received == expected, "{received}\ninstead of\n{expected}");
     }
     services(&listed)?;
     nodes(&listed)?;
     tasks(&listed)?;
-    // Filters go together, and what is not asked for is not told.
-    let told = listed(
+    // Filters combine, and events that do not match are left out.
+    let received = listed(
         "--filter type=service --filter event=remove --filter service=evt",
         "{{.Action}}",
     )?;
-    ensure!(told == "remove", "{told}");
-    let told = listed(
+    ensure!(received == "remove", "{received}");
+    let received = listed(
         "--filter scope=swarm --filter service=nobody",
         "{{.Action}}",
     )?;
-    ensure!(told.is_empty(), "{told}");
-    let told = listed("", "{{.Type}}")?;
+    ensure!(received.is_empty(), "{received}");
+    let received = listed("", "{{.Type}}")?;
     ensure!(
-        !told.contains("task"),
-        "Docker's clients do not know the type: {told}"
+        !received.contains("task"),
+        "Docker's clients do not know the type: {received}"
     );
     Ok(())
 }
@@ -115,7 +115,7 @@ type Listed<'a> = dyn Fn(&str, &str) -> Result<String> + 'a;
 
 fn services(listed: &Listed<'_>) -> Result<()> {
     let format = "{{.Action}} {{json .Actor.Attributes}}";
-    let told = listed("--filter type=service --filter service=evt", format)?;
+    let received = listed("--filter type=service --filter service=evt", format)?;
     for expected in [
         "create {\"name\":\"evt\"}",
         "\"replicas.new\":\"2\",\"replicas.old\":\"1\"",
@@ -128,13 +128,13 @@ fn services(listed: &Listed<'_>) -> Result<()> {
         "\"updatestate.new\":\"rollback_completed\",\"updatestate.old\":\"rollback_started\"",
         "remove {\"name\":\"evt\"}",
     ] {
-        ensure!(told.contains(expected), "no {expected} in:\n{told}");
+        ensure!(received.contains(expected), "no {expected} in:\n{received}");
     }
     Ok(())
 }
 
 fn nodes(listed: &Listed<'_>) -> Result<()> {
-    let told = listed(
+    let received = listed(
         "--filter type=node --filter node=w1",
         "{{.Action}} {{json .Actor.Attributes}}",
     )?;
@@ -144,13 +144,13 @@ fn nodes(listed: &Listed<'_>) -> Result<()> {
         "\"role.new\":\"manager\",\"role.old\":\"worker\"",
         "\"role.new\":\"worker\",\"role.old\":\"manager\"",
     ] {
-        ensure!(told.contains(expected), "no {expected} in:\n{told}");
+        ensure!(received.contains(expected), "no {expected} in:\n{received}");
     }
     Ok(())
 }
 
 fn tasks(listed: &Listed<'_>) -> Result<()> {
-    let told = listed(
+    let received = listed(
         "--filter type=task",
         "{{.Action}} {{json .Actor.Attributes}}",
     )?;
@@ -160,17 +160,17 @@ fn tasks(listed: &Listed<'_>) -> Result<()> {
         "\"service.name\":\"evt\"",
         "remove {",
     ] {
-        ensure!(told.contains(expected), "no {expected} in:\n{told}");
+        ensure!(received.contains(expected), "no {expected} in:\n{received}");
     }
     Ok(())
 }
 
-/// One event of the cluster: by its index, what it tells.
+/// Cluster events, each as its index and its description.
 type Indexed = Vec<(u64, String)>;
 
 fn parsed(lines: &str) -> Result<Indexed> {
     let mut found = Vec::new();
-    // What the client says of its end is in the same file.
+    // Skip the client's exit message, which is in the same file.
     for line in lines.lines().filter(|line| line.starts_with('{')) {
         let event: Value = serde_json::from_str(line).with_context(|| line.to_owned())?;
         let (action, actor) = (&event["Action"], &event["Actor"]);
@@ -184,7 +184,7 @@ fn parsed(lines: &str) -> Result<Indexed> {
     Ok(found)
 }
 
-/// Between two writes: the stream is cut in the middle of them.
+/// The pause between two writes. The stream is cut while they are in progress.
 const WRITE_EVERY: Duration = Duration::from_millis(20);
 const WRITES: usize = 30;
 
@@ -215,15 +215,15 @@ pub(super) fn over_leaders(cluster: &Cluster) -> Result<()> {
     };
     let first = follow(leader, "events-first", start)?;
     write(others[0], 0)?;
-    eventually("the first ones are told", DEADLINE, || {
+    eventually("the first events arrive", DEADLINE, || {
         let seen = parsed(complete_lines(&first.output()))?;
         ensure!(seen.len() > WRITES / 2, "{}", seen.len());
         Ok(())
     })?;
     leader.kill_daemon()?;
-    // What it had told by then is what a client has; it goes on with another manager.
-    let mut told = parsed(complete_lines(&first.output()))?;
-    let last = told.last().context("nothing was told")?.0;
+    // The client keeps the events received so far, and resumes on another manager.
+    let mut received = parsed(complete_lines(&first.output()))?;
+    let last = received.last().context("no event was received")?.0;
     first.stop()?;
     let second = follow(others[0], "events-second", last)?;
     eventually("a new leader takes writes", DEADLINE, || {
@@ -234,7 +234,7 @@ pub(super) fn over_leaders(cluster: &Cluster) -> Result<()> {
     let newest = others[0].api().get("/services/idx")?["Version"]["Index"]
         .as_u64()
         .context("no version")?;
-    let rest = eventually("all is told", DEADLINE, || {
+    let rest = eventually("all events arrive", DEADLINE, || {
         ensure!(second.runs(), "{}", second.output());
         let rest = parsed(complete_lines(&second.output()))?;
         ensure!(
@@ -245,37 +245,43 @@ pub(super) fn over_leaders(cluster: &Cluster) -> Result<()> {
         Ok(rest)
     })?;
     second.stop()?;
-    told.extend(rest);
-    ensure!(told.is_sorted_by_key(|(index, _)| *index), "out of order");
-    // The third manager, which nobody read from, tells the same from the beginning: no gap, nothing twice.
+    received.extend(rest);
+    ensure!(
+        received.is_sorted_by_key(|(index, _)| *index),
+        "out of order"
+    );
+    // Read from the start, the third manager returns the same events, without gaps or duplicates.
     let third = follow(others[1], "events-third", start)?;
-    let end = told.last().context("nothing")?.0;
-    let whole = eventually("the third one tells all", DEADLINE, || {
-        let mut whole = parsed(complete_lines(&third.output()))?;
-        whole.retain(|(index, _)| *index <= end);
+    let end = received.last().context("nothing")?.0;
+    let from_start = eventually("the third manager sends all events", DEADLINE, || {
+        let mut from_start = parsed(complete_lines(&third.output()))?;
+        from_start.retain(|(index, _)| *index <= end);
         ensure!(
-            whole.last().is_some_and(|(index, _)| *index == end),
+            from_start.last().is_some_and(|(index, _)| *index == end),
             "{:?}",
-            whole.last()
+            from_start.last()
         );
-        Ok(whole)
+        Ok(from_start)
     })?;
     third.stop()?;
-    let differs = count(&whole)
+    let differs = count(&from_start)
         .into_iter()
-        .filter(|(event, n)| count(&told).get(event) != Some(n));
+        .filter(|(event, n)| count(&received).get(event) != Some(n));
     let differs: Vec<_> = differs.collect();
     ensure!(
-        whole == told,
-        "{} instead of {} events, of these another number: {differs:#?}",
-        told.len(),
-        whole.len()
+        from_start == received,
+        "{} instead of {} events, these differ in count: {differs:#?}",
+        received.len(),
+        from_start.len()
     );
-    let leaders = told
+    let service_events = received
         .iter()
         .filter(|(_, what)| what.contains("service"))
         .count();
-    ensure!(leaders > 2 * WRITES, "too few writes were seen: {leaders}");
+    ensure!(
+        service_events > 2 * WRITES,
+        "too few writes were seen: {service_events}"
+    );
     leader.start()?;
     cluster.wait_all_ready()?;
     // A host that is no longer a manager reports that.
@@ -295,12 +301,12 @@ fn count(events: &Indexed) -> BTreeMap<&(u64, String), usize> {
     counted
 }
 
-/// The last line may be half there.
+/// Drops the last line if it is incomplete.
 fn complete_lines(text: &str) -> &str {
     text.rfind('\n').map_or("", |end| &text[..=end])
 }
 
-/// Labels that change, one after the other.
+/// Updates a label of the service `WRITES` times.
 fn write(host: &Host, round: usize) -> Result<()> {
     for number in 0..WRITES {
         let label = format!("{round}-{number}");

@@ -1,4 +1,4 @@
-//! Updates that fail, and what the command line says of them.
+//! Updates that fail, and how the command line reports them.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, ids, serving, settled, summary};
@@ -11,15 +11,15 @@ pub(super) fn paused(cluster: &Cluster) -> Result<()> {
     let (host, api) = (cluster.host("m2"), cluster.host("m2").api());
     create(host, "bad", "--replicas 3", RUN_UNTIL_STOPPED)?;
     let good = ids(&settled(&api, "bad", 3, DEADLINE)?);
-    let told = host.docker_refuses(
+    let printed = host.docker_refuses(
         "service update --no-resolve-image --image nosuch:1 bad",
         &[],
     )?;
     ensure!(
-        told.contains(
+        printed.contains(
             "service update paused: update paused due to failure or early termination of task "
         ),
-        "{told}"
+        "{printed}"
     );
     let status = api.get("/services/bad")?["UpdateStatus"].clone();
     ensure!(status["State"] == "paused", "{status}");
@@ -31,7 +31,7 @@ pub(super) fn paused(cluster: &Cluster) -> Result<()> {
     let left = ids(&serving(&api, "bad")?);
     ensure!(
         left == good,
-        "a task was stopped for an image that cannot be had: {}",
+        "a task was stopped for an image that cannot be pulled: {}",
         summary(&api, "bad")?
     );
     let pretty = host.docker_words("service inspect --pretty bad", &[])?;
@@ -39,10 +39,10 @@ pub(super) fn paused(cluster: &Cluster) -> Result<()> {
         pretty.contains("State:\t\tpaused") && pretty.contains("update paused due to failure"),
         "{pretty}"
     );
-    // It stays so until somebody says what to do.
+    // The update stays paused until the user acts.
     host.docker_words("service rollback -q bad", &[])?;
     let back = ids(&settled(&api, "bad", 3, DEADLINE)?);
-    ensure!(left.is_subset(&back), "those that were good were stopped");
+    ensure!(left.is_subset(&back), "healthy tasks were stopped");
     host.docker_words("service rm bad", &[]).map(drop)
 }
 
@@ -51,18 +51,22 @@ pub(super) fn rolled_back(cluster: &Cluster) -> Result<()> {
     let options =
         "--replicas 2 --env V=1 --update-failure-action rollback --update-order start-first";
     create(host, "auto", options, RUN_UNTIL_STOPPED)?;
-    // One that fails so late that the client, which looks every 0.2 s, sees what happens.
+    // This task fails late enough for Docker's client, which polls every 0.2 s, to see the rollback.
     let late = "service update --no-resolve-image --update-monitor 5s --env-add LATE=1 auto --args";
-    let told = host.docker_words(late, &["sh -c \"sleep 1; exit 3\""])?;
+    let printed = host.docker_words(late, &["sh -c \"sleep 1; exit 3\""])?;
     ensure!(
-        told.contains("rollback: update rolled back due to failure or early termination of task "),
-        "{told}"
+        printed
+            .contains("rollback: update rolled back due to failure or early termination of task "),
+        "{printed}"
     );
     let listed = host.docker_words("service ps --no-trunc auto", &[])?;
     ensure!(listed.contains("task: non-zero exit (3)"), "{listed}");
-    // Our own client says it of the fastest one, too, and fails.
-    let told = host.cli_refuses("service update --image nosuch:2 auto", &[])?;
-    ensure!(told.contains("service update rolled back: "), "{told}");
+    // Starling's client also reports an immediate rollback, and fails.
+    let printed = host.cli_refuses("service update --image nosuch:2 auto", &[])?;
+    ensure!(
+        printed.contains("service update rolled back: "),
+        "{printed}"
+    );
     let listed = host.docker_words("service ps --no-trunc auto", &[])?;
     ensure!(listed.contains("No such image: nosuch:2"), "{listed}");
     let image = || -> Result<String> {
@@ -76,7 +80,7 @@ pub(super) fn rolled_back(cluster: &Cluster) -> Result<()> {
     })?;
     ensure!(image()?.starts_with("starling-test"), "{}", image()?);
     settled(&api, "auto", 2, DEADLINE)?;
-    // By hand, it goes forward to what failed, which is taken back once more; with a good one it toggles.
+    // A manual rollback would return to the failed spec. After a good update, it toggles between the two specs.
     host.docker_words(
         "service update -q --no-resolve-image --env-add V=2 auto",
         &[],
@@ -126,29 +130,29 @@ pub(super) fn out_of_sequence(cluster: &Cluster) -> Result<()> {
 
 pub(super) fn roles(cluster: &Cluster) -> Result<()> {
     let host = cluster.leader()?;
-    let says = |line: &str, words: &str| -> Result<()> {
+    let ensure_prints = |line: &str, words: &str| -> Result<()> {
         // The message may be printed on either stream.
         let output = host.try_docker(&line.split(' ').collect::<Vec<_>>())?;
-        let told = [output.stdout, output.stderr].concat();
-        let told = String::from_utf8_lossy(&told).into_owned();
+        let printed = [output.stdout, output.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed).into_owned();
         ensure!(
-            output.status.success() && told.contains(words),
-            "{line}: {told}"
+            output.status.success() && printed.contains(words),
+            "{line}: {printed}"
         );
         Ok(())
     };
     // A node that already has the role is named by its ID, a changed one as it was given.
     let nodes = cluster.nodes()?;
     let id = |name: &str| nodes[name]["ID"].as_str().unwrap_or_default().to_owned();
-    says(
+    ensure_prints(
         "node demote w2",
         &format!("Node {} is already a worker.", id("w2")),
     )?;
-    says(
+    ensure_prints(
         "node promote m2",
         &format!("Node {} is already a manager.", id("m2")),
     )?;
-    says(
+    ensure_prints(
         "node promote w2",
         "Node w2 promoted to a manager in the swarm.",
     )?;
@@ -160,7 +164,7 @@ pub(super) fn roles(cluster: &Cluster) -> Result<()> {
         ensure!(seen == "reachable", "{seen}");
         Ok(())
     })?;
-    says("node demote w2", "Manager w2 demoted in the swarm.")?;
+    ensure_prints("node demote w2", "Manager w2 demoted in the swarm.")?;
     eventually("w2 is not a manager", DEADLINE, || {
         let info = cluster.host("w2").api().get("/info")?;
         ensure!(
@@ -170,7 +174,7 @@ pub(super) fn roles(cluster: &Cluster) -> Result<()> {
         );
         cluster.wait_all_ready()
     })?;
-    let told = host.docker_refuses("node promote nobody", &[])?;
-    ensure!(told.contains("node nobody not found"), "{told}");
+    let printed = host.docker_refuses("node promote nobody", &[])?;
+    ensure!(printed.contains("node nobody not found"), "{printed}");
     Ok(())
 }

@@ -11,7 +11,7 @@ use super::{DEADLINE, create};
 const NODES: usize = 5;
 
 /// Waits until a task serves on exactly these hosts, one on each, and no other task runs.
-fn on(
+fn wait_for_tasks_on(
     cluster: &Cluster,
     api: &Api,
     service: &str,
@@ -45,15 +45,15 @@ pub(super) fn in_order(cluster: &Cluster) -> Result<()> {
         ("stop-first", NODES - 1, NODES),
         ("start-first", NODES, NODES + 1),
     ] {
-        let before = ids(&on(cluster, &api, "glob", &ALL)?);
+        let before = ids(&wait_for_tasks_on(cluster, &api, "glob", &ALL)?);
         let watch = Watch::start(api.clone(), "glob");
         let update =
             format!("service update -q --force --no-resolve-image --update-order {order} glob");
         host.docker_words(&update, &[])?;
-        let after = ids(&on(cluster, &api, "glob", &ALL)?);
+        let after = ids(&wait_for_tasks_on(cluster, &api, "glob", &ALL)?);
         let seen = watch.stop()?;
         ensure!(before.is_disjoint(&after), "{}", summary(&api, "glob")?);
-        // New ones do not wait for the end of old ones that they started before.
+        // With start-first, the update does not wait for the old tasks to exit.
         let together = match order {
             "start-first" => seen.going_on,
             _ => seen.most,
@@ -65,22 +65,27 @@ pub(super) fn in_order(cluster: &Cluster) -> Result<()> {
 
 pub(super) fn availability(cluster: &Cluster) -> Result<()> {
     let (host, api) = (cluster.host("m1"), cluster.host("m1").api());
-    let is = |availability: &str, name: &str| {
+    let set_availability = |availability: &str, name: &str| {
         let line = format!("node update --availability {availability} {name}");
         host.docker_words(&line, &[])
     };
-    let before = ids(&on(cluster, &api, "glob", &ALL)?);
-    // A pause keeps what is there, and lets nothing new come.
-    is("pause", "w1")?;
+    let before = ids(&wait_for_tasks_on(cluster, &api, "glob", &ALL)?);
+    // A paused node keeps its tasks and gets no new ones.
+    set_availability("pause", "w1")?;
     create(host, "later", "-d --mode global", RUN_UNTIL_STOPPED)?;
-    on(cluster, &api, "later", &["m1", "m2", "m3", "w2"])?;
-    ensure!(ids(&on(cluster, &api, "glob", &ALL)?) == before);
-    is("active", "w1")?;
-    on(cluster, &api, "later", &ALL)?;
-    // A drain takes both away, and gives both back.
-    is("drain", "w1")?;
+    wait_for_tasks_on(cluster, &api, "later", &["m1", "m2", "m3", "w2"])?;
+    ensure!(ids(&wait_for_tasks_on(cluster, &api, "glob", &ALL)?) == before);
+    set_availability("active", "w1")?;
+    wait_for_tasks_on(cluster, &api, "later", &ALL)?;
+    // A drain removes the tasks of both services, and activation restores them.
+    set_availability("drain", "w1")?;
     for name in ["glob", "later"] {
-        let left = ids(&on(cluster, &api, name, &["m1", "m2", "m3", "w2"])?);
+        let left = ids(&wait_for_tasks_on(
+            cluster,
+            &api,
+            name,
+            &["m1", "m2", "m3", "w2"],
+        )?);
         ensure!(
             name != "glob" || left.is_subset(&before),
             "the others were touched"
@@ -88,18 +93,18 @@ pub(super) fn availability(cluster: &Cluster) -> Result<()> {
     }
     let listed = host.docker_words("service ls --format", &["{{.Name}} {{.Replicas}}"])?;
     ensure!(listed.contains("glob 4/4"), "{listed}");
-    is("active", "w1")?;
-    on(cluster, &api, "later", &ALL)?;
-    on(cluster, &api, "glob", &ALL)?;
-    // A constraint that is added, and a label that goes.
+    set_availability("active", "w1")?;
+    wait_for_tasks_on(cluster, &api, "later", &ALL)?;
+    wait_for_tasks_on(cluster, &api, "glob", &ALL)?;
+    // Add a constraint, then remove the label that it matches.
     host.docker_words("node update --label-add keeps=glob w1", &[])?;
     host.docker_words("node update --label-add keeps=glob m3", &[])?;
     let constrain =
         "service update -d --no-resolve-image --constraint-add node.labels.keeps==glob later";
     host.docker_words(constrain, &[])?;
-    on(cluster, &api, "later", &["w1", "m3"])?;
+    wait_for_tasks_on(cluster, &api, "later", &["w1", "m3"])?;
     host.docker_words("node update --label-rm keeps w1", &[])?;
-    on(cluster, &api, "later", &["m3"])?;
+    wait_for_tasks_on(cluster, &api, "later", &["m3"])?;
     host.docker_words("node update --label-rm keeps m3", &[])?;
     host.docker_words("service rm later", &[]).map(drop)
 }
@@ -110,7 +115,7 @@ pub(super) fn lost_host(cluster: &Cluster) -> Result<()> {
     let talk = format!("echo I am $(hostname); echo oops >&2; {RUN_UNTIL_STOPPED}");
     let options = "--mode global --hostname {{.Node.Hostname}}";
     create(host, "talks", options, &talk)?;
-    let before = ids(&on(cluster, &api, "talks", &ALL)?);
+    let before = ids(&wait_for_tasks_on(cluster, &api, "talks", &ALL)?);
     let lost = cluster.host("w2");
     lost.crash()?;
     eventually("w2 is down", DEADLINE, || {
@@ -119,7 +124,7 @@ pub(super) fn lost_host(cluster: &Cluster) -> Result<()> {
         Ok(())
     })?;
     logs(cluster)?;
-    // What did not need to move did not: the four others are the same.
+    // The tasks on the four other hosts are unchanged.
     let left = ids(&serving(&api, "talks")?);
     ensure!(
         left.len() >= 4 && left.is_subset(&before),
@@ -127,17 +132,17 @@ pub(super) fn lost_host(cluster: &Cluster) -> Result<()> {
         summary(&api, "talks")?
     );
     lost.start()?;
-    let after = ids(&on(cluster, &api, "talks", &ALL)?);
+    let after = ids(&wait_for_tasks_on(cluster, &api, "talks", &ALL)?);
     ensure!(
         after.intersection(&before).count() >= 4,
         "{}",
         summary(&api, "talks")?
     );
-    on(cluster, &api, "glob", &ALL)?;
+    wait_for_tasks_on(cluster, &api, "glob", &ALL)?;
     host.docker_words("service rm talks glob", &[]).map(drop)
 }
 
-/// Bounds a log that would wait for the host that is down.
+/// The limit for `service logs`, which must not wait for the host that is down.
 const LOG_LIMIT: Duration = Duration::from_secs(20);
 
 fn logs(cluster: &Cluster) -> Result<()> {

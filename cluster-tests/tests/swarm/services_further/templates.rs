@@ -1,4 +1,4 @@
-//! Values that each task has for itself.
+//! Per-task values: templates and named resources.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::Cluster;
 use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, settled};
 
-use super::{DEADLINE, create, says};
+use super::{DEADLINE, create, wait_for_logs};
 
 pub(super) fn values(cluster: &Cluster) -> Result<()> {
     let host = cluster.host("m1");
@@ -49,7 +49,7 @@ pub(super) fn values(cluster: &Cluster) -> Result<()> {
         expected.push(format!("slot={slot} label=front"));
     }
     let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-    says(host, "tpl", &expected)?;
+    wait_for_logs(host, "tpl", &expected)?;
     let volumes = cluster.host("w1").docker_words("volume ls -q", &[])?;
     ensure!(
         volumes.contains("data-1") && volumes.contains("data-2"),
@@ -64,10 +64,10 @@ pub(super) fn resources(cluster: &Cluster) -> Result<()> {
     let host = cluster.host("m1");
     let show = format!("echo has $DOCKER_RESOURCE_FPGA; {RUN_UNTIL_STOPPED}");
     create(host, "fp", "--replicas 3 --generic-resource fpga=1", &show)?;
-    let said = says(host, "fp", &["has left", "has right", "has third"])?;
-    let each: BTreeSet<&str> = said.lines().collect();
-    ensure!(each.len() == 3, "one of them was given twice: {said}");
-    // A fourth one waits and says why, and gets what becomes free.
+    let output = wait_for_logs(host, "fp", &["has left", "has right", "has third"])?;
+    let each: BTreeSet<&str> = output.lines().collect();
+    ensure!(each.len() == 3, "a resource was assigned twice: {output}");
+    // A fourth task finds no free resource and reports why. A released resource is assigned again.
     host.docker_words("service scale -d fp=4", &[])?;
     cluster_tests::hosts::eventually("the fourth one waits", DEADLINE, || {
         let listed = host.docker_words("service ps --no-trunc fp", &[])?;
@@ -80,13 +80,13 @@ pub(super) fn resources(cluster: &Cluster) -> Result<()> {
     host.docker_words("service scale -d fp=2", &[])?;
     settled(&host.api(), "fp", 2, DEADLINE)?;
     create(host, "fq", "--generic-resource fpga=1", &show)?;
-    let free = says(host, "fq", &["has "])?;
+    let free = wait_for_logs(host, "fq", &["has "])?;
     ensure!(free.lines().all(|line| each.contains(line)), "{free}");
     let format = ["{{json .Description.Resources.GenericResources}}", "w1"];
-    let told = host.docker_words("node inspect --format", &format)?;
+    let printed = host.docker_words("node inspect --format", &format)?;
     ensure!(
-        told.contains("{\"Kind\":\"fpga\",\"Value\":\"left\"}") && told.contains("right"),
-        "{told}"
+        printed.contains("{\"Kind\":\"fpga\",\"Value\":\"left\"}") && printed.contains("right"),
+        "{printed}"
     );
     host.docker_words("service rm fp fq", &[]).map(drop)
 }

@@ -44,7 +44,7 @@ pub(super) fn health(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
     ])?;
     let good = ids(&serving(api, "h")?);
     let watch = Watch::start(api.clone(), "h");
-    // The new one never gets healthy: the update is rolled back, and the old ones served all the time.
+    // The new task never becomes healthy: the update is rolled back, and the old tasks serve throughout.
     let output = host.try_docker(&[
         "service",
         "update",
@@ -55,14 +55,14 @@ pub(super) fn health(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
         "SIGKILL",
         "h",
     ])?;
-    let said = format!(
+    let printed = format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
     ensure!(
-        said.contains("rolled back") || said.contains("rollback"),
-        "{said}"
+        printed.contains("rolled back") || printed.contains("rollback"),
+        "{printed}"
     );
     let state = eventually("the update is rolled back", DEADLINE, || {
         let status = api.get("/services/h")?["UpdateStatus"].clone();
@@ -202,7 +202,7 @@ pub(super) fn plan(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
         .updates("stop-first", 0)
         .create(api)?;
     let before = ids(&settled(api, "planned", 3, DEADLINE)?);
-    let told = host.cli(&[
+    let response = host.cli(&[
         "service",
         "update",
         "--dry-run",
@@ -212,7 +212,10 @@ pub(super) fn plan(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
         "4",
         "planned",
     ])?;
-    ensure!(told.contains("Env") && told.contains("Replicas"), "{told}");
+    ensure!(
+        response.contains("Env") && response.contains("Replicas"),
+        "{response}"
+    );
     let json = host.cli(&[
         "service",
         "update",
@@ -233,7 +236,7 @@ pub(super) fn plan(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
     );
     ensure!(
         ids(&serving(api, "planned")?) == before,
-        "a plan changes nothing"
+        "the dry run replaced tasks"
     );
     let impossible = host.try_cli(&[
         "service",
@@ -245,13 +248,16 @@ pub(super) fn plan(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
         "node.labels.none==x",
         IMAGE,
     ])?;
-    let told = String::from_utf8_lossy(&impossible.stdout);
+    let response = String::from_utf8_lossy(&impossible.stdout);
     ensure!(
         impossible.status.code() == Some(3)
-            && told.contains("scheduling constraints not satisfied on 3 nodes"),
+            && response.contains("scheduling constraints not satisfied on 3 nodes"),
         "{impossible:?}"
     );
-    ensure!(api.get("/services/never").is_err(), "a plan made a service");
+    ensure!(
+        api.get("/services/never").is_err(),
+        "the dry run created a service"
+    );
     let old = plan["Version"].to_string();
     host.cli(&["service", "update", "--label-add", "x=y", "planned"])?;
     let late = host.try_cli(&[
@@ -266,7 +272,7 @@ pub(super) fn plan(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
     let text = String::from_utf8_lossy(&late.stderr);
     ensure!(
         !late.status.success() && text.contains("changed since version"),
-        "it changed since: {text}"
+        "a stale version was not refused: {text}"
     );
     let spec = api.get("/services/planned")?["Spec"].clone();
     ensure!(
@@ -289,16 +295,16 @@ pub(super) fn stop_and_start(_: &Cluster, host: &Host, api: &Api) -> Result<()> 
     let before = settled(api, "st", 2, DEADLINE)?;
     let one = before[0]["ID"].as_str().context("no id")?;
     host.cli(&["service", "restart", "--task", one])?;
-    let after = eventually("one task is another", DEADLINE, || {
+    let after = eventually("one task is replaced", DEADLINE, || {
         let now = ids(&settled(api, "st", 2, DEADLINE)?);
         ensure!(!now.contains(one), "{}", summary(api, "st")?);
         Ok(now)
     })?;
     ensure!(
         ids(&before).intersection(&after).count() == 1,
-        "the other one was left alone"
+        "the other task was replaced too"
     );
-    // A client that knows nothing of our fields loses nothing.
+    // An update by Docker's client preserves the Starling fields that it does not know.
     host.cli(&["service", "stop", "st"])?;
     host.docker(&[
         "service",
@@ -318,8 +324,8 @@ pub(super) fn stop_and_start(_: &Cluster, host: &Host, api: &Api) -> Result<()> 
 pub(super) fn back_off(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
     Service::named("loop").runs("exit 1").create(api)?;
     eventually("a restart that waits", DEADLINE, || {
-        let said = host.docker(&["service", "ps", "--no-trunc", "loop"])?;
-        ensure!(said.contains("back-off"), "{said}");
+        let printed = host.docker(&["service", "ps", "--no-trunc", "loop"])?;
+        ensure!(printed.contains("back-off"), "{printed}");
         Ok(())
     })?;
     host.docker(&["service", "rm", "loop"])?;

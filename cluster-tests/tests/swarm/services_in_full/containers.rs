@@ -1,10 +1,10 @@
-//! What the containers of a service may be, and where they are.
+//! The options and the placement of a service's containers.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, running, serving, settled, summary, tasks};
 use cluster_tests::hosts::{Api, Cluster, Host, IMAGE, eventually};
 
-use super::{DEADLINE, by_node, says};
+use super::{DEADLINE, by_node, wait_for_logs};
 
 pub(super) fn volumes(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
     let command = "echo run >> /data/log; echo \"runs=$(wc -l < /data/log)\"; ls /copied; touch /anon/x && echo anon; \
@@ -32,10 +32,10 @@ pub(super) fn volumes(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
         "-c",
         command,
     ])?;
-    says(host, "v", &["runs=1", "anon", "etc", "size=1024k"])?;
+    wait_for_logs(host, "v", &["runs=1", "anon", "etc", "size=1024k"])?;
     // The named volume stays with its content when the task is replaced.
     host.docker(&["service", "update", "--force", "--no-resolve-image", "v"])?;
-    says(host, "v", &["runs=2"])?;
+    wait_for_logs(host, "v", &["runs=2"])?;
     ensure!(serving(api, "v")?.len() == 1);
     host.docker(&["service", "rm", "v"])?;
     Ok(())
@@ -83,7 +83,7 @@ pub(super) fn container_options(_: &Cluster, host: &Host, _: &Api) -> Result<()>
         "-c",
         command,
     ])?;
-    let said = says(host, "o", &["o-1"])?;
+    let output = wait_for_logs(host, "o", &["o-1"])?;
     for expected in [
         "44 45",
         "\n7",
@@ -98,8 +98,8 @@ pub(super) fn container_options(_: &Cluster, host: &Host, _: &Api) -> Result<()>
         "500",
     ] {
         ensure!(
-            said.replace('\r', "").contains(expected),
-            "{expected:?} is not in:\n{said}"
+            output.replace('\r', "").contains(expected),
+            "{expected:?} is not in:\n{output}"
         );
     }
     host.docker(&["service", "rm", "o"])?;
@@ -150,11 +150,11 @@ pub(super) fn more_options(cluster: &Cluster, host: &Host, api: &Api) -> Result<
         "from the host",
         "not written",
     ];
-    says(host, "m", &lines)?;
-    // It ends at once by its own signal; SIGTERM alone would take the whole grace period.
+    wait_for_logs(host, "m", &lines)?;
+    // The task exits immediately on its stop signal; SIGTERM would take the whole grace period.
     host.docker(&["service", "update", "--force", "--no-resolve-image", "m"])?;
-    says(host, "m", &["asked by the signal"])?;
-    // What cannot be says why, and is not tried as if it could.
+    wait_for_logs(host, "m", &["asked by the signal"])?;
+    // A task with a missing bind source reports the reason.
     let nowhere = "type=bind,source=/not/there,target=/bound";
     let create = [
         "service",
@@ -165,7 +165,7 @@ pub(super) fn more_options(cluster: &Cluster, host: &Host, api: &Api) -> Result<
         "n",
     ];
     host.docker(&[&create[..], &["--mount", nowhere, IMAGE, "sleep", "1"]].concat())?;
-    eventually("a reason in words", DEADLINE, || {
+    eventually("the task reports the reason", DEADLINE, || {
         let listed = host.docker(&["service", "ps", "--no-trunc", "n"])?;
         let text =
             "invalid mount config for type \"bind\": bind source path does not exist: /not/there";
@@ -215,9 +215,9 @@ pub(super) fn placement(cluster: &Cluster, host: &Host, api: &Api) -> Result<()>
         nodes.get(&id) == Some(&2),
         "two of four are in zone a: {nodes:?}"
     );
-    says(host, "p", &["on m1", "on w1", "on w2"])?;
+    wait_for_logs(host, "p", &["on m1", "on w1", "on w2"])?;
     host.docker(&["service", "rm", "p"])?;
-    // Two of three nodes' gpus are asked for at once.
+    // Each task requests both GPUs of a node, so only three fit.
     host.docker(&[
         "service",
         "create",
@@ -251,8 +251,8 @@ pub(super) fn placement(cluster: &Cluster, host: &Host, api: &Api) -> Result<()>
     // The client stops at the first notice of a task that has no output yet.
     host.docker(&["service", "scale", "-d", "gpu=3"])?;
     settled(api, "gpu", 3, DEADLINE)?;
-    says(host, "gpu", &["gpus 2"])?;
-    // Most tasks of one node.
+    wait_for_logs(host, "gpu", &["gpus 2"])?;
+    // Next: the limit on replicas per node.
     host.docker(&["service", "rm", "gpu"])?;
     host.docker(&[
         "service",

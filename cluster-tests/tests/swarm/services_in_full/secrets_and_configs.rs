@@ -5,7 +5,7 @@ use cluster_tests::hosts::service::Service;
 use cluster_tests::hosts::{Api, Cluster, Host, IMAGE};
 use serde_json::json;
 
-use super::{refused, says};
+use super::{refused, wait_for_logs};
 
 pub(super) fn secrets_and_configs(cluster: &Cluster, host: &Host, api: &Api) -> Result<()> {
     let secret = "a secret that must not lie on any disk";
@@ -57,10 +57,12 @@ pub(super) fn secrets_and_configs(cluster: &Cluster, host: &Host, api: &Api) -> 
         "-c",
         show,
     ])?;
-    let said = says(host, "sec", &[secret, "node=w1 service=sec"])?;
+    let output = wait_for_logs(host, "sec", &[secret, "node=w1 service=sec"])?;
     ensure!(
-        said.contains("-r--------") && said.contains(" 11       12 ") && said.contains("in memory"),
-        "{said}"
+        output.contains("-r--------")
+            && output.contains(" 11       12 ")
+            && output.contains("in memory"),
+        "{output}"
     );
     host.cli(&[
         "service",
@@ -77,7 +79,7 @@ pub(super) fn secrets_and_configs(cluster: &Cluster, host: &Host, api: &Api) -> 
         "-c",
         "echo \"it is $PASSWORD\"; trap 'exit 0' TERM; sleep 1000000 & wait",
     ])?;
-    says(host, "env", &[&format!("it is {secret}")])?;
+    wait_for_logs(host, "env", &[&format!("it is {secret}")])?;
     for (what, name) in [("service", "env"), ("secret", "s1")] {
         let inspected = host.docker(&[what, "inspect", name])?;
         ensure!(!inspected.contains(secret), "{inspected}");
@@ -125,7 +127,7 @@ fn files_without(dir: &std::path::Path, text: &str) -> Result<usize> {
         let entry = entry?;
         let (path, kind) = (entry.path(), entry.file_type()?);
         if kind.is_dir() {
-            // What goes away meanwhile holds nothing any more.
+            // A directory that was removed in the meantime is skipped.
             if path.exists() {
                 searched += files_without(&path, text)?;
             }
@@ -136,7 +138,7 @@ fn files_without(dir: &std::path::Path, text: &str) -> Result<usize> {
             let mut parts = bytes.windows(text.len());
             ensure!(
                 !parts.any(|part| part == text.as_bytes()),
-                "the secret lies in {}",
+                "the secret is stored in {}",
                 path.display()
             );
             searched += 1;
