@@ -15,7 +15,7 @@ use crate::leader;
 pub(crate) type Waiter = oneshot::Sender<Result<u64, ProposeError>>;
 
 /// Pause before a round that found no quorum is repeated.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Serves the waiting readers in rounds until the node stops. A reader that arrives during a round waits for the next,
 /// because a confirmation that started before the read proves nothing for it.
@@ -38,7 +38,7 @@ async fn confirm(inner: &Arc<Inner>) -> Result<u64, ProposeError> {
     let deadline = Instant::now() + inner.election_max() + inner.disk_time();
     let read = loop {
         let leadership = inner.leadership.borrow().clone();
-        if !leadership.i_lead {
+        if !leadership.is_leader {
             return Err(not_serving(inner));
         }
         // Everything acknowledged so far has been applied locally.
@@ -61,7 +61,7 @@ async fn confirm(inner: &Arc<Inner>) -> Result<u64, ProposeError> {
                 if Instant::now() >= deadline {
                     return Err(ProposeError::NotLeader { leader: None });
                 }
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     };

@@ -19,7 +19,7 @@ pub struct Compaction {
 
 /// The operations to trigger in openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Wanted {
+struct Operations {
     snapshot: bool,
     /// Up to and including this index.
     purge: Option<u64>,
@@ -51,12 +51,12 @@ impl LogIndexes {
         }
     }
 
-    fn wanted(self, compaction: Compaction, asked: Triggered) -> Wanted {
+    fn wanted(self, compaction: Compaction, asked: Triggered) -> Operations {
         let since = self.snapshot.unwrap_or(0).max(asked.snapshot);
         let purge = self
             .snapshot
             .and_then(|index| index.checked_sub(compaction.keep_entries));
-        Wanted {
+        Operations {
             snapshot: self.applied.saturating_sub(since) >= compaction.snapshot_every.max(1),
             purge: purge.filter(|index| Some(*index) > self.purged.max(asked.purge)),
         }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_asked_for_once_after_so_many_entries() {
+    fn a_snapshot_is_triggered_once_per_interval() {
         assert!(!asks_for_snapshot(at(9, None, None), 0));
         assert!(asks_for_snapshot(at(10, None, None), 0));
         // The snapshot is being written.
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_snapshot_covers_is_purged_but_for_the_last_entries() {
+    fn entries_covered_by_a_snapshot_are_purged_except_the_last() {
         assert_eq!(purge(None, None, None), None);
         assert_eq!(purge(Some(2), None, None), None);
         assert_eq!(purge(Some(8), None, None), Some(5));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_entries_are_one() {
+    fn a_snapshot_interval_of_zero_counts_as_one() {
         let zero = Compaction {
             snapshot_every: 0,
             keep_entries: 0,

@@ -46,7 +46,7 @@ pub struct Config {
     /// How long a new member may make no progress before its join is aborted.
     pub join_timeout: Duration,
     /// The newest format of entries and snapshots that this member can read. It is reported to the leader; see
-    /// [`Raft::readable`](crate::Raft::readable).
+    /// [`Raft::common_format`](crate::Raft::common_format).
     pub reads: u32,
 }
 

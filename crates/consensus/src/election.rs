@@ -50,14 +50,14 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
         let due = if alone {
             Instant::now()
         } else {
-            deadline(&inner, &metrics, inner.stretched(timeout))
+            deadline(&inner, &metrics, inner.scaled(timeout))
         };
         // Give each candidacy enough time, even on a slow disk, to avoid election storms.
         let deadline = last.map_or(due, |last| due.max(last + timeout + inner.disk_time()));
         if Instant::now() < deadline {
             tokio::select! {
                 () = tokio::time::sleep_until(deadline.into()) => {}
-                () = inner.contact.changed() => {}
+                () = inner.leader_contact.changed() => {}
             }
             continue;
         }
@@ -70,14 +70,14 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
             continue;
         }
         tracing::info!(term = metrics.current_term, "standing for election");
-        inner.contact.note_election(inner.me());
+        inner.leader_contact.note_election(inner.me());
         timeout = inner.draw_election_timeout();
         last = Some(Instant::now());
         if !alone && ballot::hold(&inner, &metrics).await == Ballot::Lost {
             continue;
         }
         // Restart the timers for openraft's own disk writes.
-        inner.contact.note_election(inner.me());
+        inner.leader_contact.note_election(inner.me());
         last = Some(Instant::now());
         if inner.raft.trigger().elect().await.is_err() {
             return;
@@ -95,8 +95,8 @@ fn may_stand(inner: &Inner, metrics: &Metrics) -> bool {
 
 /// When this member stands for election if it receives no message before then.
 fn deadline(inner: &Inner, metrics: &Metrics, timeout: Duration) -> Instant {
-    let usual = inner.contact.quiet_since(inner.disk_time()) + timeout;
-    let Some(heard) = inner.contact.vacant_since(metrics.current_term) else {
+    let usual = inner.leader_contact.quiet_since(inner.disk_time()) + timeout;
+    let Some(heard) = inner.leader_contact.vacant_since(metrics.current_term) else {
         return usual;
     };
     let gone = metrics.current_leader;
@@ -135,7 +135,7 @@ async fn is_missed_by_quorum(inner: &Arc<Inner>, metrics: &Metrics) -> bool {
         }
         false
     };
-    tokio::time::timeout(inner.stretched(inner.config.election_min), answers)
+    tokio::time::timeout(inner.scaled(inner.config.election_min), answers)
         .await
         .unwrap_or(false)
 }
@@ -182,7 +182,8 @@ pub(crate) async fn watch_leader(inner: Arc<Inner>) {
                 .into_iter()
                 .find(|member| member.raft_id == leader)
         });
-        let Some(member) = member.filter(|_| !inner.contact.is_gone(metrics.current_term)) else {
+        let Some(member) = member.filter(|_| !inner.leader_contact.is_gone(metrics.current_term))
+        else {
             tokio::time::sleep(IDLE).await;
             continue;
         };
@@ -190,13 +191,13 @@ pub(crate) async fn watch_leader(inner: Arc<Inner>) {
             end = watch(&inner, &member) => end,
             () = until_other_term(&inner, metrics.current_term) => continue,
         };
-        if watched == End::Announced || is_refused(&member.addr).await {
+        if watched == WatchEnd::Announced || is_refused(&member.addr).await {
             tracing::info!(
                 leader = member.node_id,
                 term = metrics.current_term,
                 "the leader is gone"
             );
-            inner.contact.note_gone(metrics.current_term);
+            inner.leader_contact.note_gone(metrics.current_term);
         } else {
             tokio::time::sleep(WATCH_RETRY_DELAY).await;
         }
@@ -205,17 +206,17 @@ pub(crate) async fn watch_leader(inner: Arc<Inner>) {
 
 /// How watching a leader ended.
 #[derive(PartialEq)]
-enum End {
+enum WatchEnd {
     /// The leader announced its shutdown.
     Announced,
     /// The connection broke, or there was none.
     Broken,
 }
 
-async fn watch(inner: &Inner, member: &crate::Member) -> End {
+async fn watch(inner: &Inner, member: &crate::Member) -> WatchEnd {
     let peer = inner.peers.get(member);
     let Ok(mut client) = peer.client(Lane::Control).await else {
-        return End::Broken;
+        return WatchEnd::Broken;
     };
     let request = pb::WatchRequest { to: member.raft_id };
     let end = match client.watch(request).await {
@@ -223,11 +224,11 @@ async fn watch(inner: &Inner, member: &crate::Member) -> End {
         Err(status) => Err(status),
     };
     match end {
-        Ok(Some(pb::WatchReply { closing: true })) => End::Announced,
-        Ok(_) => End::Broken,
+        Ok(Some(pb::WatchReply { closing: true })) => WatchEnd::Announced,
+        Ok(_) => WatchEnd::Broken,
         Err(_) => {
             peer.disconnect(Lane::Control).await;
-            End::Broken
+            WatchEnd::Broken
         }
     }
 }

@@ -13,11 +13,11 @@ use wire::raft as pb;
 
 use crate::barrier::Waiter;
 use crate::codec;
-use crate::contact::Contact;
 use crate::election::jitter;
+use crate::leader_contact::LeaderContact;
 use crate::lock::DirLock;
 use crate::snapshot::SnapshotStore;
-use crate::stretch::Stretch;
+use crate::timeout_scale::TimeoutScale;
 use crate::transport::peer::Peers;
 use crate::types::{Metrics, OpenRaft, members_of};
 use crate::wal::Wal;
@@ -32,7 +32,7 @@ pub(crate) const REMOVED_MARK: &str = "removed";
 const STALL_LIMIT: u32 = 2;
 
 /// Sequential syncs needed until a new leader has committed its first entry.
-const SYNCS_OF_AN_ELECTION: u32 = 4;
+const FSYNCS_PER_ELECTION: u32 = 4;
 
 /// One running member.
 pub(crate) struct Inner {
@@ -42,25 +42,25 @@ pub(crate) struct Inner {
     pub(crate) machine: Arc<dyn StateMachine>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Serializes the installation of snapshots from the leader.
-    pub(crate) receiving: tokio::sync::Mutex<()>,
+    pub(crate) snapshot_lock: tokio::sync::Mutex<()>,
     pub(crate) peers: Arc<Peers>,
     /// How much of the log is kept; it may change at any time.
     pub(crate) compaction: watch::Sender<Compaction>,
-    pub(crate) contact: Contact,
-    pub(crate) stretch: Stretch,
+    pub(crate) leader_contact: LeaderContact,
+    pub(crate) timeout_scale: TimeoutScale,
     pub(crate) applied_index: Arc<AtomicU64>,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// The newest format that all members can read, as far as this leader knows.
-    pub(crate) readable: watch::Sender<u32>,
+    pub(crate) common_format: watch::Sender<u32>,
     /// When openraft's loop, which blocks on the disk, last made progress.
-    pub(crate) alive: Mutex<Instant>,
+    pub(crate) last_progress: Mutex<Instant>,
     /// Set when the member shuts down gracefully.
     pub(crate) closing: watch::Sender<bool>,
     /// Set while leadership is handed over.
     pub(crate) stepping_down: AtomicBool,
     /// Serializes membership changes.
-    pub(crate) changing: tokio::sync::Mutex<()>,
-    pub(crate) reads: mpsc::UnboundedSender<Waiter>,
+    pub(crate) membership_lock: tokio::sync::Mutex<()>,
+    pub(crate) read_waiters: mpsc::UnboundedSender<Waiter>,
     pub(crate) tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while the directory is ours.
     pub(crate) lock: Mutex<Option<DirLock>>,
@@ -75,19 +75,19 @@ impl Inner {
         self.raft.metrics().borrow().clone()
     }
 
-    /// How long after a leader's message a voter refuses to vote for another: what openraft is configured with.
+    /// openraft's leader lease: how long a voter refuses other candidates after a message from the leader.
     pub(crate) fn lease(&self) -> Duration {
         self.config.election_min
     }
 
     /// A timeout scaled for the current load.
-    pub(crate) fn stretched(&self, timeout: Duration) -> Duration {
-        timeout * self.stretch.factor(Instant::now())
+    pub(crate) fn scaled(&self, timeout: Duration) -> Duration {
+        timeout * self.timeout_scale.factor(Instant::now())
     }
 
     /// The maximum election timeout under the current load.
     pub(crate) fn election_max(&self) -> Duration {
-        self.stretched(self.config.election_max)
+        self.scaled(self.config.election_max)
     }
 
     pub(crate) fn draw_election_timeout(&self) -> Duration {
@@ -97,16 +97,19 @@ impl Inner {
     /// The time that syncs add to an election: the voters' votes, the candidate's own, and the new leader's first entry
     /// on both sides. The other members' disks are assumed to be as fast as the local one.
     pub(crate) fn disk_time(&self) -> Duration {
-        self.wal.pace.sync() * SYNCS_OF_AN_ELECTION
+        self.wal.latency.current() * FSYNCS_PER_ELECTION
     }
 
     /// Whether openraft's loop has been blocked for so long that the disk is presumed dead. A disk that was already
     /// slow gets more time.
     pub(crate) fn is_stalled(&self) -> bool {
-        let alive = *self.alive.lock().expect("no panic while it is locked");
-        let alive = alive.max(self.wal.pace.last_sync());
+        let last_progress = *self
+            .last_progress
+            .lock()
+            .expect("no panic while it is locked");
+        let last_progress = last_progress.max(self.wal.latency.last_sync());
         let limit = self.election_max() * STALL_LIMIT;
-        alive.elapsed() > limit.max(self.wal.pace.usual() * SYNCS_OF_AN_ELECTION)
+        last_progress.elapsed() > limit.max(self.wal.latency.typical() * FSYNCS_PER_ELECTION)
     }
 
     pub(crate) fn members(&self) -> Vec<Member> {
@@ -119,16 +122,16 @@ impl Inner {
 
     /// The newest format that each member can read, or 0 if the member has not reported it.
     pub(crate) fn formats(&self) -> Vec<(Member, u32)> {
-        let reads = |member: &Member| {
+        let max_format = |member: &Member| {
             if member.raft_id == self.me() {
                 self.config.reads
             } else {
-                self.peers.get(member).reads()
+                self.peers.get(member).max_format()
             }
         };
         let members = self.members().into_iter();
         members
-            .map(|member| (member.clone(), reads(&member)))
+            .map(|member| (member.clone(), max_format(&member)))
             .collect()
     }
 
@@ -142,7 +145,7 @@ impl Inner {
             if first {
                 tracing::info!(reason = %why, "stopping this Raft member");
                 leadership.halted = Some(why);
-                leadership.i_lead = false;
+                leadership.is_leader = false;
                 leadership.leader = None;
             }
             first

@@ -35,7 +35,7 @@ pub(crate) async fn install(
     meta: SnapshotMeta,
     data: Bytes,
 ) -> Result<Vote, Status> {
-    let _turn = inner.receiving.lock().await;
+    let _turn = inner.snapshot_lock.lock().await;
     let now = inner.metrics();
     // openraft itself rejects a snapshot from a former leader, or one that this member is already past.
     let is_needed = vote >= now.vote && meta.last_log_id > now.last_applied;

@@ -32,14 +32,14 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
         let now = metrics.borrow_and_update().clone();
         if now.current_term != term {
             inner
-                .stretch
-                .note_term(Instant::now(), inner.contact.is_gone(term));
+                .timeout_scale
+                .note_term(Instant::now(), inner.leader_contact.is_gone(term));
             (term, quorum) = (now.current_term, None);
         }
         if is_leader(&inner, &now) {
-            let last = std::mem::replace(&mut quorum, quorum_heard(&inner, &now));
+            let last = std::mem::replace(&mut quorum, last_quorum_ack(&inner, &now));
             if let Some((last, heard)) = last.zip(quorum) {
-                inner.stretch.note_gap(Instant::now(), heard - last);
+                inner.timeout_scale.note_gap(Instant::now(), heard - last);
             }
         }
         inner
@@ -54,14 +54,14 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
         if is_removed(&inner, &now, &mut member_at) {
             inner.halt(Halt::Removed);
         }
-        let readable = inner.formats().iter().map(|(_, format)| *format).min();
-        inner.readable.send_if_modified(|known| {
-            let before = std::mem::replace(known, readable.unwrap_or_default());
+        let common_format = inner.formats().iter().map(|(_, format)| *format).min();
+        inner.common_format.send_if_modified(|known| {
+            let before = std::mem::replace(known, common_format.unwrap_or_default());
             before != *known
         });
         let next = leadership(&inner, &now);
         let joint = now.membership_config.membership().get_joint_config().len() > 1;
-        let gained = next.i_lead && !inner.leadership.borrow().i_lead;
+        let gained = next.is_leader && !inner.leadership.borrow().is_leader;
         inner.leadership.send_if_modified(|current| {
             let changed = current.halted.is_none() && *current != next;
             if changed {
@@ -71,30 +71,34 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
             changed
         });
         if gained && joint {
-            tokio::spawn(crate::membership::finish_left_over(Arc::clone(&inner)));
+            tokio::spawn(crate::membership::finish_interrupted_change(Arc::clone(
+                &inner,
+            )));
         }
         let due = Instant::now() + inner.config.heartbeat / 2;
         tokio::select! {
             changed = metrics.changed() => match changed {
-                Ok(()) => *inner.alive.lock().expect("no panic while it is locked") = Instant::now(),
+                Ok(()) => *inner.last_progress.lock().expect("no panic while it is locked") = Instant::now(),
                 Err(_) => return,
             },
             () = tokio::time::sleep_until(due.into()) => {}
         }
-        inner.stretch.note_stall(Instant::now(), due.elapsed());
+        inner
+            .timeout_scale
+            .note_stall(Instant::now(), due.elapsed());
     }
 }
 
 /// Logs leadership changes for the operator.
 fn announce(old: &Leadership, new: &Leadership) {
-    if old.i_lead != new.i_lead {
-        let text = if new.i_lead {
+    if old.is_leader != new.is_leader {
+        let text = if new.is_leader {
             "this manager is the leader"
         } else {
             "this manager is no longer the leader"
         };
         tracing::info!(term = new.term, "{text}");
-    } else if old.leader != new.leader && !new.i_lead {
+    } else if old.leader != new.leader && !new.is_leader {
         match &new.leader {
             Some(leader) => tracing::info!(
                 term = new.term,
@@ -119,24 +123,25 @@ fn is_removed(inner: &Inner, metrics: &Metrics, member_at: &mut Option<LogId>) -
 fn leadership(inner: &Inner, metrics: &Metrics) -> Leadership {
     let term = metrics.current_term;
     let was = inner.leadership.borrow().clone();
-    let served = was.i_lead && was.term == term;
-    let i_lead = is_leader(inner, metrics)
+    let served = was.is_leader && was.term == term;
+    let is_leader = is_leader(inner, metrics)
         && !inner.stepping_down.load(Ordering::Acquire)
         && has_quorum(inner, metrics)
         && (served || has_applied_all(metrics));
     let members = members_of(metrics.membership_config.membership());
     let leader = metrics.current_leader.filter(|leader| {
         if *leader == inner.me() {
-            i_lead
+            is_leader
         } else {
-            !inner.contact.is_gone(term) && inner.contact.silence() < inner.election_max()
+            !inner.leader_contact.is_gone(term)
+                && inner.leader_contact.silence() < inner.election_max()
         }
     });
     Leadership {
         term,
         leader: leader
             .and_then(|leader| members.into_iter().find(|member| member.raft_id == leader)),
-        i_lead,
+        is_leader,
         halted: None,
     }
 }
@@ -147,13 +152,13 @@ fn is_leader(inner: &Inner, metrics: &Metrics) -> bool {
 
 /// Whether a quorum acknowledged this leader within the longest election time-out.
 pub(crate) fn has_quorum(inner: &Inner, metrics: &Metrics) -> bool {
-    quorum_heard(inner, metrics).is_some_and(|heard| heard.elapsed() < inner.election_max())
+    last_quorum_ack(inner, metrics).is_some_and(|heard| heard.elapsed() < inner.election_max())
 }
 
 /// When a quorum last acknowledged this leader.
-fn quorum_heard(inner: &Inner, metrics: &Metrics) -> Option<Instant> {
+fn last_quorum_ack(inner: &Inner, metrics: &Metrics) -> Option<Instant> {
     let now = Instant::now();
-    quorum::heard_since(metrics.membership_config.membership(), |id| {
+    quorum::quorum_ack_time(metrics.membership_config.membership(), |id| {
         if id == inner.me() {
             Some(now)
         } else {
@@ -288,7 +293,7 @@ pub(crate) async fn step_down(inner: &Arc<Inner>) {
     // Proposals in flight now fail with an unknown outcome, and no new ones are accepted.
     inner
         .leadership
-        .send_if_modified(|now| std::mem::replace(&mut now.i_lead, false));
+        .send_if_modified(|now| std::mem::replace(&mut now.is_leader, false));
     let request = pb::CampaignRequest {
         to: successor.raft_id,
         term,

@@ -11,7 +11,7 @@ pub struct Leadership {
     pub leader: Option<Member>,
     /// Whether this node is the leader, has applied every entry of earlier terms, and was acknowledged by a quorum
     /// within the maximum election timeout.
-    pub i_lead: bool,
+    pub is_leader: bool,
     /// Set once, when this member stops participating.
     pub halted: Option<Halt>,
 }

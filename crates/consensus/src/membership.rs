@@ -18,7 +18,7 @@ use crate::types::MemberNode;
 use crate::{Member, MembershipError, ProposeError};
 
 /// How long a change waits for the one before it.
-const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+const MEMBERSHIP_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before retrying while openraft still commits the previous change, and before checking reachability again.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// A learner at most this many entries behind becomes a voter: the rest fits in one message.
@@ -34,7 +34,7 @@ type Change = ChangeMembers<u64, MemberNode>;
 
 /// Adds `member` as a learner, then as a voter.
 pub(crate) async fn add(inner: Arc<Inner>, member: Member) -> Result<(), MembershipError> {
-    let _turn = take_turn(&inner).await?;
+    let _turn = lock_membership(&inner).await?;
     finish(&inner).await?;
     let id = member.raft_id;
     let members = inner.members();
@@ -76,7 +76,7 @@ pub(crate) async fn add(inner: Arc<Inner>, member: Member) -> Result<(), Members
 
 /// Removes a member if the remaining reachable members are a quorum.
 pub(crate) async fn remove(inner: Arc<Inner>, id: u64) -> Result<(), MembershipError> {
-    let _turn = take_turn(&inner).await?;
+    let _turn = lock_membership(&inner).await?;
     finish(&inner).await?;
     let members = inner.members();
     let leaving = members
@@ -123,7 +123,7 @@ pub(crate) async fn update_address(
     id: u64,
     addr: String,
 ) -> Result<(), MembershipError> {
-    let _turn = take_turn(&inner).await?;
+    let _turn = lock_membership(&inner).await?;
     finish(&inner).await?;
     let members = inner.members();
     let member = members
@@ -137,8 +137,8 @@ pub(crate) async fn update_address(
 }
 
 /// Completes a change that an earlier leader left unfinished.
-pub(crate) async fn finish_left_over(inner: Arc<Inner>) {
-    let turn = take_turn(&inner).await;
+pub(crate) async fn finish_interrupted_change(inner: Arc<Inner>) {
+    let turn = lock_membership(&inner).await;
     if let Err(error) = match turn {
         Ok(_) => finish(&inner).await,
         Err(error) => Err(error),
@@ -173,16 +173,16 @@ fn set_node(member: &Member) -> Change {
     Change::SetNodes(BTreeMap::from([(member.raft_id, node(member))]))
 }
 
-async fn take_turn(inner: &Inner) -> Result<MutexGuard<'_, ()>, MembershipError> {
+async fn lock_membership(inner: &Inner) -> Result<MutexGuard<'_, ()>, MembershipError> {
     check_serving(inner)?;
-    let turn = tokio::time::timeout(TURN_TIMEOUT, inner.changing.lock()).await;
+    let turn = tokio::time::timeout(MEMBERSHIP_LOCK_TIMEOUT, inner.membership_lock.lock()).await;
     let turn = turn.map_err(|_| MembershipError::InProgress)?;
     check_serving(inner)?;
     Ok(turn)
 }
 
 fn check_serving(inner: &Inner) -> Result<(), MembershipError> {
-    if inner.leadership.borrow().i_lead {
+    if inner.leadership.borrow().is_leader {
         return Ok(());
     }
     Err(match not_serving(inner) {
@@ -240,7 +240,7 @@ fn check_quorum_without(inner: &Inner, members: &[Member], id: u64) -> Result<()
 /// For each member, whether it replied to this leader within the maximum election timeout.
 pub(crate) fn reachability(inner: &Inner) -> Vec<(u64, bool)> {
     let leadership = inner.leadership.borrow().clone();
-    if !leadership.i_lead {
+    if !leadership.is_leader {
         return Vec::new();
     }
     let reached = |id| {
@@ -256,7 +256,7 @@ pub(crate) fn reachability(inner: &Inner) -> Vec<(u64, bool)> {
 
 /// Makes one change and waits until it is applied. openraft takes two steps for a change of voters.
 async fn change(inner: &Inner, what: Change) -> Result<(), MembershipError> {
-    let deadline = Instant::now() + TURN_TIMEOUT;
+    let deadline = Instant::now() + MEMBERSHIP_LOCK_TIMEOUT;
     loop {
         let result = tokio::select! {
             biased;
@@ -294,7 +294,7 @@ async fn until_lost(inner: &Inner) {
     let mut leadership = inner.leadership.subscribe();
     // The sender lives in `inner`.
     let _ = leadership
-        .wait_for(|now| !now.i_lead || now.term != term)
+        .wait_for(|now| !now.is_leader || now.term != term)
         .await;
 }
 

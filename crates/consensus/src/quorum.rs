@@ -19,7 +19,7 @@ pub(crate) fn is_quorum(membership: &Membership, has: impl Fn(u64) -> bool) -> b
 }
 
 /// The latest time by which a majority of each voter set had responded, if any.
-pub(crate) fn heard_since(
+pub(crate) fn quorum_ack_time(
     membership: &Membership,
     heard: impl Fn(u64) -> Option<Instant>,
 ) -> Option<Instant> {
@@ -74,12 +74,12 @@ mod tests {
             3 => at(7),
             _ => None,
         };
-        assert_eq!(heard_since(&membership(&[&[1, 2, 3]]), heard), at(7));
+        assert_eq!(quorum_ack_time(&membership(&[&[1, 2, 3]]), heard), at(7));
         assert_eq!(
-            heard_since(&membership(&[&[1, 2, 3], &[1, 2]]), heard),
+            quorum_ack_time(&membership(&[&[1, 2, 3], &[1, 2]]), heard),
             at(5)
         );
-        assert_eq!(heard_since(&membership(&[&[1, 4]]), heard), None);
-        assert_eq!(heard_since(&membership(&[]), heard), None);
+        assert_eq!(quorum_ack_time(&membership(&[&[1, 4]]), heard), None);
+        assert_eq!(quorum_ack_time(&membership(&[]), heard), None);
     }
 }

@@ -117,10 +117,10 @@ impl Raft {
             Err(RaftError::Fatal(_)) => return Err(InitializeError::Stopped(inner.stop_reason())),
         }
         let mut leadership = self.leadership();
-        let led = leadership.wait_for(|now| now.i_lead || now.halted.is_some());
+        let led = leadership.wait_for(|now| now.is_leader || now.halted.is_some());
         let led = tokio::time::timeout(INITIALIZE_TIMEOUT, led)
             .await
-            .is_ok_and(|led| led.is_ok_and(|now| now.i_lead));
+            .is_ok_and(|led| led.is_ok_and(|now| now.is_leader));
         if led {
             Ok(())
         } else {
@@ -152,7 +152,7 @@ impl Raft {
         }
         let mut leadership = inner.leadership.subscribe();
         let now = leadership.borrow_and_update().clone();
-        if !now.i_lead {
+        if !now.is_leader {
             return Err(not_serving(inner));
         }
         let written = Written::watched();
@@ -168,7 +168,7 @@ impl Raft {
         let lost = async {
             // The sender lives in `inner`.
             let _ = leadership
-                .wait_for(|later| !later.i_lead || later.term != now.term)
+                .wait_for(|later| !later.is_leader || later.term != now.term)
                 .await;
         };
         let reply = tokio::select! {
@@ -202,7 +202,7 @@ impl Raft {
         let stopped = || ProposeError::Stopped {
             reason: inner.stop_reason(),
         };
-        inner.reads.send(sender).map_err(|_| stopped())?;
+        inner.read_waiters.send(sender).map_err(|_| stopped())?;
         receiver.await.map_err(|_| stopped())?
     }
 
@@ -271,11 +271,11 @@ impl Raft {
         self.handle.inner.leadership.subscribe()
     }
 
-    /// The newest format of entries and snapshots that all members can read ([`Config::reads`]), as far as the leader
-    /// knows. It is 0 while any member has not reported its format, which old versions never do.
+    /// The newest format of entries and snapshots that all members can read ([`Config::reads`]), as far as the
+    /// leader knows. It is 0 while any member has not reported its format, which old versions never do.
     #[must_use]
-    pub fn readable(&self) -> watch::Receiver<u32> {
-        self.handle.inner.readable.subscribe()
+    pub fn common_format(&self) -> watch::Receiver<u32> {
+        self.handle.inner.common_format.subscribe()
     }
 
     /// The newest format that each member can read.

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_comes_back_and_every_changed_byte_is_seen() {
+    fn an_entry_round_trips_and_every_changed_byte_is_detected() {
         let mut bytes = b"head".to_vec();
         bytes.extend_from_slice(b"a secret");
         seal().entry(&mut bytes, 4);
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_is_named_and_another_member_refused() {
+    fn a_wrong_key_is_reported_and_a_wrong_member_is_refused() {
         let mut bytes = b"x".to_vec();
         seal().entry(&mut bytes, 0);
         let error = Seal::with_key(8, 1).open_entry(&bytes);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_file_is_made_once_for_its_owner_alone() {
+    fn the_key_file_is_created_once_and_is_private() {
         use std::os::unix::fs::MetadataExt;
         let dir = tempfile::tempdir().expect("a directory");
         let first = Seal::open(dir.path(), 1).expect("made");

@@ -9,14 +9,14 @@ use wire::raft as pb;
 
 use crate::barrier;
 use crate::compaction;
-use crate::contact::Contact;
 use crate::election;
 use crate::inner::{Inner, REMOVED_MARK};
 use crate::leader;
+use crate::leader_contact::LeaderContact;
 use crate::log_store::LogStore;
 use crate::open::{self, Opened};
 use crate::state_machine::Machine;
-use crate::stretch::Stretch;
+use crate::timeout_scale::TimeoutScale;
 use crate::transport::network::Network;
 use crate::transport::peer::Peers;
 use crate::types::OpenRaft;
@@ -73,30 +73,30 @@ pub(crate) async fn start(
         .join(REMOVED_MARK)
         .exists()
         .then_some(Halt::Removed);
-    let (reads, waiting) = mpsc::unbounded_channel();
+    let (read_waiters, waiting) = mpsc::unbounded_channel();
     let compaction = watch::Sender::new(config.compaction);
     let inner = Arc::new(Inner {
-        stretch: Stretch::new(config.election_min, Instant::now()),
+        timeout_scale: TimeoutScale::new(config.election_min, Instant::now()),
         config,
         raft,
         wal,
         machine: owner,
         snapshots,
-        receiving: tokio::sync::Mutex::default(),
+        snapshot_lock: tokio::sync::Mutex::default(),
         peers,
         compaction,
-        contact: Contact::new(),
+        leader_contact: LeaderContact::new(),
         applied_index,
         leadership: watch::Sender::new(Leadership {
             halted,
             ..Leadership::default()
         }),
-        readable: watch::Sender::default(),
-        alive: Mutex::new(Instant::now()),
+        common_format: watch::Sender::default(),
+        last_progress: Mutex::new(Instant::now()),
         closing: watch::Sender::new(false),
         stepping_down: false.into(),
-        changing: tokio::sync::Mutex::default(),
-        reads,
+        membership_lock: tokio::sync::Mutex::default(),
+        read_waiters,
         tasks: Mutex::default(),
         lock: Mutex::new(Some(lock)),
     });

@@ -39,7 +39,7 @@ impl Machine {
         };
         if let Some(snapshot) = machine.snapshots.current() {
             machine
-                .restore(&snapshot.meta, *snapshot.snapshot, Keep::Nothing)
+                .restore(&snapshot.meta, *snapshot.snapshot, SnapshotStorage::Nothing)
                 .await?;
         }
         Ok(machine)
@@ -54,7 +54,7 @@ impl Machine {
         &mut self,
         meta: &SnapshotMeta,
         data: SnapshotData,
-        keep: Keep,
+        keep: SnapshotStorage,
     ) -> io::Result<()> {
         let (inner, snapshots, meta_copy) = (
             Arc::clone(&self.inner),
@@ -72,8 +72,8 @@ impl Machine {
             let bytes = data.bytes()?;
             decode(&*inner, &meta_copy, &bytes)?();
             match keep {
-                Keep::Nothing => Ok(()),
-                Keep::Snapshot => snapshots.save(meta_copy, &bytes).map(drop),
+                SnapshotStorage::Nothing => Ok(()),
+                SnapshotStorage::Snapshot => snapshots.save(meta_copy, &bytes).map(drop),
             }
         };
         tokio::task::spawn_blocking(work)
@@ -127,7 +127,7 @@ pub(crate) fn decode(
 
 /// What to do with a snapshot's bytes besides restoring them.
 #[derive(Clone, Copy)]
-enum Keep {
+enum SnapshotStorage {
     /// They are on disk already.
     Nothing,
     /// Make them this member's current snapshot.
@@ -176,7 +176,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         meta: &SnapshotMeta,
         snapshot: Box<SnapshotData>,
     ) -> Result<(), StorageError> {
-        self.restore(meta, *snapshot, Keep::Snapshot)
+        self.restore(meta, *snapshot, SnapshotStorage::Snapshot)
             .await
             .map_err(|error| {
                 storage_error(

@@ -14,13 +14,13 @@ use consensus::{Config, Connector, Member, Raft, Restored, SnapshotEncoder, Stat
 use test_support::DEADLINE;
 
 const ROUNDS: u32 = 20;
-/// Names the child's directory, and makes a test run a child.
+/// The variable with the child's directory. The test `child` does nothing unless it is set.
 const DIR: &str = "CONSENSUS_KILL9_CHILD_DIR";
 /// Proposals in flight at a time.
 const WRITERS: u64 = 8;
 
 #[test]
-fn what_was_acknowledged_survives_sigkill() {
+fn acknowledged_entries_survive_sigkill() {
     let rounds = std::env::var("CONSENSUS_KILL9")
         .ok()
         .and_then(|rounds| rounds.parse().ok())
@@ -29,13 +29,14 @@ fn what_was_acknowledged_survives_sigkill() {
     let mut acknowledged = BTreeSet::new();
     let mut starts = Vec::new();
     for round in 0..rounds {
-        // Every fourth is killed while it opens.
+        // Every fourth child is killed while it opens the log.
         let early = round % 4 == 3;
-        let life = Duration::from_millis(u64::from(round * 37 % 200) + if early { 1 } else { 60 });
+        let lifetime =
+            Duration::from_millis(u64::from(round * 37 % 200) + if early { 1 } else { 60 });
         let mut child = Spawned::new(dir.path());
         let started = Instant::now();
         if early {
-            std::thread::sleep(life);
+            std::thread::sleep(lifetime);
         } else {
             let held = child.wait_until_ready(DEADLINE);
             starts.push(started.elapsed());
@@ -46,7 +47,7 @@ fn what_was_acknowledged_survives_sigkill() {
                 lost.len(),
                 acknowledged.len()
             );
-            std::thread::sleep(life);
+            std::thread::sleep(lifetime);
         }
         acknowledged.extend(child.kill());
     }
@@ -97,8 +98,8 @@ impl Spawned {
     }
 
     /// The entries that the child found.
-    fn wait_until_ready(&mut self, patience: Duration) -> BTreeSet<u64> {
-        let deadline = Instant::now() + patience;
+    fn wait_until_ready(&mut self, timeout: Duration) -> BTreeSet<u64> {
+        let deadline = Instant::now() + timeout;
         let mut held = BTreeSet::new();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -162,14 +163,17 @@ async fn write_until_killed(dir: &Path) {
     config.compaction.keep_entries = 10;
     config.segment_bytes = 32 << 10;
     let numbers = Arc::new(Numbers::default());
-    let raft = Raft::start(config, numbers.clone(), Arc::new(Nowhere))
+    let raft = Raft::start(config, numbers.clone(), Arc::new(NoConnector))
         .await
         .expect("starts");
     if !raft.is_initialized() {
         raft.initialize().await.expect("initializes");
     }
     let mut leadership = raft.leadership();
-    leadership.wait_for(|now| now.i_lead).await.expect("leads");
+    leadership
+        .wait_for(|now| now.is_leader)
+        .await
+        .expect("leads");
     raft.read_barrier().await.expect("reads");
     let held = numbers.0.lock().expect("lock").clone();
     let mut out = String::from("\n");
@@ -238,10 +242,10 @@ impl StateMachine for Numbers {
 }
 
 /// A group of one opens no connections.
-struct Nowhere;
+struct NoConnector;
 
 #[async_trait::async_trait]
-impl Connector for Nowhere {
+impl Connector for NoConnector {
     async fn channel(&self, _: &Member) -> std::io::Result<tonic::transport::Channel> {
         Err(std::io::ErrorKind::AddrNotAvailable.into())
     }

@@ -60,7 +60,7 @@ fn is_on_disk(dir: &Path, needle: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn an_entry_is_sealed_and_comes_back() {
+async fn an_entry_is_encrypted_on_disk_and_can_be_read() {
     let dir = tempfile::tempdir().expect("a directory");
     write_secret(dir.path());
     assert!(!is_on_disk(dir.path(), SECRET));
@@ -74,7 +74,7 @@ async fn an_entry_is_sealed_and_comes_back() {
 }
 
 #[test]
-fn without_its_key_the_log_is_refused_and_the_text_names_the_key() {
+fn opening_the_log_with_a_wrong_key_fails_with_advice() {
     let dir = tempfile::tempdir().expect("a directory");
     write_secret(dir.path());
     let Err(error) = open(dir.path(), Seal::with_key(8, ME)) else {
@@ -99,10 +99,10 @@ fn a_snapshot_is_sealed_and_any_part_of_it_can_be_read() {
     assert!(!is_on_disk(dir.path(), SECRET));
 
     let store = SnapshotStore::open(dir.path(), ME, seal, None).expect("opens again");
-    let snapshot = store.current().expect("it is there").snapshot;
+    let snapshot = store.current().expect("a snapshot exists").snapshot;
     assert_eq!(snapshot.bytes().expect("reads"), data);
     let SnapshotData::Stored(stored) = *snapshot else {
-        panic!("it lies on disk")
+        panic!("the snapshot is not stored on disk")
     };
     for (at, len) in [
         (0, 1),

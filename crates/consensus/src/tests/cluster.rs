@@ -9,18 +9,18 @@ use tokio::runtime::Runtime;
 use tokio_stream::wrappers::TcpListenerStream;
 
 use super::links::Links;
-use super::toy::{Plain, Toy};
+use super::toy::{PlainConnector, RecordingMachine};
 use crate::{
     Applied, Config, Halt, Leadership, Member, MembershipError, ProposeError, Raft, StartError,
 };
 use test_support::{DEADLINE, eventually_some};
 
-type Tune = Arc<dyn Fn(&mut Config) + Send + Sync>;
+type Configure = Arc<dyn Fn(&mut Config) + Send + Sync>;
 
 /// A cluster whose members live in one temporary directory.
 pub(super) struct Cluster {
     pub(super) dir: tempfile::TempDir,
-    tune: Tune,
+    configure: Configure,
     links: Option<Arc<Links>>,
     sync: crate::wal::Syncer,
     pub(super) nodes: Vec<Node>,
@@ -35,7 +35,7 @@ pub(super) struct Node {
 
 pub(super) struct Running {
     pub(super) raft: Raft,
-    pub(super) toy: Arc<Toy>,
+    pub(super) toy: Arc<RecordingMachine>,
     runtime: Runtime,
 }
 
@@ -44,7 +44,7 @@ impl Node {
         &self.running.as_ref().expect("the member runs").raft
     }
 
-    pub(super) fn toy(&self) -> &Toy {
+    pub(super) fn machine(&self) -> &RecordingMachine {
         &self.running.as_ref().expect("the member runs").toy
     }
 
@@ -88,13 +88,13 @@ impl Drop for Cluster {
 
 impl Cluster {
     pub(super) fn new() -> Self {
-        Self::tuned(|_| {})
+        Self::with_config(|_| {})
     }
 
-    pub(super) fn tuned(tune: impl Fn(&mut Config) + Send + Sync + 'static) -> Self {
+    pub(super) fn with_config(configure: impl Fn(&mut Config) + Send + Sync + 'static) -> Self {
         Self {
             dir: tempfile::tempdir().expect("tempdir"),
-            tune: Arc::new(tune),
+            configure: Arc::new(configure),
             links: None,
             sync: Arc::new(|file| file.sync_data()),
             nodes: Vec::new(),
@@ -140,9 +140,9 @@ impl Cluster {
     pub(super) async fn try_start(&mut self, position: usize) -> Result<(), StartError> {
         let node = &mut self.nodes[position];
         let mut config = Config::new(&node.dir, node.member.clone());
-        (self.tune)(&mut config);
-        let toy = Arc::new(Toy::default());
-        let connector = Arc::new(Plain {
+        (self.configure)(&mut config);
+        let toy = Arc::new(RecordingMachine::default());
+        let connector = Arc::new(PlainConnector {
             me: node.member.raft_id,
             links: self.links.clone(),
         });
@@ -210,7 +210,7 @@ impl Cluster {
         }
     }
 
-    /// Adds a member that runs. On a busy machine the leader may change meanwhile.
+    /// Adds a running member to the group. On a busy machine the leader may change meanwhile.
     async fn join(&self, position: usize) {
         let deadline = Instant::now() + DEADLINE;
         loop {
@@ -231,13 +231,13 @@ impl Cluster {
 
     /// Waits for a leader and returns its position.
     pub(super) async fn leader(&self) -> usize {
-        self.leader_but(None).await
+        self.leader_except(None).await
     }
 
-    pub(super) async fn leader_but(&self, but: Option<usize>) -> usize {
+    pub(super) async fn leader_except(&self, except: Option<usize>) -> usize {
         eventually_some("a leader", async || {
             self.nodes.iter().enumerate().position(|(at, node)| {
-                Some(at) != but && node.running.is_some() && node.leadership().i_lead
+                Some(at) != except && node.running.is_some() && node.leadership().is_leader
             })
         })
         .await
@@ -256,7 +256,7 @@ impl Cluster {
             }
             assert!(
                 Instant::now() < deadline,
-                "nobody accepts a write: {}",
+                "no member accepts a write: {}",
                 self.describe()
             );
             tokio::time::sleep(Duration::from_millis(2)).await;

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::cluster::{Cluster, free_addr};
-use super::toy::{Plain, SLOW, Toy};
+use super::toy::{PlainConnector, RecordingMachine, SLOW};
 use crate::{Config, Halt, Member, Raft, StartError, force_new_group};
 use test_support::{DEADLINE, eventually_some, expect_within};
 
 /// Three members, the third of which is new and receives the state as a snapshot.
 async fn joining() -> (Cluster, usize, tokio::task::JoinHandle<()>) {
-    let mut cluster = Cluster::tuned(|config| {
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 50;
         config.compaction.keep_entries = 5;
     });
@@ -38,11 +38,11 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_dies_while_it_takes_a_snapshot_in_starts_again() {
+async fn a_member_restarts_after_a_crash_during_snapshot_installation() {
     let (mut cluster, third, joins) = joining().await;
     for round in 0..2 {
         eventually_some("the snapshot to arrive", async || {
-            let toy = cluster.nodes[third].toy();
+            let toy = cluster.nodes[third].machine();
             toy.restoring.load(Ordering::SeqCst).then_some(())
         })
         .await;
@@ -58,7 +58,7 @@ async fn a_member_that_dies_while_it_takes_a_snapshot_in_starts_again() {
     joins.await.expect("no panic");
     let last = cluster.write(b"after").await.index;
     cluster.settle(last).await;
-    let (ours, theirs) = (cluster.nodes[0].toy(), cluster.nodes[third].toy());
+    let (ours, theirs) = (cluster.nodes[0].machine(), cluster.nodes[third].machine());
     assert_eq!(ours.entries(), theirs.entries());
 }
 
@@ -83,8 +83,8 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
     let mut acknowledged: Vec<Vec<u8>> = Vec::new();
     for round in 0..5_u8 {
         let (toy, links) = (
-            Arc::new(Toy::default()),
-            Arc::new(Plain { me: 1, links: None }),
+            Arc::new(RecordingMachine::default()),
+            Arc::new(PlainConnector { me: 1, links: None }),
         );
         let started = Raft::start_on(config.clone(), toy.clone(), links, Arc::clone(&sync)).await;
         let raft = started.expect("starts while the old one is still in memory");
@@ -92,15 +92,17 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
             raft.initialize().await.expect("initializes");
         }
         let mut leads = raft.leadership();
-        let leads = tokio::time::timeout(DEADLINE, leads.wait_for(|now| now.i_lead));
+        let leads = tokio::time::timeout(DEADLINE, leads.wait_for(|now| now.is_leader));
         leads.await.expect("in time").expect("it leads");
         for entry in &acknowledged {
-            assert!(toy.holds(entry), "round {round}");
+            assert!(toy.contains(entry), "round {round}");
         }
         raft.propose(vec![round]).await.expect("accepted");
         acknowledged.push(vec![round]);
         broken.store(true, Ordering::SeqCst);
-        raft.propose(b"lost".to_vec()).await.expect_err("no room");
+        raft.propose(b"lost".to_vec())
+            .await
+            .expect_err("the disk is full");
         eventually_some("the member to stop", async || {
             let halted = raft.leadership().borrow().halted.clone();
             matches!(halted, Some(Halt::Failed(_))).then_some(())
@@ -113,7 +115,7 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
-    let mut cluster = Cluster::tuned(|config| {
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 50;
         config.compaction.keep_entries = 5;
     });
@@ -123,7 +125,7 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
         last = cluster.write(&number.to_be_bytes()).await.index;
     }
     cluster.settle(last).await;
-    let before = cluster.nodes[2].toy().entries();
+    let before = cluster.nodes[2].machine().entries();
     for at in 0..3 {
         cluster.nodes[at].kill();
     }
@@ -137,7 +139,7 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
         let others: Vec<_> = others.iter().map(|member| member.raft_id).collect();
         assert_eq!(others, [1, 2]);
     }
-    let stranger = force_new_group(
+    let wrong_member = force_new_group(
         &dir,
         5,
         Member {
@@ -147,7 +149,7 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
     )
     .await;
     assert!(matches!(
-        stranger,
+        wrong_member,
         Err(StartError::WrongMember { found: 77, .. })
     ));
     match cluster.try_start(2).await {
@@ -158,32 +160,32 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
     cluster.start(2).await;
     assert_eq!(cluster.leader().await, 2);
     let applied = cluster.nodes[2].raft().propose(b"alone".to_vec()).await;
-    applied.expect("a group of one needs nobody");
-    assert!(cluster.nodes[2].toy().entries().starts_with(&before));
+    applied.expect("a single member is a quorum");
+    assert!(cluster.nodes[2].machine().entries().starts_with(&before));
 
     // The others come back and form their old majority. Their leader's messages are not addressed to this member.
     cluster.start(0).await;
     cluster.start(1).await;
-    let theirs = cluster.leader_but(Some(2)).await;
+    let theirs = cluster.leader_except(Some(2)).await;
     let written = cluster.nodes[theirs]
         .raft()
         .propose(b"split".to_vec())
         .await;
-    written.expect("they were never told");
+    written.expect("the former members still have their own quorum");
     tokio::time::sleep(crate::ELECTION_MAX * 2).await;
-    assert!(cluster.nodes[2].leadership().i_lead);
-    assert!(!cluster.nodes[2].toy().holds(b"split"));
+    assert!(cluster.nodes[2].leadership().is_leader);
+    assert!(!cluster.nodes[2].machine().contains(b"split"));
     // They stop once they are notified.
     for at in [0, 1] {
         let member = cluster.nodes[at].member.clone();
         assert!(cluster.nodes[2].raft().dismiss(member).await);
         super::cluster::halted(&cluster.nodes[at], &Halt::Removed).await;
     }
-    // And again after a restart.
+    // The new group survives a restart.
     cluster.nodes[2].kill();
     cluster.start(2).await;
     assert_eq!(cluster.leader().await, 2);
-    assert!(cluster.nodes[2].toy().holds(b"alone"));
+    assert!(cluster.nodes[2].machine().contains(b"alone"));
 }
 
 /// A killed member releases its directory when its last task has stopped.
@@ -194,7 +196,7 @@ async fn eventually_forced(dir: &std::path::Path, old: u64, me: &Member) -> Vec<
             Err(StartError::InUse(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            other => return other.expect("goes on alone"),
+            other => return other.expect("forces a new group"),
         }
     }
 }
@@ -227,37 +229,37 @@ async fn a_leader_is_found_while_disks_are_slow() {
         let term = cluster.nodes[leader].leadership().term;
         let start = Instant::now();
         cluster.nodes[leader].kill();
-        let heir = cluster.leader_but(Some(leader)).await;
+        let successor = cluster.leader_except(Some(leader)).await;
         let found = start.elapsed();
-        let raft = cluster.nodes[heir].raft();
+        let raft = cluster.nodes[successor].raft();
         raft.propose(b"after".to_vec()).await.expect("accepted");
         raft.read_barrier().await.expect("reads");
-        let terms = cluster.nodes[heir].leadership().term - term;
+        let terms = cluster.nodes[successor].leadership().term - term;
         println!("syncs of {millis} ms: a new leader after {found:?}, {terms} terms");
         expect_within(
             "the election",
             found,
             Duration::from_secs(2) + Duration::from_millis(millis) * 8,
         );
-        assert!(terms <= 4, "a storm of elections: {terms} terms");
+        assert!(terms <= 4, "too many elections: {terms} terms");
         // The leader is stable under writes.
         for number in 0..5_u8 {
             raft.propose(vec![number]).await.expect("accepted, slowly");
         }
-        assert!(cluster.nodes[heir].leadership().i_lead);
+        assert!(cluster.nodes[successor].leadership().is_leader);
         delay.store(0, Ordering::SeqCst);
     }
 }
 
 /// Transferring the state takes several times the join timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_joins_over_a_slow_line() {
+async fn a_member_joins_over_a_slow_link() {
     // One message of entries takes half a second on this link, and shows no progress until it is on disk.
-    const PATIENCE_TO_JOIN: Duration = Duration::from_secs(3);
-    let mut cluster = Cluster::tuned(|config| {
+    const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 8;
         config.compaction.keep_entries = 0;
-        config.join_timeout = PATIENCE_TO_JOIN;
+        config.join_timeout = JOIN_TIMEOUT;
     })
     .with_links();
     cluster.form(1).await;
@@ -270,9 +272,9 @@ async fn a_member_joins_over_a_slow_line() {
     let member = cluster.nodes[second].member.clone();
     let start = Instant::now();
     let joined = cluster.nodes[0].raft().add_member(member).await;
-    joined.expect("it makes progress all the time");
+    joined.expect("the join does not time out while it makes progress");
     let took = start.elapsed();
     println!("12 MiB over 2 MiB/s: {took:?}");
-    assert!(took > PATIENCE_TO_JOIN * 2, "not slow enough: {took:?}");
-    assert_eq!(cluster.nodes[second].toy().entries().len(), 48);
+    assert!(took > JOIN_TIMEOUT * 2, "not slow enough: {took:?}");
+    assert_eq!(cluster.nodes[second].machine().entries().len(), 48);
 }

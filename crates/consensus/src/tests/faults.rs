@@ -17,7 +17,7 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
         .ok()
         .and_then(|kills| kills.parse().ok())
         .unwrap_or(KILLS);
-    let mut cluster = Cluster::tuned(|config| {
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 200;
         config.compaction.keep_entries = 50;
     });
@@ -63,7 +63,7 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
     cluster.settle(last).await;
     for node in cluster.running() {
         let held: std::collections::HashSet<_> = node
-            .toy()
+            .machine()
             .entries()
             .iter()
             .map(|(_, entry)| entry.clone())
@@ -79,7 +79,10 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
             lost.len(),
             acknowledged.len()
         );
-        assert_eq!(node.toy().entries(), cluster.nodes[0].toy().entries());
+        assert_eq!(
+            node.machine().entries(),
+            cluster.nodes[0].machine().entries()
+        );
     }
     let terms = cluster.nodes[0].leadership().term;
     let (p50, max) = p50_max(times);
@@ -88,20 +91,20 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
     );
     assert!(
         terms <= 4 * (rounds as u64 + 1),
-        "a storm of elections: {terms} terms"
+        "too many elections: {terms} terms"
     );
     expect_within("the slowest fail-over", max, Duration::from_secs(5));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_back_at_once_leads_on_or_is_replaced() {
+async fn the_group_has_a_leader_after_a_quick_leader_restart() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
     for round in 0..5 {
         let leader = cluster.leader().await;
         cluster.write(format!("before {round}").as_bytes()).await;
         cluster.nodes[leader].kill();
-        // Long enough for the others to see that the port refuses, shorter than the lease.
+        // Long enough for the others to see that connections are refused, but shorter than the lease.
         tokio::time::sleep(Duration::from_millis(50 * round)).await;
         cluster.start(leader).await;
         let last = cluster
@@ -125,7 +128,7 @@ async fn a_leader_that_is_back_at_once_leads_on_or_is_replaced() {
 
 /// The leader dies at any point of a membership change, and the next leader completes it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_members_survives_its_leader() {
+async fn a_membership_change_survives_a_leader_crash() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
     let fourth = cluster.prepare(4, "node4");
@@ -142,10 +145,10 @@ async fn a_change_of_members_survives_its_leader() {
         change.abort();
         let succeeded = matches!(change.await, Ok(Ok(())));
         let started = Instant::now();
-        let heir = cluster.leader_but(Some(leader)).await;
+        let successor = cluster.leader_except(Some(leader)).await;
         times.push(started.elapsed());
         cluster.start(leader).await;
-        let raft = cluster.nodes[heir].raft().clone();
+        let raft = cluster.nodes[successor].raft().clone();
         if succeeded {
             assert!(
                 raft.members()
@@ -203,10 +206,10 @@ async fn a_leader_whose_host_vanishes_is_replaced() {
         let leader = cluster.leader().await;
         let id = cluster.nodes[leader].id();
         let start = Instant::now();
-        // Nothing is reset and no port refuses: as when a host loses its power.
+        // Packets are dropped without a reset, as when a host loses power.
         cluster.links().isolate(id, true);
-        let heir = cluster.leader_but(Some(leader)).await;
-        cluster.nodes[heir]
+        let successor = cluster.leader_except(Some(leader)).await;
+        cluster.nodes[successor]
             .raft()
             .propose(format!("after {round}").into_bytes())
             .await
@@ -221,7 +224,7 @@ async fn a_leader_whose_host_vanishes_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
+async fn an_isolated_leader_stops_serving_and_rejoins_without_an_election() {
     let mut cluster = Cluster::new().with_links();
     cluster.form(3).await;
     cluster.write(b"before").await;
@@ -231,10 +234,10 @@ async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
     cluster.links().isolate(id, true);
     let start = Instant::now();
     let pending = tokio::time::timeout(DEADLINE, raft.propose(b"pending".to_vec()));
-    let pending = pending.await.expect("it ends");
+    let pending = pending.await.expect("the proposal returns");
     assert!(
         matches!(pending, Err(ProposeError::Unknown)),
-        "never success: {pending:?}"
+        "expected an unknown outcome: {pending:?}"
     );
     let waited = start.elapsed();
     expect_within(
@@ -242,7 +245,7 @@ async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
         waited,
         crate::ELECTION_MAX + Duration::from_millis(400),
     );
-    assert!(!raft.leadership().borrow().i_lead);
+    assert!(!raft.leadership().borrow().is_leader);
     assert!(matches!(
         raft.propose(b"later".to_vec()).await,
         Err(ProposeError::NotLeader { .. })
@@ -252,7 +255,7 @@ async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
         Err(ProposeError::NotLeader { .. })
     ));
 
-    let new = cluster.leader_but(Some(old)).await;
+    let new = cluster.leader_except(Some(old)).await;
     let term = cluster.nodes[new].leadership().term;
     cluster.nodes[new]
         .raft()
@@ -281,17 +284,17 @@ async fn a_cut_off_leader_stops_serving_and_returns_quietly() {
     assert_eq!(
         cluster.nodes[new].leadership().term,
         term,
-        "its return deposes nobody"
+        "the old leader must not cause an election"
     );
-    assert!(cluster.nodes[old].toy().holds(b"meanwhile"));
+    assert!(cluster.nodes[old].machine().contains(b"meanwhile"));
     assert_eq!(
-        cluster.nodes[old].toy().entries(),
-        cluster.nodes[new].toy().entries()
+        cluster.nodes[old].machine().entries(),
+        cluster.nodes[new].machine().entries()
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_off_follower_returns_quietly() {
+async fn an_isolated_follower_rejoins_without_an_election() {
     let mut cluster = Cluster::new().with_links();
     cluster.form(3).await;
     let leader = cluster.leader().await;
@@ -303,14 +306,14 @@ async fn a_cut_off_follower_returns_quietly() {
     assert_eq!(
         cluster.nodes[follower].leadership().leader,
         None,
-        "it knows that it knows nothing"
+        "an isolated follower must report no leader"
     );
     cluster.write(b"meanwhile").await;
     cluster.links().isolate(cluster.nodes[follower].id(), false);
     let last = cluster.write(b"after").await.index;
     cluster.settle(last).await;
     assert_eq!(cluster.nodes[leader].leadership().term, term);
-    assert!(cluster.nodes[leader].leadership().i_lead);
+    assert!(cluster.nodes[leader].leadership().is_leader);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -339,7 +342,7 @@ async fn a_slow_disk_causes_no_election() {
     }
     assert!(
         !watch.has_changed().expect("it runs"),
-        "leadership never wavered: {:?}",
+        "leadership changed: {:?}",
         *watch.borrow()
     );
     slow.store(false, Ordering::SeqCst);
@@ -382,7 +385,7 @@ async fn leadership_is_handed_over() {
     cluster.write(b"before").await;
     let start = Instant::now();
     cluster.nodes[old].raft().step_down().await;
-    let new = cluster.leader_but(Some(old)).await;
+    let new = cluster.leader_except(Some(old)).await;
     cluster.nodes[new]
         .raft()
         .propose(b"after".to_vec())
@@ -405,7 +408,7 @@ async fn leadership_is_handed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_restart_at_once() {
+async fn entries_survive_a_restart_of_all_members() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
     for round in 0..3 {
@@ -425,12 +428,16 @@ async fn all_restart_at_once() {
             start.elapsed()
         );
         cluster.settle(last).await;
-        assert!(cluster.running().all(|node| node.toy().holds(&entry)));
+        assert!(
+            cluster
+                .running()
+                .all(|node| node.machine().contains(&entry))
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_log_is_refused_and_the_others_go_on() {
+async fn a_damaged_log_is_refused_and_the_other_members_continue() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
     for number in 0..50_u32 {
@@ -452,22 +459,22 @@ async fn a_damaged_log_is_refused_and_the_others_go_on() {
 
 /// The second sync from now on fails, as on a full or a broken disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broken_disk_stops_the_member_and_says_why() {
-    let fuse = Arc::new(AtomicU64::new(u64::MAX));
-    let burning = Arc::clone(&fuse);
+async fn a_disk_error_stops_the_member_and_is_reported() {
+    let syncs_left = Arc::new(AtomicU64::new(u64::MAX));
+    let counter = Arc::clone(&syncs_left);
     let sync: crate::wal::Syncer = Arc::new(move |file| {
-        let left = burning.load(Ordering::SeqCst);
+        let left = counter.load(Ordering::SeqCst);
         if left == 0 {
             return Err(std::io::Error::from_raw_os_error(libc::ENOSPC));
         }
         if left != u64::MAX {
-            burning.store(left - 1, Ordering::SeqCst);
+            counter.store(left - 1, Ordering::SeqCst);
         }
         file.sync_data()
     });
     let mut cluster = Cluster::new().with_sync(sync);
     cluster.form(1).await;
-    fuse.store(1, Ordering::SeqCst);
+    syncs_left.store(1, Ordering::SeqCst);
     let deadline = Instant::now() + DEADLINE;
     while cluster.nodes[0].raft().propose(b"x".to_vec()).await.is_ok() {
         assert!(Instant::now() < deadline, "the disk is not full");
@@ -491,7 +498,7 @@ async fn a_broken_disk_stops_the_member_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn elections_end_though_leaders_are_starved_again_and_again() {
+async fn leadership_stabilizes_despite_repeated_cpu_starvation() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
     // Longer than any election time-out of an idle group.
@@ -508,5 +515,5 @@ async fn elections_end_though_leaders_are_starved_again_and_again() {
             return;
         }
     }
-    panic!("no leader lasts: {}", cluster.describe());
+    panic!("no leader keeps its term: {}", cluster.describe());
 }

@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use crate::{Halt, ProposeError};
 use test_support::eventually_some;
 
-/// Bytes of the disk: some segments, not many.
+/// Mount options for a disk that holds only a few segments.
 const DISK: &str = "size=1m,mode=0700";
 
 struct Mounted(std::path::PathBuf);
@@ -24,7 +24,7 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
         test_support::not_checked("needs root to mount a tmpfs");
         return;
     }
-    let mut cluster = Cluster::tuned(|config| config.segment_bytes = 64 << 10);
+    let mut cluster = Cluster::with_config(|config| config.segment_bytes = 64 << 10);
     let at = cluster.prepare(1, "node1");
     let dir = cluster.nodes[at].dir.clone();
     std::fs::create_dir_all(&dir).expect("a directory");
@@ -83,7 +83,7 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
         .read_barrier()
         .await
         .expect("reads");
-    let held = cluster.nodes[at].toy().entries().len();
+    let held = cluster.nodes[at].machine().entries().len();
     assert!(held >= acknowledged, "{held} of {acknowledged}");
     cluster.nodes[at].shutdown().await;
     drop(mounted);

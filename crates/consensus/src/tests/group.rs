@@ -7,8 +7,8 @@ use crate::{Compaction, Halt, InitializeError, Member, MembershipError, ProposeE
 use test_support::eventually_some;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_member_writes_restarts_and_finds_everything() {
-    let mut cluster = Cluster::tuned(|config| {
+async fn a_single_member_keeps_its_entries_across_restarts() {
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 50;
         config.compaction.keep_entries = 10;
         config.segment_bytes = 16 << 10;
@@ -30,7 +30,7 @@ async fn one_member_writes_restarts_and_finds_everything() {
     }
     let (p50, max) = p50_max(times);
     println!("propose, 1 member: p50 {p50:?}, max {max:?}");
-    let before = cluster.nodes[0].toy().entries();
+    let before = cluster.nodes[0].machine().entries();
     assert_eq!(before.len(), 300);
     let index = cluster.nodes[0].raft().read_barrier().await.expect("reads");
     for graceful in [true, false] {
@@ -44,7 +44,7 @@ async fn one_member_writes_restarts_and_finds_everything() {
         cluster.leader().await;
         let again = cluster.nodes[0].raft().read_barrier().await.expect("reads");
         assert!(again >= index);
-        assert_eq!(cluster.nodes[0].toy().entries(), before);
+        assert_eq!(cluster.nodes[0].machine().entries(), before);
     }
     let files: Vec<_> = std::fs::read_dir(&cluster.nodes[0].dir)
         .expect("dir")
@@ -58,7 +58,12 @@ async fn one_member_writes_restarts_and_finds_everything() {
     for file in files {
         use std::os::unix::fs::PermissionsExt;
         let mode = file.metadata().expect("metadata").permissions().mode();
-        assert_eq!(mode & 0o077, 0, "{:?} is for the daemon only", file.path());
+        assert_eq!(
+            mode & 0o077,
+            0,
+            "{:?} must be private to the daemon",
+            file.path()
+        );
     }
 }
 
@@ -67,8 +72,8 @@ async fn a_directory_has_one_owner() {
     let mut cluster = Cluster::new();
     cluster.form(1).await;
     let config = crate::Config::new(&cluster.nodes[0].dir, cluster.nodes[0].member.clone());
-    let machine = std::sync::Arc::new(super::toy::Toy::default());
-    let connector = std::sync::Arc::new(super::toy::Plain { me: 1, links: None });
+    let machine = std::sync::Arc::new(super::toy::RecordingMachine::default());
+    let connector = std::sync::Arc::new(super::toy::PlainConnector { me: 1, links: None });
     let second = crate::Raft::start(config.clone(), machine.clone(), connector.clone()).await;
     assert!(matches!(second.err(), Some(StartError::InUse(_))));
     cluster.nodes[0].shutdown().await;
@@ -120,10 +125,13 @@ async fn three_members_agree() {
         .unwrap_or(last);
     cluster.settle(last).await;
     for node in cluster.running() {
-        assert_eq!(node.toy().entries(), cluster.nodes[0].toy().entries());
+        assert_eq!(
+            node.machine().entries(),
+            cluster.nodes[0].machine().entries()
+        );
         assert_eq!(node.raft().members(), cluster.nodes[0].raft().members());
         eventually_some("members_changed", async || {
-            (node.toy().members() == node.raft().members()).then_some(())
+            (node.machine().members() == node.raft().members()).then_some(())
         })
         .await;
     }
@@ -156,7 +164,7 @@ async fn three_members_agree() {
     ));
     let size = crate::MAX_ENTRY_BYTES + 1;
     match cluster.nodes[0].raft().propose(vec![0; size]).await {
-        Err(ProposeError::TooLarge { size: told, .. }) => assert_eq!(told, size),
+        Err(ProposeError::TooLarge { size: reported, .. }) => assert_eq!(reported, size),
         other => panic!("{other:?}"),
     }
     // Many readers share few rounds and finish together.
@@ -171,7 +179,7 @@ async fn three_members_agree() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_catches_up_by_log_and_by_snapshot() {
-    let mut cluster = Cluster::tuned(|config| {
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 100;
         config.compaction.keep_entries = 20;
         config.segment_bytes = 16 << 10;
@@ -201,8 +209,8 @@ async fn a_member_catches_up_by_log_and_by_snapshot() {
         cluster.start(third).await;
         cluster.settle(last).await;
         assert_eq!(
-            cluster.nodes[third].toy().entries(),
-            cluster.nodes[0].toy().entries(),
+            cluster.nodes[third].machine().entries(),
+            cluster.nodes[0].machine().entries(),
             "after a {absence} absence"
         );
     }
@@ -219,22 +227,23 @@ async fn a_member_catches_up_by_log_and_by_snapshot() {
     let last = cluster.write(b"with four").await.index;
     cluster.settle(last).await;
     assert_eq!(
-        cluster.nodes[fourth].toy().entries(),
-        cluster.nodes[0].toy().entries()
+        cluster.nodes[fourth].machine().entries(),
+        cluster.nodes[0].machine().entries()
     );
     // And after a restart it still has everything.
     cluster.nodes[fourth].shutdown().await;
     cluster.start(fourth).await;
     cluster.settle(last).await;
     assert_eq!(
-        cluster.nodes[fourth].toy().entries(),
-        cluster.nodes[0].toy().entries()
+        cluster.nodes[fourth].machine().entries(),
+        cluster.nodes[0].machine().entries()
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_come_go_and_move() {
-    let mut cluster = Cluster::tuned(|config| config.join_timeout = Duration::from_millis(700));
+async fn members_can_be_added_removed_and_readdressed() {
+    let mut cluster =
+        Cluster::with_config(|config| config.join_timeout = Duration::from_millis(700));
     cluster.form(1).await;
     let alone = cluster.nodes[0].raft().remove_member(1).await;
     assert!(
@@ -264,7 +273,7 @@ async fn members_come_go_and_move() {
                 .raft()
                 .add_member(member.clone())
                 .await
-                .expect("adds, and again changes nothing");
+                .expect("adding is idempotent");
         }
     }
     let raft = cluster.nodes[0].raft().clone();
@@ -295,7 +304,7 @@ async fn members_come_go_and_move() {
 
     // With one of three down, removing another would leave one of two reachable.
     cluster.nodes[2].kill();
-    eventually_some("member 3 to be missed", async || {
+    eventually_some("member 3 to be unreachable", async || {
         raft.reachability().contains(&(3, false)).then_some(())
     })
     .await;
@@ -314,7 +323,7 @@ async fn members_come_go_and_move() {
     // The member that is down can be removed. It finds out when it returns, and still knows after a restart.
     raft.remove_member(3)
         .await
-        .expect("removes the member that is away");
+        .expect("removes the member that is down");
     cluster.start(2).await;
     halted(&cluster.nodes[2], &Halt::Removed).await;
     cluster.nodes[2].kill();
@@ -356,9 +365,9 @@ async fn members_come_go_and_move() {
         .await
         .expect("removes itself");
     halted(&cluster.nodes[0], &Halt::Removed).await;
-    let heir = cluster.leader_but(Some(0)).await;
-    assert_eq!(cluster.nodes[heir].id(), 33);
-    cluster.nodes[heir]
+    let successor = cluster.leader_except(Some(0)).await;
+    assert_eq!(cluster.nodes[successor].id(), 33);
+    cluster.nodes[successor]
         .raft()
         .propose(b"alone".to_vec())
         .await
@@ -366,8 +375,8 @@ async fn members_come_go_and_move() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_is_cut_as_it_is_set_while_the_member_runs() {
-    let mut cluster = Cluster::tuned(|config| {
+async fn compaction_settings_apply_without_a_restart() {
+    let mut cluster = Cluster::with_config(|config| {
         config.compaction.snapshot_every = 1_000_000;
         config.segment_bytes = 16 << 10;
     });
@@ -381,11 +390,11 @@ async fn the_log_is_cut_as_it_is_set_while_the_member_runs() {
     for number in 0..60_u32 {
         cluster.write(&number.to_be_bytes()).await;
     }
-    assert!(!has_snapshot(&cluster), "a million entries are far");
+    assert!(!has_snapshot(&cluster), "a snapshot was taken too early");
     cluster.nodes[0].raft().set_compaction(Compaction {
         snapshot_every: 50,
         keep_entries: 5,
     });
-    // Without another write.
+    // The new setting applies without another write.
     eventually_some("a snapshot", async || has_snapshot(&cluster).then_some(())).await;
 }

@@ -1,4 +1,4 @@
-//! A state machine that remembers what it applied, and complains when the contract is broken.
+//! A state machine that records the applied entries and panics if they arrive out of order.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,25 +11,25 @@ use crate::{Connector, Member};
 /// Entries with their indexes.
 pub(super) type Entries = Vec<(u64, Vec<u8>)>;
 
-/// A snapshot with this entry takes [`SLOWNESS`] to restore.
+/// A snapshot with this entry takes [`RESTORE_DELAY`] to restore.
 pub(super) const SLOW: &[u8] = b"slow to restore";
-pub(super) const SLOWNESS: Duration = Duration::from_secs(1);
+pub(super) const RESTORE_DELAY: Duration = Duration::from_secs(1);
 
 /// Remembers every entry.
 #[derive(Default)]
-pub(super) struct Toy {
+pub(super) struct RecordingMachine {
     entries: Arc<Mutex<Arc<Entries>>>,
     /// A slow snapshot is being restored.
     pub(super) restoring: AtomicBool,
     members: Mutex<Vec<Member>>,
 }
 
-impl Toy {
+impl RecordingMachine {
     pub(super) fn entries(&self) -> Arc<Entries> {
         Arc::clone(&self.entries.lock().expect("lock"))
     }
 
-    pub(super) fn holds(&self, entry: &[u8]) -> bool {
+    pub(super) fn contains(&self, entry: &[u8]) -> bool {
         self.entries().iter().any(|(_, held)| held == entry)
     }
 
@@ -38,7 +38,7 @@ impl Toy {
     }
 }
 
-impl StateMachine for Toy {
+impl StateMachine for RecordingMachine {
     /// Replies with the number of entries so far.
     fn apply(&self, index: u64, entry: &[u8]) -> Vec<u8> {
         let mut entries = self.entries.lock().expect("lock");
@@ -80,7 +80,7 @@ impl StateMachine for Toy {
         );
         if entries.iter().any(|(_, entry)| entry == SLOW) {
             self.restoring.store(true, Ordering::SeqCst);
-            std::thread::sleep(SLOWNESS);
+            std::thread::sleep(RESTORE_DELAY);
             self.restoring.store(false, Ordering::SeqCst);
         }
         let state = Arc::clone(&self.entries);
@@ -95,13 +95,13 @@ impl StateMachine for Toy {
 }
 
 /// Connects without TLS; through the proxies of [`Links`](super::links::Links) where there are any.
-pub(super) struct Plain {
+pub(super) struct PlainConnector {
     pub(super) me: u64,
     pub(super) links: Option<Arc<super::links::Links>>,
 }
 
 #[async_trait::async_trait]
-impl Connector for Plain {
+impl Connector for PlainConnector {
     async fn channel(&self, member: &Member) -> io::Result<tonic::transport::Channel> {
         let addr = match &self.links {
             Some(links) => links.route(self.me, member.raft_id, &member.addr)?,

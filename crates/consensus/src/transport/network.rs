@@ -217,7 +217,7 @@ pub(crate) async fn append(
             return Err(unreachable_error(&elapsed));
         }
     };
-    peer.note_reads(reply.reads);
+    peer.set_max_format(reply.reads);
     let response = response(reply).map_err(|error| bad_reply(&error))?;
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         peer.note_ack(rpc.vote.leader_id.term, sent);
@@ -360,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_entry_has_time_for_a_line_of_one_megabit() {
+    fn the_append_timeout_fits_the_largest_entry_at_one_megabit() {
         let bytes = crate::MAX_ENTRY_BYTES as u64;
         assert!(append_timeout(bytes) > Duration::from_secs(bytes * 8 / 1_000_000));
         assert_eq!(append_timeout(100), APPEND_TIMEOUT);

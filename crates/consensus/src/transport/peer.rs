@@ -68,7 +68,7 @@ impl Peers {
             silent_since: Mutex::default(),
             beating: AtomicBool::default(),
             missed: AtomicBool::default(),
-            reads: AtomicU32::default(),
+            max_format: AtomicU32::default(),
             taking: Mutex::default(),
         });
         known.insert(member.raft_id, Arc::clone(&peer));
@@ -109,7 +109,7 @@ pub(crate) struct Peer {
     /// Whether this member has been logged as not responding.
     missed: AtomicBool,
     /// The newest format that it last reported it can read; initially 0.
-    reads: AtomicU32,
+    max_format: AtomicU32,
     /// While it receives a snapshot, the deadline for its next progress.
     taking: Mutex<Option<Instant>>,
 }
@@ -174,13 +174,13 @@ impl Peer {
         expired
     }
 
-    pub(crate) fn note_reads(&self, format: u32) {
-        self.reads.store(format, Ordering::Release);
+    pub(crate) fn set_max_format(&self, format: u32) {
+        self.max_format.store(format, Ordering::Release);
     }
 
     /// The newest format that this member can read, or 0 if unknown.
-    pub(crate) fn reads(&self) -> u32 {
-        self.reads.load(Ordering::Acquire)
+    pub(crate) fn max_format(&self) -> u32 {
+        self.max_format.load(Ordering::Acquire)
     }
 
     /// Records that this member is receiving a snapshot and must make progress within `patience`. `None` ends that.

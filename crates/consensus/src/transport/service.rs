@@ -38,7 +38,7 @@ impl pb::raft_server::Raft for RaftService {
         // Another candidate may only be waiting for its disk.
         let is_early = self
             .inner
-            .contact
+            .leader_contact
             .is_elected_by_others(request.from, self.inner.disk_time());
         let granted = removed.is_none()
             && !is_early
@@ -64,7 +64,7 @@ impl pb::raft_server::Raft for RaftService {
         let candidate = vote.leader_id.node_id;
         if last_log_id >= self.inner.wal.ends().1 && self.misses_leader() {
             // It may take a while until the vote is on disk.
-            self.inner.contact.note_election(candidate);
+            self.inner.leader_contact.note_election(candidate);
         }
         let reply = self
             .inner
@@ -73,7 +73,7 @@ impl pb::raft_server::Raft for RaftService {
             .await
             .map_err(|error| self.stopped(&error))?;
         if reply.vote_granted {
-            self.inner.contact.note_election(candidate);
+            self.inner.leader_contact.note_election(candidate);
         }
         Ok(Response::new(pb::VoteReply {
             vote: Some(codec::vote(&reply.vote)),
@@ -163,7 +163,7 @@ impl pb::raft_server::Raft for RaftService {
         let request = request.into_inner();
         self.check_target(request.to)?;
         if self.inner.metrics().current_term == request.term {
-            self.inner.contact.note_gone(request.term);
+            self.inner.leader_contact.note_gone(request.term);
         }
         Ok(Response::new(pb::CampaignReply {}))
     }
@@ -211,9 +211,9 @@ impl RaftService {
     fn note_leader(&self, vote: &Vote) {
         if vote.committed
             && vote.leader_id.term >= self.inner.raft.metrics().borrow().current_term
-            && let Some(gap) = self.inner.contact.note_leader(vote.leader_id.term)
+            && let Some(gap) = self.inner.leader_contact.note_leader(vote.leader_id.term)
         {
-            self.inner.stretch.note_gap(Instant::now(), gap);
+            self.inner.timeout_scale.note_gap(Instant::now(), gap);
         }
     }
 
@@ -234,11 +234,11 @@ impl RaftService {
         if metrics.current_leader == Some(self.inner.me()) {
             return !leader::has_quorum(&self.inner, &metrics);
         }
-        let lease = match self.inner.contact.is_gone(metrics.current_term) {
+        let lease = match self.inner.leader_contact.is_gone(metrics.current_term) {
             true => self.inner.lease(),
-            false => self.inner.stretched(self.inner.lease()),
+            false => self.inner.scaled(self.inner.lease()),
         };
-        self.inner.contact.silence() > lease
+        self.inner.leader_contact.silence() > lease
     }
 
     /// The committed membership, if `candidate` is not in it and its log ends too early to show that.

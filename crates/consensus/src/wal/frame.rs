@@ -47,7 +47,7 @@ pub(crate) fn encode(seed: u32, payload: &[u8]) -> Vec<u8> {
 
 /// An intact frame.
 #[derive(Debug, PartialEq, Eq)]
-enum Whole {
+enum IntactFrame {
     /// A frame of this version, with the payload's range.
     Known(Range<usize>),
     /// A frame of another version, with the version number.
@@ -57,20 +57,20 @@ enum Whole {
 /// The payload's range in `buffer`, if an intact frame starts at `at`.
 pub(crate) fn decode(seed: u32, buffer: &[u8], at: usize) -> Option<Range<usize>> {
     match whole(seed, buffer, at)? {
-        Whole::Known(payload) => Some(payload),
-        Whole::Other(_) => None,
+        IntactFrame::Known(payload) => Some(payload),
+        IntactFrame::Other(_) => None,
     }
 }
 
 /// The version of the frame at `at`, if it is intact and of another version.
 pub(crate) fn other_version(seed: u32, buffer: &[u8], at: usize) -> Option<u8> {
     match whole(seed, buffer, at)? {
-        Whole::Known(_) => None,
-        Whole::Other(version) => Some(version),
+        IntactFrame::Known(_) => None,
+        IntactFrame::Other(version) => Some(version),
     }
 }
 
-fn whole(seed: u32, buffer: &[u8], at: usize) -> Option<Whole> {
+fn whole(seed: u32, buffer: &[u8], at: usize) -> Option<IntactFrame> {
     let head = buffer.get(at..at + HEADER)?;
     let len = u32::from_le_bytes(head[..4].try_into().ok()?) as usize;
     let start = at + HEADER;
@@ -84,9 +84,9 @@ fn whole(seed: u32, buffer: &[u8], at: usize) -> Option<Whole> {
     }
     let known = head[8] == VERSION && head[9] == 0 && head[10..12] == RESERVED;
     Some(if known {
-        Whole::Known(start..start + len)
+        IntactFrame::Known(start..start + len)
     } else {
-        Whole::Other(head[8])
+        IntactFrame::Other(head[8])
     })
 }
 
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn round_trip_and_every_flipped_bit_is_seen() {
+    fn a_frame_round_trips_and_every_flipped_bit_is_detected() {
         let seed = seed(7, 3);
         let mut frame = encode(seed, b"starling");
         assert_eq!(frame.len() % ALIGN, 0);

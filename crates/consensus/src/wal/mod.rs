@@ -3,8 +3,8 @@
 //! Changes are visible in memory immediately, and are durable when their callback runs.
 
 pub(crate) mod frame;
+mod latency;
 mod memory;
-mod pace;
 mod record;
 mod recover;
 pub(crate) mod segment;
@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+pub(crate) use latency::SyncLatency;
 use memory::{Found, Memory, RecordLocation};
-pub(crate) use pace::Pace;
 use record::Record;
 pub(crate) use recover::io_error;
 use segment::Segment;
@@ -41,7 +41,7 @@ pub(crate) struct Wal {
     commands: Sender<Command>,
     failure: Arc<Mutex<Option<String>>>,
     member: u64,
-    pub(crate) pace: Pace,
+    pub(crate) latency: SyncLatency,
 }
 
 /// Options for opening a log.
@@ -79,7 +79,7 @@ impl Wal {
             }
         };
         let memory = Arc::new(Mutex::new(found.memory));
-        let pace = Pace::default();
+        let latency = SyncLatency::default();
         let failure = Arc::default();
         let (commands, receiver) = std::sync::mpsc::channel();
         let writer = Writer {
@@ -95,7 +95,7 @@ impl Wal {
             failure: Arc::clone(&failure),
             spare: writer::Spare::default(),
             lock: options.lock,
-            pace: pace.clone(),
+            latency: latency.clone(),
         };
         std::thread::Builder::new()
             .name("raft-log".to_owned())
@@ -108,7 +108,7 @@ impl Wal {
             commands,
             failure,
             member: found.member.unwrap_or(options.raft_id),
-            pace,
+            latency,
         })
     }
 

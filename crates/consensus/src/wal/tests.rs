@@ -1,4 +1,4 @@
-//! The log against restarts, torn tails and damage.
+//! Tests the log with restarts, torn tails and corruption.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -71,7 +71,7 @@ fn refusal(dir: &Path) -> String {
 }
 
 #[tokio::test]
-async fn everything_is_found_again_across_segments() {
+async fn a_log_of_several_segments_is_recovered() {
     let dir = tempfile::tempdir().expect("tempdir");
     let wal = open(dir.path());
     sync(|done| wal.save_vote(Vote::new_committed(1, ME), done)).expect("votes");
@@ -169,7 +169,7 @@ async fn old_entries_are_read_from_disk() {
     assert_eq!(
         wal.read(3, count, 1).await.expect("reads").len(),
         1,
-        "never empty"
+        "a read returns at least one entry"
     );
     close(&wal);
 }
@@ -209,7 +209,7 @@ async fn a_torn_tail_is_cut_at_every_length() {
         assert_eq!(
             terms(&wal).await.len(),
             4,
-            "what follows a cut tail is kept"
+            "entries appended after the truncation must be kept"
         );
         close(&wal);
     }
@@ -298,7 +298,8 @@ async fn a_failed_sync_is_final_and_reported() {
         error.to_string().contains("cannot sync the Raft log"),
         "{error}"
     );
-    let error = sync(|done| wal.append(vec![entry(1, 3, 10)], done)).expect_err("and stays so");
+    let error =
+        sync(|done| wal.append(vec![entry(1, 3, 10)], done)).expect_err("the failure is permanent");
     assert!(error.to_string().contains("Input/output error"), "{error}");
     assert_eq!(
         syncs.load(Ordering::SeqCst),
@@ -309,7 +310,7 @@ async fn a_failed_sync_is_final_and_reported() {
 }
 
 #[tokio::test]
-async fn writes_that_wait_share_a_sync() {
+async fn queued_writes_share_a_sync() {
     let dir = tempfile::tempdir().expect("tempdir");
     let syncs = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&syncs);
@@ -428,7 +429,7 @@ async fn a_power_loss_at_any_sync_loses_nothing_acknowledged() {
 
 /// An intact trailing frame of a newer version is not a torn write.
 #[test]
-fn what_a_later_version_wrote_is_refused_and_left_alone() {
+fn a_log_of_a_newer_version_is_refused_and_left_unchanged() {
     let dir = tempfile::tempdir().expect("tempdir");
     let wal = open(dir.path());
     append(&wal, 1, 0..3);
@@ -453,7 +454,7 @@ fn what_a_later_version_wrote_is_refused_and_left_alone() {
         assert!(error.to_string().contains("newer version"), "{error}");
         assert!(
             std::fs::read(&path).expect("read") == whole,
-            "it is as it was"
+            "the file must be unchanged"
         );
     }
 }

@@ -12,8 +12,8 @@ use std::os::unix::fs::FileExt;
 use wire::raft as pb;
 
 use super::frame;
+use super::latency::SyncLatency;
 use super::memory::{Memory, RecordLocation};
-use super::pace::Pace;
 use super::record::Record;
 use super::segment::{self, Segment};
 use crate::codec;
@@ -55,7 +55,7 @@ pub(super) struct Writer {
     pub(super) spare: Spare,
     /// Held while this thread may write.
     pub(super) lock: Option<DirLock>,
-    pub(super) pace: Pace,
+    pub(super) latency: SyncLatency,
 }
 
 /// What a new segment's header repeats. It follows the order of the records, unlike [`Memory`], which is ahead of it.
@@ -249,7 +249,7 @@ impl Writer {
             .file
             .write_all_at(&bytes, at)
             .map_err(|error| self.explain("write", &error))?;
-        self.pace
+        self.latency
             .measure(|| (self.sync)(&self.current.file))
             .map_err(|error| self.explain("sync", &error))?;
         self.current.end += bytes.len() as u64;

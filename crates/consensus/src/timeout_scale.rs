@@ -7,14 +7,14 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The maximum factor. A silent leader is still replaced within five seconds.
-const LONGEST: u32 = 8;
+const MAX_FACTOR: u32 = 8;
 /// The factor is halved after each such period without trouble.
-const CALM: Duration = Duration::from_secs(10);
+const DECAY_PERIOD: Duration = Duration::from_secs(10);
 /// A shorter term indicates instability, unless its leader's process exited.
-const LASTING: Duration = Duration::from_secs(60);
+const MIN_STABLE_TERM: Duration = Duration::from_secs(60);
 
 /// By how much this member's time-outs are stretched.
-pub(crate) struct Stretch {
+pub(crate) struct TimeoutScale {
     /// A delay beyond two thirds of the minimum election timeout has nearly caused an election.
     near_miss: Duration,
     state: Mutex<State>,
@@ -30,12 +30,12 @@ struct State {
 
 impl State {
     fn factor(&self, now: Instant) -> u32 {
-        let halvings = now.duration_since(self.trouble).as_secs() / CALM.as_secs();
+        let halvings = now.duration_since(self.trouble).as_secs() / DECAY_PERIOD.as_secs();
         self.factor >> halvings.min(self.factor.ilog2().into())
     }
 
     fn set(&mut self, now: Instant, factor: u32, why: &str) {
-        let factor = factor.min(LONGEST);
+        let factor = factor.min(MAX_FACTOR);
         if factor > self.factor(now) {
             tracing::info!(factor, "temporarily increasing election timeouts: {why}");
         }
@@ -43,7 +43,7 @@ impl State {
     }
 }
 
-impl Stretch {
+impl TimeoutScale {
     pub(crate) fn new(election_min: Duration, now: Instant) -> Self {
         Self {
             near_miss: election_min * 2 / 3,
@@ -83,7 +83,8 @@ impl Stretch {
     pub(crate) fn note_term(&self, now: Instant, leader_is_gone: bool) {
         let mut state = self.state();
         let last = state.term_began.replace(now);
-        if !leader_is_gone && last.is_some_and(|began| now.duration_since(began) < LASTING) {
+        if !leader_is_gone && last.is_some_and(|began| now.duration_since(began) < MIN_STABLE_TERM)
+        {
             let factor = state.factor(now);
             state.set(now, factor * 2, "the leader changes frequently");
         }
@@ -92,7 +93,7 @@ impl Stretch {
     /// The smallest factor at which `delay` is harmless.
     fn needed(&self, delay: Duration) -> u32 {
         let mut factor = 1;
-        while factor < LONGEST && delay > self.near_miss * factor {
+        while factor < MAX_FACTOR && delay > self.near_miss * factor {
             factor *= 2;
         }
         factor
@@ -108,46 +109,46 @@ mod tests {
     use super::*;
     use crate::{ELECTION_MIN, HEARTBEAT};
 
-    fn stretch() -> (Stretch, impl Fn(u64) -> Instant) {
+    fn timeout_scale() -> (TimeoutScale, impl Fn(u64) -> Instant) {
         let start = Instant::now();
         let at = move |seconds| start + Duration::from_secs(seconds);
-        (Stretch::new(ELECTION_MIN, start), at)
+        (TimeoutScale::new(ELECTION_MIN, start), at)
     }
 
     #[test]
     fn timeouts_grow_while_leaders_change_and_shrink_again() {
-        let (stretch, at) = stretch();
+        let (timeout_scale, at) = timeout_scale();
         let factors = [1, 2, 3, 4, 5].map(|second| {
-            stretch.note_term(at(second), false);
-            stretch.factor(at(second))
+            timeout_scale.note_term(at(second), false);
+            timeout_scale.factor(at(second))
         });
         assert_eq!(factors, [1, 2, 4, 8, 8]);
         let factors = [14, 15, 25, 35, 9999].map(|second| {
-            stretch.note_gap(at(second), HEARTBEAT);
-            stretch.factor(at(second))
+            timeout_scale.note_gap(at(second), HEARTBEAT);
+            timeout_scale.factor(at(second))
         });
         assert_eq!(factors, [8, 4, 2, 1, 1]);
     }
 
     #[test]
-    fn a_leader_that_lasted_or_whose_process_ended_changes_nothing() {
-        let (stretch, at) = stretch();
+    fn a_long_term_or_a_leader_exit_does_not_raise_timeouts() {
+        let (timeout_scale, at) = timeout_scale();
         for (second, is_gone) in [(1, false), (2, true), (3, true), (100, false)] {
-            stretch.note_term(at(second), is_gone);
-            assert_eq!(stretch.factor(at(second)), 1);
+            timeout_scale.note_term(at(second), is_gone);
+            assert_eq!(timeout_scale.factor(at(second)), 1);
         }
     }
 
     #[test]
     fn timeouts_stay_long_while_delays_persist() {
-        let (stretch, at) = stretch();
-        stretch.note_gap(at(0), Duration::from_secs(60));
-        assert_eq!(stretch.factor(at(0)), 2, "a cut is one step");
+        let (timeout_scale, at) = timeout_scale();
+        timeout_scale.note_gap(at(0), Duration::from_secs(60));
+        assert_eq!(timeout_scale.factor(at(0)), 2, "a cut is one step");
         for second in 1..100 {
-            stretch.note_gap(at(second), Duration::from_millis(500));
-            assert_eq!(stretch.factor(at(second)), 4);
+            timeout_scale.note_gap(at(second), Duration::from_millis(500));
+            assert_eq!(timeout_scale.factor(at(second)), 4);
         }
-        stretch.note_stall(at(200), Duration::from_secs(1));
-        assert_eq!(stretch.factor(at(200)), 8);
+        timeout_scale.note_stall(at(200), Duration::from_secs(1));
+        assert_eq!(timeout_scale.factor(at(200)), 8);
     }
 }

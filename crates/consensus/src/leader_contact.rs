@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// Tracks the leader's last message and any evidence that the leader is gone.
-pub(crate) struct Contact {
+pub(crate) struct LeaderContact {
     state: Mutex<State>,
     changed: Notify,
 }
@@ -27,9 +27,9 @@ struct State {
 
 /// A message that arrives this long after the leader was found to be gone proves that it is back. An earlier one may
 /// have been in flight.
-const BACK_AFTER: Duration = Duration::from_millis(100);
+const IN_FLIGHT_MARGIN: Duration = Duration::from_millis(100);
 
-impl Contact {
+impl LeaderContact {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self {
@@ -52,7 +52,9 @@ impl Contact {
             gap = (state.term == term).then(|| state.heard.elapsed());
             state.term = term;
             state.heard = Instant::now();
-            state.gone = state.gone.filter(|(_, found)| found.elapsed() < BACK_AFTER);
+            state.gone = state
+                .gone
+                .filter(|(_, found)| found.elapsed() < IN_FLIGHT_MARGIN);
         });
         gap
     }

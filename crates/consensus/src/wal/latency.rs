@@ -6,52 +6,54 @@ use std::time::{Duration, Instant};
 
 /// Sync timings, shared between the log writer, which measures them, and their readers.
 #[derive(Clone)]
-pub(crate) struct Pace(Arc<Mutex<State>>);
+pub(crate) struct SyncLatency(Arc<Mutex<State>>);
 
 #[derive(Clone, Copy)]
 struct State {
     /// When the sync in progress started.
-    began: Option<Instant>,
+    started: Option<Instant>,
     /// When the last sync finished.
     ended: Instant,
     /// The duration of the last sync, or the decayed duration of an earlier, slower one.
-    usual: Duration,
+    typical: Duration,
 }
 
-impl Default for Pace {
+impl Default for SyncLatency {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(State {
-            began: None,
+            started: None,
             ended: Instant::now(),
-            usual: Duration::ZERO,
+            typical: Duration::ZERO,
         })))
     }
 }
 
-impl Pace {
+impl SyncLatency {
     /// Runs a sync.
     pub(super) fn measure<T>(&self, sync: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        self.state().began = Some(began);
+        let started = Instant::now();
+        self.state().started = Some(started);
         let result = sync();
         let mut state = self.state();
-        state.began = None;
+        state.started = None;
         state.ended = Instant::now();
         // Decay slowly: a few fast syncs do not mean that a busy disk has become fast.
-        state.usual = began.elapsed().max(state.usual / 4 * 3);
+        state.typical = started.elapsed().max(state.typical / 4 * 3);
         result
     }
 
     /// The current sync latency, including the sync in progress.
-    pub(crate) fn sync(&self) -> Duration {
+    pub(crate) fn current(&self) -> Duration {
         let state = *self.state();
-        let running = state.began.map_or(Duration::ZERO, |began| began.elapsed());
-        running.max(state.usual)
+        let running = state
+            .started
+            .map_or(Duration::ZERO, |started| started.elapsed());
+        running.max(state.typical)
     }
 
     /// The sync latency, excluding the sync in progress.
-    pub(crate) fn usual(&self) -> Duration {
-        self.state().usual
+    pub(crate) fn typical(&self) -> Duration {
+        self.state().typical
     }
 
     /// When a sync last ended.
