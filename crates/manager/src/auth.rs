@@ -38,20 +38,20 @@ impl Caller {
 }
 
 /// The tolerated clock skew between managers. A node that joined this recently may be missing from the local state.
-const CLOCKS: Duration = Duration::from_secs(2 * 3600);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2 * 3600);
 
 /// Checks callers against the replicated state, which records nodes, their roles and removals. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub(crate) struct Authorizer {
     cluster: ClusterId,
     machine: Arc<Machine>,
     /// Set once Raft runs.
     leadership: Arc<OnceLock<watch::Receiver<Leadership>>>,
 }
 
-impl Gate {
-    pub(crate) fn new(cluster: ClusterId, machine: Arc<Machine>) -> Gate {
-        Gate {
+impl Authorizer {
+    pub(crate) fn new(cluster: ClusterId, machine: Arc<Machine>) -> Authorizer {
+        Authorizer {
             cluster,
             machine,
             leadership: Arc::default(),
@@ -66,7 +66,7 @@ impl Gate {
 
     fn leads(&self) -> bool {
         let leadership = self.leadership.get();
-        leadership.is_some_and(|leadership| leadership.borrow().i_lead)
+        leadership.is_some_and(|leadership| leadership.borrow().is_leader)
     }
 
     /// Accepts any node of this cluster.
@@ -123,7 +123,7 @@ impl Gate {
 fn is_gone(view: &Store, certificate: &NodeCertificate) -> bool {
     let issued = certificate.not_before + BACKDATE;
     let state = SystemTime::UNIX_EPOCH + view.time().since(Timestamp::default());
-    view.was_removed(&certificate.node) || issued + CLOCKS < state
+    view.was_removed(&certificate.node) || issued + MAX_CLOCK_SKEW < state
 }
 
 /// The error for a node that is no longer in the cluster. The text is Docker's.

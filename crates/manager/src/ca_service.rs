@@ -70,7 +70,7 @@ impl Ca for CaService {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::ca(channel).issue(request).await;
-                    let reply = reply.map_err(|status| forward::failed(&status))?;
+                    let reply = reply.map_err(|status| forward::classify_status(&status))?;
                     Ok(reply.into_inner())
                 }
             }
@@ -96,7 +96,7 @@ impl Ca for CaService {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::ca(channel).renew(request).await;
-                    let reply = reply.map_err(|status| forward::failed(&status))?;
+                    let reply = reply.map_err(|status| forward::classify_status(&status))?;
                     Ok(reply.into_inner())
                 }
             }

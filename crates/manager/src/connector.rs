@@ -21,7 +21,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The delay before a parallel connection attempt. The kernel retransmits a lost SYN after 1 s and then after 2 s more,
 /// so a new attempt notices a healed network sooner. The first attempt continues, for slow links.
-const TRY_BESIDE: Duration = Duration::from_millis(500);
+const PARALLEL_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
 /// The keep-alive settings of a connection.
 #[derive(Clone, Copy)]
@@ -184,7 +184,7 @@ async fn tcp(target: &str, buffer: Option<u32>) -> io::Result<TcpStream> {
     let mut tries = FuturesUnordered::new();
     loop {
         tries.push(try_tcp(target, buffer));
-        if let Ok(Some(done)) = tokio::time::timeout(TRY_BESIDE, tries.next()).await {
+        if let Ok(Some(done)) = tokio::time::timeout(PARALLEL_ATTEMPT_DELAY, tries.next()).await {
             return done;
         }
     }

@@ -32,7 +32,7 @@ use wire::log::formats;
 /// The capacity of the command queue. Senders wait when it is full.
 const COMMAND_QUEUE: usize = 4096;
 /// The maximum number of commands handled between flushes. Commands that arrive together are committed together.
-const COMMANDS_AT_ONCE: usize = 256;
+const COMMAND_BATCH: usize = 256;
 /// The pause before this manager acts as leader again after Raft refused a proposal. The notification that it has lost
 /// leadership may still be in transit.
 const LEAD_AGAIN_PAUSE: Duration = Duration::from_millis(50);
@@ -41,7 +41,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// After an entry, agent reports are delayed by this multiple of the time the leader spent on it, up to a limit. The
 /// loops process entire services, so larger services and a busier host batch more reports into one entry.
 const REPORTS_PAUSE_FACTOR: u32 = 10;
-const LONGEST_REPORTS_PAUSE: Duration = Duration::from_millis(250);
+const MAX_REPORTS_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Driver {
     machine: Arc<Machine>,
@@ -118,12 +118,12 @@ impl Driver {
         mut answering: mpsc::Receiver<Input>,
         mut refusals: mpsc::UnboundedReceiver<(ProposalToken, Refusal)>,
     ) {
-        let mut readable = self.raft.readable();
+        let mut common_format = self.raft.common_format();
         let mut leadership = self.raft.leadership();
         let mut members = self.machine.members();
         // Members recovered from disk would not trigger a change notification.
         members.mark_changed();
-        let mut commands = Vec::with_capacity(COMMANDS_AT_ONCE);
+        let mut commands = Vec::with_capacity(COMMAND_BATCH);
         self.follow_leadership(&mut leadership);
         loop {
             let now = Instant::now();
@@ -144,7 +144,7 @@ impl Driver {
                     Err(_) => return,
                 },
                 Some(refusal) = refusals.recv() => self.refused.push(refusal),
-                changed = readable.changed() => match changed {
+                changed = common_format.changed() => match changed {
                     Ok(()) => self.raise_format(),
                     Err(_) => return,
                 },
@@ -157,7 +157,7 @@ impl Driver {
                     self.step(Input::Tick);
                 }
                 () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
-                count = inbox.recv_many(&mut commands, COMMANDS_AT_ONCE) => {
+                count = inbox.recv_many(&mut commands, COMMAND_BATCH) => {
                     if count == 0 {
                         return;
                     }
@@ -175,7 +175,7 @@ impl Driver {
     fn follow_leadership(&mut self, leadership: &mut watch::Receiver<Leadership>) {
         let now = {
             let state = leadership.borrow_and_update();
-            let serves = state.i_lead && self.machine.broken().is_none();
+            let serves = state.is_leader && self.machine.broken().is_none();
             serves.then_some(state.term)
         };
         if now == self.leading {
@@ -222,11 +222,11 @@ impl Driver {
             self.leader.step(now, input, &view, &mut self.ids)
         };
         for output in outputs {
-            self.carry_out(output);
+            self.execute(output);
         }
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn execute(&mut self, output: Output) {
         match output {
             Output::Propose { token, proposal } => match self.admit(&proposal) {
                 Ok(()) => {
@@ -317,11 +317,19 @@ impl Driver {
 
     /// Raises the log format once all managers can read a newer one.
     fn raise_format(&mut self) {
-        let readable = (*self.raft.readable().borrow()).min(formats::NEWEST);
-        if self.leading.is_some() && readable > self.format().max(formats::OLDEST) {
-            tracing::info!(format = readable, "all managers support a newer log format");
-            self.raising = readable;
-            self.propose(vec![Change::RaiseFormat { format: readable }], None);
+        let common_format = (*self.raft.common_format().borrow()).min(formats::NEWEST);
+        if self.leading.is_some() && common_format > self.format().max(formats::OLDEST) {
+            tracing::info!(
+                format = common_format,
+                "all managers support a newer log format"
+            );
+            self.raising = common_format;
+            self.propose(
+                vec![Change::RaiseFormat {
+                    format: common_format,
+                }],
+                None,
+            );
         }
     }
 
@@ -404,7 +412,7 @@ impl Driver {
             outcomes,
             events: events.events.clone(),
         });
-        let pause = (began.elapsed() * REPORTS_PAUSE_FACTOR).min(LONGEST_REPORTS_PAUSE);
+        let pause = (began.elapsed() * REPORTS_PAUSE_FACTOR).min(MAX_REPORTS_PAUSE);
         self.next_reports = Instant::now() + pause;
     }
 

@@ -103,7 +103,7 @@ impl Machine {
         self.broken.subscribe()
     }
 
-    fn break_down(&self, index: u64, error: &wire::DecodeError) {
+    fn mark_broken(&self, index: u64, error: &wire::DecodeError) {
         tracing::error!(index, %error, "cannot apply a log entry: this manager stops serving");
         let text = format!("log entry {index} cannot be applied: {error}");
         self.broken.send_replace(Some(text.into()));
@@ -118,7 +118,7 @@ impl consensus::StateMachine for Machine {
         let entry = match wire::log::decode_entry(entry) {
             Ok(entry) => entry,
             Err(error) => {
-                self.break_down(index, &error);
+                self.mark_broken(index, &error);
                 return Vec::new();
             }
         };
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_proposer_learns_what_became_of_its_proposals_in_order() {
+    fn the_proposer_receives_its_outcomes_in_order() {
         let (machine, mut applied) = machine();
         machine.apply(1, &entry(7, Timestamp(1)));
         machine.apply(2, &entry(8, Timestamp(1)));

@@ -2,7 +2,7 @@
 
 mod alone;
 
-use crate::auth::Gate;
+use crate::auth::Authorizer;
 use crate::ca_service::CaService;
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
 use crate::control::{
@@ -17,7 +17,7 @@ use crate::membership::MembershipService;
 use crate::roles;
 use crate::server::NodeServer;
 use crate::standalone_containers::StandaloneContainerService;
-use crate::tunnel::{self, Exchange};
+use crate::tunnel::{self, TunnelBroker};
 use consensus::{Halt, Leadership, Member, Raft};
 use leader::Limits;
 use model::control::{ControlError, Found, Query, WriteRequest, Written};
@@ -54,7 +54,7 @@ struct Inner {
     leader: Arc<LeaderChannel>,
     membership: MembershipService,
     logs: Arc<LogBroker>,
-    tunnels: Arc<Exchange>,
+    tunnels: Arc<TunnelBroker>,
     sessions: Arc<Sessions>,
     running: Mutex<Option<Running>>,
 }
@@ -101,12 +101,12 @@ impl Manager {
         raft_config.reads = wire::log::formats::NEWEST;
         let connector = Connector::new(Arc::clone(&credentials));
         let (machine, applied) = Machine::new();
-        let gate = Gate::new(identity.cluster().clone(), Arc::clone(&machine));
+        let authorizer = Authorizer::new(identity.cluster().clone(), Arc::clone(&machine));
         let state_machine: Arc<dyn consensus::StateMachine> = Arc::clone(&machine) as _;
         let start = Raft::start(raft_config, state_machine, Arc::new(connector.clone()));
         let started = crate::consensus_runtime::handle().spawn(start).await;
         let raft = started.map_err(|error| consensus::StartError::Engine(error.to_string()))??;
-        gate.follow(raft.leadership());
+        authorizer.follow(raft.leadership());
         let sessions = Arc::new(Sessions::default());
         let (handle, driver) = Driver::start(
             Arc::clone(&machine),
@@ -127,14 +127,14 @@ impl Manager {
         let inner = Inner {
             node: identity.node().clone(),
             raft_id: me,
-            tunnels: Arc::new(Exchange::new(
-                gate.clone(),
+            tunnels: Arc::new(TunnelBroker::new(
+                authorizer.clone(),
                 here.clone(),
                 Arc::clone(&sessions),
             )),
             here,
             membership: MembershipService {
-                gate: gate.clone(),
+                authorizer: authorizer.clone(),
                 machine: Arc::clone(&machine),
                 raft,
                 leader: Arc::clone(&leader),
@@ -147,7 +147,7 @@ impl Manager {
         let manager = Manager {
             inner: Arc::new(inner),
         };
-        let server = NodeServer::start(listener, credentials, manager.routes(&gate));
+        let server = NodeServer::start(listener, credentials, manager.routes(&authorizer));
         let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
         let roles = tokio::spawn(roles::reconcile(here, node));
         *manager.inner.running.lock().await = Some(Running {
@@ -158,7 +158,7 @@ impl Manager {
         Ok(manager)
     }
 
-    fn routes(&self, gate: &Gate) -> Routes {
+    fn routes(&self, authorizer: &Authorizer) -> Routes {
         let inner = &*self.inner;
         let LocalControl {
             machine,
@@ -166,23 +166,23 @@ impl Manager {
             driver,
             doctor,
         } = inner.here.clone();
-        let gate = gate.clone();
+        let authorizer = authorizer.clone();
         let managers_only = {
-            let gate = gate.clone();
+            let authorizer = authorizer.clone();
             move |request: Request<()>| -> Result<Request<()>, Status> {
-                gate.manager(&request)?;
+                authorizer.manager(&request)?;
                 Ok(request)
             }
         };
         let control = ControlService {
-            gate: gate.clone(),
+            authorizer: authorizer.clone(),
             here: inner.here.clone(),
         };
         let control = ControlServer::new(control)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         let dispatcher = DispatcherService {
-            gate: gate.clone(),
+            authorizer: authorizer.clone(),
             machine: Arc::clone(&machine),
             raft: raft.clone(),
             sessions: Arc::clone(&inner.sessions),
@@ -201,12 +201,12 @@ impl Manager {
             sessions: Arc::clone(&inner.sessions),
         };
         let standalone_containers = StandaloneContainerService {
-            gate: gate.clone(),
+            authorizer: authorizer.clone(),
             here: inner.here.clone(),
             memory: Default::default(),
         };
         let logs = LogsService {
-            gate,
+            authorizer,
             raft: raft.clone(),
             broker: Arc::clone(&inner.logs),
         };

@@ -1,6 +1,6 @@
 //! Adds managers to the Raft group and removes them.
 
-use crate::auth::Gate;
+use crate::auth::Authorizer;
 use crate::control::forward::{self, status};
 use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use crate::machine::Machine;
@@ -23,7 +23,7 @@ const QUORUM: &str = "can't remove member from the raft: this would result in a 
 /// Changes the membership on the leader. Other managers forward the calls.
 #[derive(Clone)]
 pub(crate) struct MembershipService {
-    pub(crate) gate: Gate,
+    pub(crate) authorizer: Authorizer,
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<LeaderChannel>,
@@ -54,7 +54,9 @@ impl MembershipService {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::membership(channel).join(request).await;
-                    reply.map(drop).map_err(|status| forward::failed(&status))
+                    reply
+                        .map(drop)
+                        .map_err(|status| forward::classify_status(&status))
                 }
             }
         };
@@ -74,10 +76,10 @@ impl MembershipService {
             addr: request.addr.clone(),
             voter: true,
         };
-        self.reads_the_log(request)?;
+        self.check_log_format(request)?;
         self.raft.add_member(member).await.map_err(member_error)?;
         // The log format may have been raised meanwhile.
-        if let Err(error) = self.reads_the_log(request) {
+        if let Err(error) = self.check_log_format(request) {
             let removed = self.raft.remove_member(request.raft_id).await;
             removed.map_err(member_error)?;
             return Err(error);
@@ -85,7 +87,7 @@ impl MembershipService {
         Ok(())
     }
 
-    fn reads_the_log(&self, request: &pb::JoinRequest) -> Result<(), Failed> {
+    fn check_log_format(&self, request: &pb::JoinRequest) -> Result<(), Failed> {
         let (format, reads) = (
             self.machine.view().format(),
             request.reads.max(formats::OLDEST),
@@ -114,7 +116,9 @@ impl MembershipService {
                     let mut request = request.clone();
                     request.forwarded = true;
                     let reply = forward::membership(channel).leave(request).await;
-                    reply.map(drop).map_err(|status| forward::failed(&status))
+                    reply
+                        .map(drop)
+                        .map_err(|status| forward::classify_status(&status))
                 }
             }
         };
@@ -143,7 +147,7 @@ impl Membership for MembershipService {
         &self,
         request: Request<pb::JoinRequest>,
     ) -> Result<Response<pb::JoinReply>, Status> {
-        let caller = self.gate.manager(&request)?;
+        let caller = self.authorizer.manager(&request)?;
         let request = request.into_inner();
         check_caller(&caller, &request.node, request.forwarded)?;
         let joined = MembershipService::join(self, &request).await;
@@ -156,7 +160,7 @@ impl Membership for MembershipService {
         &self,
         request: Request<pb::LeaveRequest>,
     ) -> Result<Response<pb::LeaveReply>, Status> {
-        let caller = self.gate.manager(&request)?;
+        let caller = self.authorizer.manager(&request)?;
         let request = request.into_inner();
         check_caller(&caller, &request.node, request.forwarded)?;
         let left = MembershipService::leave(self, &request).await;

@@ -12,7 +12,7 @@ use store::{Event, Store};
 use tokio::sync::broadcast::error::RecvError;
 
 /// The delay before a failed role change is retried, as in Docker.
-const TRY_AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A node whose role differs from its desired role, or a worker that is still a Raft member because it was demoted
 /// while joining.
@@ -41,11 +41,11 @@ pub(crate) async fn reconcile(here: LocalControl, me: NodeId) {
     let mut leadership = here.raft.leadership();
     let mut events = here.machine.events();
     loop {
-        if leadership.wait_for(|state| state.i_lead).await.is_err() {
+        if leadership.wait_for(|state| state.is_leader).await.is_err() {
             return;
         }
         let open = settle_all(&here, &me).await;
-        let again = tokio::time::sleep(TRY_AGAIN);
+        let again = tokio::time::sleep(RETRY_DELAY);
         tokio::pin!(again);
         loop {
             tokio::select! {

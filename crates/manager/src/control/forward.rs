@@ -118,7 +118,7 @@ impl LeaderChannel {
             if let Some(halted) = &known.halted {
                 return unavailable(&halted.to_string(), open);
             }
-            let has_leader = known.i_lead || self.other_leader(&known).is_some();
+            let has_leader = known.is_leader || self.other_leader(&known).is_some();
             let asked = AtomicBool::new(false);
             let given_up = |why: &str| {
                 Err(if asked.load(Ordering::Relaxed) {
@@ -185,7 +185,7 @@ impl LeaderChannel {
     where
         F: Future<Output = Result<T, Failed>>,
     {
-        if known.i_lead {
+        if known.is_leader {
             return match self.machine.broken() {
                 None => {
                     asked.store(true, Ordering::Relaxed);
@@ -255,7 +255,7 @@ impl Quorum {
 /// Completes when leadership differs from `known`.
 async fn other_leader(leadership: &mut watch::Receiver<Leadership>, known: &Leadership) {
     let changed = |now: &Leadership| {
-        now.leader != known.leader || now.i_lead != known.i_lead || now.halted != known.halted
+        now.leader != known.leader || now.is_leader != known.is_leader || now.halted != known.halted
     };
     if leadership.wait_for(changed).await.is_err() {
         // Raft has stopped, so the caller is about to stop too.
@@ -264,7 +264,7 @@ async fn other_leader(leadership: &mut watch::Receiver<Leadership>, known: &Lead
 }
 
 /// Classifies an error from another manager.
-pub(crate) fn failed(status: &Status) -> Failed {
+pub(crate) fn classify_status(status: &Status) -> Failed {
     let text = status.message().to_owned();
     match status.code() {
         Code::InvalidArgument => Failed::Final(ControlError::InvalidArgument(text)),
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn only_a_not_leader_error_means_no_effect() {
-        let open = |status: Status| matches!(failed(&status), Failed::Unknown(_));
+        let open = |status: Status| matches!(classify_status(&status), Failed::Unknown(_));
         assert!(!open(Status::unavailable(NOT_LEADING)));
         assert!(!open(Status::unavailable(ControlError::NO_LEADER)));
         assert!(open(Status::unavailable("the manager lost its leadership")));

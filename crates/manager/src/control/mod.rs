@@ -52,7 +52,7 @@ impl LocalControl {
 
     async fn decide(&self, request: WriteRequest) -> Result<Written, ControlError> {
         if let Write::RemoveNode { id, force: true } = &request.write {
-            self.expel(id).await?;
+            self.remove_down_manager(id).await?;
         }
         roles::may_change(self, &request.write).await?;
         self.driver.write(request).await
@@ -60,7 +60,7 @@ impl LocalControl {
 
     /// Removes a down manager from the Raft group before its forced removal, since it cannot be asked to leave. Fails
     /// if the remaining managers would have no quorum. Does nothing for other nodes.
-    async fn expel(&self, id: &NodeId) -> Result<(), ControlError> {
+    async fn remove_down_manager(&self, id: &NodeId) -> Result<(), ControlError> {
         let member = {
             let view = self.machine.view();
             let down = view.node(id).filter(|n| n.status.state == NodeState::Down);
@@ -118,8 +118,8 @@ impl LocalControl {
     /// Runs the loops on a copy of the state. This uses a blocking thread, because it may take seconds.
     async fn plan(&self, write: &Write) -> Result<Found, ControlError> {
         let state = self.machine.view().clone();
-        let readable = *self.raft.readable().borrow();
-        older::is_known(write, state.format().max(readable))?;
+        let common_format = *self.raft.common_format().borrow();
+        older::is_known(write, state.format().max(common_format))?;
         let (limits, write) = (self.driver.limits(), write.clone());
         let plan = tokio::task::spawn_blocking(move || plan(state, wall(), &limits, write));
         let ended = |_| ControlError::Unavailable("this manager is shutting down".into());
@@ -157,7 +157,7 @@ pub(crate) async fn write(
                 let mut message = tonic::Request::new(request.into());
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).write(message).await;
-                let reply = reply.map_err(|status| forward::failed(&status))?;
+                let reply = reply.map_err(|status| forward::classify_status(&status))?;
                 again(decoded(reply.into_inner().try_into())?)
             }
         }
@@ -181,7 +181,7 @@ pub(crate) async fn query(
                 let mut message = tonic::Request::new(query.into());
                 message.set_timeout(ATTEMPT_TIMEOUT);
                 let reply = forward::control(channel).query(message).await;
-                let reply = reply.map_err(|status| forward::failed(&status))?;
+                let reply = reply.map_err(|status| forward::classify_status(&status))?;
                 again(decoded(reply.into_inner().try_into())?).map(older::completed)
             }
         }

@@ -81,7 +81,7 @@ async fn reads(here: &LocalControl, leader: &Channel) -> Result<u32, Failed> {
     match forward::control(leader.clone()).format(message).await {
         Ok(reply) => Ok(reply.into_inner().reads),
         Err(status) if status.code() == Code::Unimplemented => Ok(formats::OLDEST),
-        Err(status) => Err(match forward::failed(&status) {
+        Err(status) => Err(match forward::classify_status(&status) {
             // The request itself was not sent.
             Failed::Unknown(text) => Failed::Again(text),
             failed => failed,

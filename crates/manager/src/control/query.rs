@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_waits_says_why_and_the_state_does_not_keep_it() {
+    fn a_waiting_task_shows_a_reason_that_is_not_stored() {
         let mut store = Store::new();
         let spec = Arc::new(ServiceSpec {
             name: "web".into(),

@@ -2,7 +2,7 @@
 
 use super::LocalControl;
 use super::forward::NOT_LEADING;
-use crate::auth::Gate;
+use crate::auth::Authorizer;
 use model::control::{ControlError, Query, WriteRequest};
 use tonic::{Request, Response, Status};
 use wire::pb::control as pb;
@@ -11,7 +11,7 @@ use wire::pb::control::control_server::Control;
 /// Serves followers. A request is never forwarded twice: a manager that is not the leader returns an error.
 #[derive(Clone)]
 pub(crate) struct ControlService {
-    pub(crate) gate: Gate,
+    pub(crate) authorizer: Authorizer,
     pub(crate) here: LocalControl,
 }
 
@@ -21,7 +21,7 @@ impl ControlService {
     fn leads(&self) -> Result<(), ControlError> {
         let leadership = self.here.raft.leadership();
         let state = leadership.borrow();
-        if state.i_lead {
+        if state.is_leader {
             return Ok(());
         }
         let text = match state.leader {
@@ -42,7 +42,7 @@ impl Control for ControlService {
         &self,
         request: Request<pb::WriteRequest>,
     ) -> Result<Response<pb::WriteReply>, Status> {
-        self.gate.manager(&request)?;
+        self.authorizer.manager(&request)?;
         let request = WriteRequest::try_from(request.into_inner()).map_err(invalid)?;
         let result = match self.leads() {
             Ok(()) => self.here.write(request).await,
@@ -55,7 +55,7 @@ impl Control for ControlService {
         &self,
         request: Request<pb::FormatRequest>,
     ) -> Result<Response<pb::FormatReply>, Status> {
-        self.gate.manager(&request)?;
+        self.authorizer.manager(&request)?;
         let reads = wire::log::formats::NEWEST;
         Ok(Response::new(pb::FormatReply { reads }))
     }
@@ -64,7 +64,7 @@ impl Control for ControlService {
         &self,
         request: Request<pb::QueryRequest>,
     ) -> Result<Response<pb::QueryReply>, Status> {
-        self.gate.manager(&request)?;
+        self.authorizer.manager(&request)?;
         let query = Query::try_from(request.into_inner()).map_err(invalid)?;
         let result = match self.leads() {
             Ok(()) => self.here.query(&query).await,

@@ -9,4 +9,4 @@ mod unsent;
 
 pub(crate) use probe::probe_host;
 pub(crate) use service::DispatcherService;
-pub(crate) use sessions::{Ability, Sessions};
+pub(crate) use sessions::{Capabilities, Sessions};

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_an_answer_of_the_kernel_only() {
+    async fn only_a_kernel_response_counts_as_a_refusal() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         assert!(answers(addr, ProbeTarget::Kernel).await);

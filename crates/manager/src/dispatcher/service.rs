@@ -1,7 +1,7 @@
 //! The gRPC side of sessions.
 
-use super::sessions::{Ability, Opened, Sessions, message};
-use crate::auth::{Caller, Gate, was_removed};
+use super::sessions::{Capabilities, Opened, Sessions, message};
+use crate::auth::{Authorizer, Caller, was_removed};
 use crate::doctor::Doctor;
 use crate::driver::DriverHandle;
 use crate::logs::LogBroker;
@@ -33,7 +33,7 @@ const HEARTBEATS: u32 = 4;
 /// Serves sessions on the leader. Followers redirect agents to the leader.
 #[derive(Clone)]
 pub(crate) struct DispatcherService {
-    pub(crate) gate: Gate,
+    pub(crate) authorizer: Authorizer,
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
     pub(crate) sessions: Arc<Sessions>,
@@ -52,11 +52,11 @@ impl Dispatcher for DispatcherService {
         &self,
         request: Request<Streaming<ToManager>>,
     ) -> Result<Response<Outgoing>, Status> {
-        let node = self.gate.node(&request)?;
+        let node = self.authorizer.node(&request)?;
         let addr = Caller::of(&request)?.addr().ip().to_canonical().to_string();
         let mut incoming = request.into_inner();
         let leadership = self.raft.leadership().borrow().clone();
-        if !leadership.i_lead {
+        if !leadership.is_leader {
             let leader = leadership.leader.map(|m| m.addr).unwrap_or_default();
             return Ok(Response::new(not_leader(leader)));
         }
@@ -83,12 +83,12 @@ impl Dispatcher for DispatcherService {
             return Err(was_removed(&node));
         };
         let silence = silence(&self.machine.view(), &self.driver.limits());
-        let ability = Ability {
+        let capabilities = Capabilities {
             examines,
             tunnels,
             presence_port,
         };
-        let opened = self.sessions.open(&node, ability, facts, |managers| {
+        let opened = self.sessions.open(&node, capabilities, facts, |managers| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
                 managers: managers.to_vec(),
@@ -126,7 +126,7 @@ impl Dispatcher for DispatcherService {
         &self,
         request: Request<WhichImages>,
     ) -> Result<Response<ImageNames>, Status> {
-        self.gate.node(&request)?;
+        self.authorizer.node(&request)?;
         let current = self.raft.read_barrier().await;
         current.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(super::images::of_services(
@@ -138,7 +138,7 @@ impl Dispatcher for DispatcherService {
         &self,
         request: Request<WhichVolumes>,
     ) -> Result<Response<VolumeNames>, Status> {
-        let node = self.gate.node(&request)?;
+        let node = self.authorizer.node(&request)?;
         let current = self.raft.read_barrier().await;
         current.map_err(|error| Status::unavailable(error.to_string()))?;
         let names = super::claims::on_node(&self.machine.view(), &node);
@@ -149,7 +149,7 @@ impl Dispatcher for DispatcherService {
         &self,
         request: Request<Streaming<LogFrames>>,
     ) -> Result<Response<LogsTaken>, Status> {
-        let node = self.gate.node(&request)?;
+        let node = self.authorizer.node(&request)?;
         self.logs.publish(&node, request.into_inner()).await?;
         Ok(Response::new(LogsTaken {}))
     }

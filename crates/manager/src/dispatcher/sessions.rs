@@ -1,6 +1,6 @@
 //! The sessions that are open on this manager.
 
-use super::unsent::Unsent;
+use super::unsent::UnsentFacts;
 use leader::SessionId;
 use model::assignment::Assignments;
 use model::network::Facts;
@@ -21,7 +21,7 @@ const OUTBOUND_QUEUE: usize = 256;
 /// The pause between rounds of facts per open session, and its maximum. A change affects all hosts, and this limits the
 /// leader to 500 such messages a second. Changes during a pause are merged; an isolated change is sent immediately.
 const FACTS_PAUSE: Duration = Duration::from_millis(2);
-const LONGEST_FACTS_PAUSE: Duration = Duration::from_millis(250);
+const MAX_FACTS_PAUSE: Duration = Duration::from_millis(250);
 
 /// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -45,7 +45,7 @@ struct Inner {
 
 /// The capabilities that an agent reported at the start of its session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ability {
+pub(crate) struct Capabilities {
     /// Whether the agent can probe the paths to other nodes.
     pub(crate) examines: bool,
     /// Whether the agent accepts tunnels to its API.
@@ -56,10 +56,10 @@ pub(crate) struct Ability {
 
 struct Open {
     node: NodeId,
-    ability: Ability,
+    capabilities: Capabilities,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
-    unsent: Option<Unsent>,
+    unsent: Option<UnsentFacts>,
     /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
     known: Option<FactsSummary>,
 }
@@ -86,7 +86,7 @@ impl Sessions {
     pub(crate) fn open(
         &self,
         node: &NodeId,
-        ability: Ability,
+        capabilities: Capabilities,
         known: Option<FactsSummary>,
         welcome: impl FnOnce(&[String]) -> Message,
     ) -> Opened {
@@ -103,7 +103,7 @@ impl Sessions {
             id,
             Open {
                 node: node.clone(),
-                ability,
+                capabilities,
                 outbound,
                 closed: closed.clone(),
                 unsent: None,
@@ -117,17 +117,17 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn ability(&self, session: SessionId) -> Option<Ability> {
-        self.lock().open.get(&session).map(|open| open.ability)
+    pub(crate) fn capabilities(&self, session: SessionId) -> Option<Capabilities> {
+        self.lock().open.get(&session).map(|open| open.capabilities)
     }
 
     /// The capabilities of each node that has a session with this manager.
-    pub(crate) fn abilities(&self) -> BTreeMap<NodeId, Ability> {
+    pub(crate) fn all_capabilities(&self) -> BTreeMap<NodeId, Capabilities> {
         let inner = self.lock();
         // A newer session overrides an older one.
         let sessions = inner.open.values();
         sessions
-            .map(|open| (open.node.clone(), open.ability))
+            .map(|open| (open.node.clone(), open.capabilities))
             .collect()
     }
 
@@ -157,7 +157,7 @@ impl Sessions {
             }
             inner.has_unsent = inner.open.values().any(|open| open.unsent.is_some());
             let pause = FACTS_PAUSE * u32::try_from(inner.open.len()).unwrap_or(u32::MAX);
-            inner.next_round = Some(now + pause.min(LONGEST_FACTS_PAUSE));
+            inner.next_round = Some(now + pause.min(MAX_FACTS_PAUSE));
         }
         inner.next_round.filter(|_| inner.has_unsent)
     }
@@ -242,7 +242,7 @@ impl Inner {
         let Some(open) = self.open.get_mut(&session) else {
             return;
         };
-        let Some(facts) = open.unsent.take().map(Unsent::into_facts) else {
+        let Some(facts) = open.unsent.take().map(UnsentFacts::into_facts) else {
             return;
         };
         let facts = match open.known.take() {
@@ -264,10 +264,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_wait_folded_for_a_slow_agent_and_go_before_its_assignments() {
+    fn facts_for_a_slow_agent_are_merged_and_sent_before_assignments() {
         let sessions = Sessions::default();
         let welcome = |_: &[String]| Message::Welcome(Default::default());
-        let mut agent = sessions.open(&"a".into(), Ability::default(), None, welcome);
+        let mut agent = sessions.open(&"a".into(), Capabilities::default(), None, welcome);
         let facts = |index| Facts {
             index,
             ..Facts::default()

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Has the same effect as all added messages, with at most one fact per key.
 #[derive(Default)]
-pub(super) struct Unsent {
+pub(super) struct UnsentFacts {
     index: u64,
     complete: bool,
     /// An agent applies removals first, so a network may be in both `removed` and `put`.
@@ -13,10 +13,10 @@ pub(super) struct Unsent {
     put: BTreeMap<FactKey, Fact>,
 }
 
-impl Unsent {
+impl UnsentFacts {
     pub(super) fn add(&mut self, facts: Facts) {
         if facts.complete {
-            *self = Unsent::default();
+            *self = UnsentFacts::default();
         }
         self.complete |= facts.complete;
         self.index = self.index.max(facts.index);
@@ -81,10 +81,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_message_has_the_effect_of_all(first in facts(), more in vec(facts(), 0..6)) {
+        fn a_merged_message_has_the_effect_of_all_its_parts(first in facts(), more in vec(facts(), 0..6)) {
             let mut one_by_one = BTreeMap::new();
             first.update(&mut one_by_one);
-            let (mut at_once, mut unsent) = (one_by_one.clone(), Unsent::default());
+            let (mut at_once, mut unsent) = (one_by_one.clone(), UnsentFacts::default());
             for facts in more {
                 unsent.add(facts.clone());
                 facts.update(&mut one_by_one);

@@ -1,14 +1,14 @@
 //! Turns the responses of hosts into findings, each with a remedy.
 
-use super::paths::{Extent, Paths};
-use super::questions::{Host, PortKind, Questions};
+use super::paths::{FaultScope, Paths};
+use super::questions::{Host, PortKind, ProbePlan};
 use model::NodeState;
 use model::doctor::{Diagnosis, Finding, Heard, Problem, Reached, Symptoms, Tunnels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The tolerated clock skew. More than this visibly reorders log lines and may invalidate certificates.
-const CLOCKS_APART: Duration = Duration::from_secs(1);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(1);
 
 /// A host's response.
 #[derive(Clone, Debug)]
@@ -18,33 +18,33 @@ pub(super) struct Answer {
     pub(super) ahead: i64,
 }
 
-/// Evaluates all responses, which are in the same order as the hosts in `questions`.
-pub(super) fn diagnose(questions: &Questions, answers: &[Option<Answer>]) -> Diagnosis {
+/// Evaluates all responses, which are in the same order as the hosts in `plan`.
+pub(super) fn diagnose(plan: &ProbePlan, answers: &[Option<Answer>]) -> Diagnosis {
     let mut evaluation = Evaluation {
-        hosts: &questions.hosts,
+        hosts: &plan.hosts,
         answers,
         found: Diagnosis {
-            unchecked: questions.unchecked.clone(),
+            unchecked: plan.unchecked.clone(),
             ..Diagnosis::default()
         },
     };
-    evaluation.absent(&questions.absent);
+    evaluation.absent(&plan.absent);
     let lacks_networks = evaluation.problems();
-    let mut troubled = evaluation.tunnels(questions.data_port);
+    let mut troubled = evaluation.tunnels(plan.data_port);
     if lacks_networks {
         // Any host's published port may forward to a task on the affected host.
-        troubled.extend(0..questions.hosts.len());
+        troubled.extend(0..plan.hosts.len());
     }
-    if questions.encrypted {
-        evaluation.encrypted(questions.data_port.saturating_add(1));
-        evaluation.decrypted(questions.data_port.saturating_add(2));
+    if plan.encrypted {
+        evaluation.encrypted(plan.data_port.saturating_add(1));
+        evaluation.decrypted(plan.data_port.saturating_add(2));
     }
-    evaluation.ports(questions);
-    evaluation.published(questions, &troubled);
+    evaluation.ports(plan);
+    evaluation.published(plan, &troubled);
     evaluation.resolvers();
     evaluation.clocks();
     let mut found = evaluation.found;
-    let took_part = questions.hosts.iter().zip(answers);
+    let took_part = plan.hosts.iter().zip(answers);
     let took_part = took_part.filter(|(_, answer)| answer.is_some());
     found.hosts = took_part.map(|(host, _)| host.name.clone()).collect();
     // Put severe findings first and keep the order otherwise.
@@ -334,11 +334,11 @@ impl Evaluation<'_> {
     }
 
     /// Checks the ports that must be open between hosts.
-    fn ports(&mut self, questions: &Questions) {
+    fn ports(&mut self, plan: &ProbePlan) {
         let mut managers: BTreeMap<u16, Paths> = BTreeMap::new();
         let mut presences: BTreeMap<u16, Paths> = BTreeMap::new();
         for (from, symptoms) in self.symptoms() {
-            for (path, reached) in questions.paths[from].iter().zip(&symptoms.connections) {
+            for (path, reached) in plan.paths[from].iter().zip(&symptoms.connections) {
                 let ports = match path.what {
                     PortKind::Manager => &mut managers,
                     PortKind::Presence => &mut presences,
@@ -374,12 +374,12 @@ impl Evaluation<'_> {
         }
     }
 
-    fn published(&mut self, questions: &Questions, troubled: &BTreeSet<usize>) {
+    fn published(&mut self, plan: &ProbePlan, troubled: &BTreeSet<usize>) {
         /// The outcomes of the connections to a port, by target host.
         type Visits = BTreeMap<usize, Vec<(usize, Reached)>>;
         let mut ports: BTreeMap<(u16, &PortKind), Visits> = BTreeMap::new();
         for (from, symptoms) in self.symptoms() {
-            for (path, reached) in questions.paths[from].iter().zip(&symptoms.connections) {
+            for (path, reached) in plan.paths[from].iter().zip(&symptoms.connections) {
                 if let PortKind::Published { .. } = path.what {
                     let port = ports.entry((path.addr.port(), &path.what)).or_default();
                     port.entry(path.to).or_default().push((from, *reached));
@@ -480,7 +480,7 @@ impl Evaluation<'_> {
         };
         for (ahead, index) in ahead.iter().copied() {
             let apart = Duration::from_nanos(ahead.abs_diff(middle));
-            if apart <= CLOCKS_APART {
+            if apart <= MAX_CLOCK_SKEW {
                 continue;
             }
             let (name, other) = (self.name(index).to_owned(), self.name(reference));
@@ -499,7 +499,7 @@ impl Evaluation<'_> {
 /// A group of paths that have the same fault.
 struct Fault<'a> {
     evaluation: &'a Evaluation<'a>,
-    extent: Extent,
+    extent: FaultScope,
     from: &'a BTreeSet<usize>,
     to: &'a BTreeSet<usize>,
 }
@@ -508,24 +508,24 @@ impl Fault<'_> {
     fn path(&self) -> String {
         let name = |index: usize| self.evaluation.name(index);
         match self.extent {
-            Extent::All => "between all hosts".into(),
-            Extent::To(to) => format!("from all others to {}", name(to)),
-            Extent::From(from) => format!("from {} to all others", name(from)),
-            Extent::One(from, to) => format!("from {} to {}", name(from), name(to)),
+            FaultScope::All => "between all hosts".into(),
+            FaultScope::To(to) => format!("from all others to {}", name(to)),
+            FaultScope::From(from) => format!("from {} to all others", name(from)),
+            FaultScope::One(from, to) => format!("from {} to {}", name(from), name(to)),
         }
     }
 
     /// Describes which firewall to check.
     fn firewall(&self) -> String {
         match self.extent {
-            Extent::All => "the firewalls of all hosts and between them".into(),
-            Extent::To(host) | Extent::From(host) => {
+            FaultScope::All => "the firewalls of all hosts and between them".into(),
+            FaultScope::To(host) | FaultScope::From(host) => {
                 format!(
                     "the firewall of {0}, or between {0} and the others",
                     self.evaluation.name(host)
                 )
             }
-            Extent::One(..) => "the firewall between them".into(),
+            FaultScope::One(..) => "the firewall between them".into(),
         }
     }
 

@@ -15,7 +15,7 @@ use futures_util::future::{BoxFuture, Shared};
 use model::NodeId;
 use model::doctor::Diagnosis;
 use pki::random;
-use questions::{Questions, questions};
+use questions::{ProbePlan, probe_plan};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -81,22 +81,22 @@ impl Doctor {
     }
 
     async fn run(self: Arc<Self>) -> Diagnosis {
-        let questions = questions(&self.machine.view(), &self.sessions.abilities());
+        let plan = probe_plan(&self.machine.view(), &self.sessions.all_capabilities());
         let number = 1 + u32::from_ne_bytes(random::bytes()) % LAST_NUMBER;
         let (sender, answers) = mpsc::unbounded_channel();
         self.lock().open = Some((number, sender));
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let mut asked = 0;
-        for (index, host) in questions.hosts.iter().enumerate() {
-            let examine = Message::Examine((&questions.of(number, index)).into());
+        for (index, host) in plan.hosts.iter().enumerate() {
+            let examine = Message::Examine((&plan.of(number, index)).into());
             let session = self.sessions.of_node(&host.node);
             if session.is_some_and(|session| self.sessions.send(session, examine)) {
                 asked += 1;
             }
         }
-        let answers = collect(&questions, asked, answers, deadline).await;
+        let answers = collect(&plan, asked, answers, deadline).await;
         self.lock().open = None;
-        diagnose(&questions, &answers)
+        diagnose(&plan, &answers)
     }
 
     /// Accepts a node's response.
@@ -121,14 +121,14 @@ impl Doctor {
 
 /// Collects responses by host index until all have arrived or the deadline passes.
 async fn collect(
-    questions: &Questions,
+    plan: &ProbePlan,
     asked: usize,
     mut answers: mpsc::UnboundedReceiver<(NodeId, Answer)>,
     deadline: Instant,
 ) -> Vec<Option<Answer>> {
-    let indexes = questions.hosts.iter().enumerate();
+    let indexes = plan.hosts.iter().enumerate();
     let indexes: BTreeMap<&NodeId, usize> = indexes.map(|(index, h)| (&h.node, index)).collect();
-    let mut all: Vec<Option<Answer>> = questions.hosts.iter().map(|_| None).collect();
+    let mut all: Vec<Option<Answer>> = plan.hosts.iter().map(|_| None).collect();
     let mut came = 0;
     while came < asked
         && let Ok(Some((node, answer))) = timeout_at(deadline, answers.recv()).await

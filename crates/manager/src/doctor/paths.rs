@@ -11,7 +11,7 @@ pub(super) struct Paths {
 
 /// Which paths have a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(super) enum FaultScope {
     /// All probed paths, among more than two hosts.
     All,
     /// All probed paths to one host.
@@ -31,22 +31,22 @@ impl Paths {
     }
 
     /// The faults, starting with those that cover many paths.
-    pub(super) fn faults(&self) -> Vec<Extent> {
+    pub(super) fn faults(&self) -> Vec<FaultScope> {
         let hosts = self.tried.iter().flat_map(|(from, to)| [*from, *to]);
         let hosts: BTreeSet<usize> = hosts.collect();
         if hosts.len() > 2 && self.bad == self.tried {
-            return vec![Extent::All];
+            return vec![FaultScope::All];
         }
         let mut rest = self.bad.clone();
         let mut faults = Vec::new();
         for extent in hosts
             .iter()
-            .flat_map(|h| [Extent::To(*h), Extent::From(*h)])
+            .flat_map(|h| [FaultScope::To(*h), FaultScope::From(*h)])
         {
             let is_part = |(from, to): &&(usize, usize)| match extent {
-                Extent::To(host) => *to == host,
-                Extent::From(host) => *from == host,
-                Extent::All | Extent::One(..) => false,
+                FaultScope::To(host) => *to == host,
+                FaultScope::From(host) => *from == host,
+                FaultScope::All | FaultScope::One(..) => false,
             };
             let tried = self.tried.iter().filter(is_part).count();
             let bad = self.bad.iter().filter(is_part).count();
@@ -57,17 +57,17 @@ impl Paths {
                 faults.push(extent);
             }
         }
-        faults.extend(rest.into_iter().map(|(from, to)| Extent::One(from, to)));
+        faults.extend(rest.into_iter().map(|(from, to)| FaultScope::One(from, to)));
         faults
     }
 
     /// The source hosts and the target hosts of a fault.
-    pub(super) fn hosts(&self, extent: &Extent) -> (BTreeSet<usize>, BTreeSet<usize>) {
+    pub(super) fn hosts(&self, extent: &FaultScope) -> (BTreeSet<usize>, BTreeSet<usize>) {
         let is_part = |(from, to): &&(usize, usize)| match extent {
-            Extent::All => true,
-            Extent::To(host) => to == host,
-            Extent::From(host) => from == host,
-            Extent::One(one, other) => (from, to) == (one, other),
+            FaultScope::All => true,
+            FaultScope::To(host) => to == host,
+            FaultScope::From(host) => from == host,
+            FaultScope::One(one, other) => (from, to) == (one, other),
         };
         self.bad.iter().filter(is_part).copied().unzip()
     }

@@ -1,6 +1,6 @@
 //! Selects the hosts that take part in an examination, and the connections that each one tries.
 
-use crate::dispatcher::Ability;
+use crate::dispatcher::Capabilities;
 use model::doctor::Examination;
 use model::network::{Protocol, PublishMode};
 use model::{Node, NodeId, NodeState, Service, TaskState};
@@ -10,9 +10,9 @@ use std::sync::Arc;
 use store::Store;
 
 /// The number of hosts that probe each host's published ports. A port that is closed to one may be open to users.
-const VISITORS: usize = 2;
+const PROBING_HOSTS: usize = 2;
 /// The maximum number of published ports that are probed on each host.
-const MOST_PORTS: usize = 64;
+const MAX_PORTS: usize = 64;
 
 /// A host that takes part.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub(super) struct Connection {
 
 /// The checks of one examination.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Questions {
+pub(super) struct ProbePlan {
     /// The hosts, sorted by name.
     pub(super) hosts: Vec<Host>,
     pub(super) data_port: u16,
@@ -63,7 +63,7 @@ pub(super) struct Questions {
     pub(super) unchecked: Vec<String>,
 }
 
-impl Questions {
+impl ProbePlan {
     /// The request for the host at this index.
     pub(super) fn of(&self, number: u32, place: usize) -> Examination {
         Examination {
@@ -82,45 +82,45 @@ impl Questions {
 }
 
 /// Selects the nodes to examine and their checks.
-pub(super) fn questions(view: &Store, able: &BTreeMap<NodeId, Ability>) -> Questions {
+pub(super) fn probe_plan(view: &Store, able: &BTreeMap<NodeId, Capabilities>) -> ProbePlan {
     let networks = view.cluster().map(|cluster| cluster.spec.networks.clone());
-    let mut questions = Questions {
+    let mut plan = ProbePlan {
         data_port: networks.unwrap_or_default().data_port(),
         encrypted: view.networks().any(|network| network.spec.is_encrypted()),
-        ..Questions::default()
+        ..ProbePlan::default()
     };
     let names = names(view);
     for node in view.nodes() {
         let name = names[&node.id].clone();
-        let ability = able.get(&node.id);
-        let (Some(ability), NodeState::Ready) = (ability, node.status.state) else {
-            questions.absent.push((name, node.status.state));
+        let capabilities = able.get(&node.id);
+        let (Some(capabilities), NodeState::Ready) = (capabilities, node.status.state) else {
+            plan.absent.push((name, node.status.state));
             continue;
         };
         match node.status.addr.parse() {
-            Ok(addr) if ability.examines => questions.hosts.push(Host {
+            Ok(addr) if capabilities.examines => plan.hosts.push(Host {
                 node: node.id.clone(),
                 name,
                 addr,
                 data_path: node.description.as_ref().and_then(|d| d.data_path),
                 manager: node.manager.as_ref().and_then(|m| m.addr.parse().ok()),
-                presence: ability.presence_port,
+                presence: capabilities.presence_port,
             }),
             Ok(_) => {
                 let text = format!("{name}: older version, which does not support this check");
-                questions.unchecked.push(text);
+                plan.unchecked.push(text);
             }
             Err(_) => {
                 let text = format!("{name}: its source address is unknown");
-                questions.unchecked.push(text);
+                plan.unchecked.push(text);
             }
         }
     }
-    questions.hosts.sort_by(|a, b| a.name.cmp(&b.name));
-    questions.paths = vec![Vec::new(); questions.hosts.len()];
-    add_nodes(&mut questions);
-    add_published(&mut questions, view);
-    questions
+    plan.hosts.sort_by(|a, b| a.name.cmp(&b.name));
+    plan.paths = vec![Vec::new(); plan.hosts.len()];
+    add_nodes(&mut plan);
+    add_published(&mut plan, view);
+    plan
 }
 
 /// Each node's hostname, or its ID if the hostname is not unique.
@@ -140,16 +140,16 @@ fn names(view: &Store) -> BTreeMap<NodeId, String> {
 }
 
 /// Every node must reach the managers, and any manager may become the leader and probe every node.
-fn add_nodes(questions: &mut Questions) {
-    for (from, paths) in questions.paths.iter_mut().enumerate() {
-        let others = questions.hosts.iter().enumerate();
+fn add_nodes(plan: &mut ProbePlan) {
+    for (from, paths) in plan.paths.iter_mut().enumerate() {
+        let others = plan.hosts.iter().enumerate();
         for (to, host) in others.filter(|(to, _)| *to != from) {
             if let Some(addr) = host.manager {
                 let what = PortKind::Manager;
                 paths.push(Connection { to, addr, what });
             }
             if let Some(port) = host.presence
-                && questions.hosts[from].manager.is_some()
+                && plan.hosts[from].manager.is_some()
             {
                 let (addr, what) = (SocketAddr::new(host.addr, port), PortKind::Presence);
                 paths.push(Connection { to, addr, what });
@@ -167,26 +167,26 @@ struct Published {
     nodes: Option<BTreeSet<NodeId>>,
 }
 
-fn add_published(questions: &mut Questions, view: &Store) {
+fn add_published(plan: &mut ProbePlan, view: &Store) {
     let services = view.services().flat_map(|service| published(view, service));
     let all: Vec<Published> = services.collect();
-    if all.len() > MOST_PORTS {
-        let more = all.len() - MOST_PORTS;
-        let text = format!("{more} more published ports: {MOST_PORTS} are tried");
-        questions.unchecked.push(text);
+    if all.len() > MAX_PORTS {
+        let more = all.len() - MAX_PORTS;
+        let text = format!("{more} more published ports: {MAX_PORTS} are tried");
+        plan.unchecked.push(text);
     }
-    let count = questions.hosts.len();
-    for (to, host) in questions.hosts.iter().enumerate() {
+    let count = plan.hosts.len();
+    for (to, host) in plan.hosts.iter().enumerate() {
         // Probe from the following hosts. The only host of a cluster probes itself.
-        let visitors = (1..=VISITORS).map(|step| (to + step) % count);
+        let visitors = (1..=PROBING_HOSTS).map(|step| (to + step) % count);
         let visitors: BTreeSet<usize> = visitors.filter(|from| *from != to || count == 1).collect();
-        for published in all.iter().take(MOST_PORTS) {
+        for published in all.iter().take(MAX_PORTS) {
             let nodes = published.nodes.as_ref();
             if nodes.is_some_and(|nodes| !nodes.contains(&host.node)) {
                 continue;
             }
             for from in &visitors {
-                questions.paths[*from].push(Connection {
+                plan.paths[*from].push(Connection {
                     to,
                     addr: SocketAddr::new(host.addr, published.port),
                     what: PortKind::Published {

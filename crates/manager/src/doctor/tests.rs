@@ -1,8 +1,8 @@
 //! Tests of how responses are evaluated.
 
 use super::findings::{Answer, diagnose};
-use super::paths::{Extent, Paths};
-use super::questions::{Connection, Host, PortKind, Questions};
+use super::paths::{FaultScope, Paths};
+use super::questions::{Connection, Host, PortKind, ProbePlan};
 use model::doctor::{Decrypted, Diagnosis, Heard, Problem, Reached, Symptoms, Tunnels};
 use model::{NodeState, Timestamp};
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ const ALL: Heard = Heard {
 };
 
 /// Hosts with working tunnels and nothing else to check.
-fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
+fn healthy(count: usize) -> (ProbePlan, Vec<Option<Answer>>) {
     let host = |index: usize| Host {
         node: format!("node{index}").into(),
         name: format!("h{index}"),
@@ -24,11 +24,11 @@ fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
         manager: None,
         presence: None,
     };
-    let questions = Questions {
+    let plan = ProbePlan {
         hosts: (0..count).map(host).collect(),
         data_port: 4789,
         paths: vec![Vec::new(); count],
-        ..Questions::default()
+        ..ProbePlan::default()
     };
     let answer = || Answer {
         ahead: 0,
@@ -47,7 +47,7 @@ fn healthy(count: usize) -> (Questions, Vec<Option<Answer>>) {
             problems: Some(Vec::new()),
         },
     };
-    (questions, (0..count).map(|_| Some(answer())).collect())
+    (plan, (0..count).map(|_| Some(answer())).collect())
 }
 
 fn symptoms(answers: &mut [Option<Answer>], index: usize) -> &mut Symptoms {
@@ -55,20 +55,20 @@ fn symptoms(answers: &mut [Option<Answer>], index: usize) -> &mut Symptoms {
 }
 
 /// Sets which packets arrive from one host at another.
-fn hears(answers: &mut [Option<Answer>], from: usize, to: usize, heard: Heard) {
+fn set_received(answers: &mut [Option<Answer>], from: usize, to: usize, heard: Heard) {
     symptoms(answers, to).tunnels.as_mut().unwrap().heard[from] = heard;
 }
 
-fn connects(
-    questions: &mut Questions,
+fn add_connection(
+    plan: &mut ProbePlan,
     answers: &mut [Option<Answer>],
     (from, to): (usize, usize),
     port: u16,
     what: PortKind,
     reached: Reached,
 ) {
-    let addr = SocketAddr::new(questions.hosts[to].addr, port);
-    questions.paths[from].push(Connection { to, addr, what });
+    let addr = SocketAddr::new(plan.hosts[to].addr, port);
+    plan.paths[from].push(Connection { to, addr, what });
     symptoms(answers, from).connections.push(reached);
 }
 
@@ -80,8 +80,8 @@ fn descriptions(diagnosis: &Diagnosis) -> Vec<String> {
 
 #[test]
 fn healthy_hosts_have_no_findings() {
-    let (questions, answers) = healthy(3);
-    let diagnosis = diagnose(&questions, &answers);
+    let (plan, answers) = healthy(3);
+    let diagnosis = diagnose(&plan, &answers);
     assert_eq!(descriptions(&diagnosis), [""; 0]);
     assert_eq!(diagnosis.unchecked, [""; 0]);
     assert_eq!(diagnosis.hosts, ["h0", "h1", "h2"]);
@@ -89,20 +89,20 @@ fn healthy_hosts_have_no_findings() {
 }
 
 #[test]
-fn a_host_that_is_alone_has_no_tunnels() {
-    let (questions, answers) = healthy(1);
-    let diagnosis = diagnose(&questions, &answers);
+fn tunnels_are_not_checked_on_a_single_host() {
+    let (plan, answers) = healthy(1);
+    let diagnosis = diagnose(&plan, &answers);
     assert_eq!(descriptions(&diagnosis), [""; 0]);
     assert_eq!(diagnosis.checked, [""; 0]);
     assert_eq!(diagnosis.unchecked.len(), 1);
 }
 
 #[test]
-fn each_fault_of_a_tunnel_has_its_own_name() {
+fn each_tunnel_fault_has_a_distinct_finding() {
     let check = |heard: Heard, texts: &[&str]| {
-        let (questions, mut answers) = healthy(3);
-        hears(&mut answers, 1, 2, heard);
-        let diagnosis = diagnose(&questions, &answers);
+        let (plan, mut answers) = healthy(3);
+        set_received(&mut answers, 1, 2, heard);
+        let diagnosis = diagnose(&plan, &answers);
         let descriptions = descriptions(&diagnosis);
         assert_eq!(descriptions.len(), 1, "{descriptions:?}");
         for text in texts {
@@ -138,14 +138,14 @@ fn each_fault_of_a_tunnel_has_its_own_name() {
 
 #[test]
 fn different_mtus_are_reported_as_such() {
-    let (questions, mut answers) = healthy(2);
+    let (plan, mut answers) = healthy(2);
     let small = Heard {
         large: false,
         ..ALL
     };
-    hears(&mut answers, 0, 1, small);
+    set_received(&mut answers, 0, 1, small);
     symptoms(&mut answers, 0).tunnels.as_mut().unwrap().mtu = 9000;
-    let descriptions = descriptions(&diagnose(&questions, &answers));
+    let descriptions = descriptions(&diagnose(&plan, &answers));
     assert!(
         descriptions[0].contains("from 1500 to 9000"),
         "{descriptions:?}"
@@ -153,12 +153,12 @@ fn different_mtus_are_reported_as_such() {
 }
 
 #[test]
-fn a_closed_host_is_one_finding_per_direction() {
-    let (questions, mut answers) = healthy(5);
+fn a_firewalled_host_is_one_finding_per_direction() {
+    let (plan, mut answers) = healthy(5);
     for other in [0, 1, 2, 4] {
-        hears(&mut answers, other, 3, Heard::default());
+        set_received(&mut answers, other, 3, Heard::default());
     }
-    let descriptions = descriptions(&diagnose(&questions, &answers));
+    let descriptions = descriptions(&diagnose(&plan, &answers));
     assert_eq!(descriptions.len(), 1, "{descriptions:?}");
     assert!(descriptions[0].starts_with("UDP port 4789 from all others to h3 is closed"));
 }
@@ -175,28 +175,34 @@ fn faults_of_many_paths_are_grouped() {
         paths.faults()
     };
     assert_eq!(faults(3, &[]), []);
-    assert_eq!(faults(2, &[(0, 1)]), [Extent::One(0, 1)]);
+    assert_eq!(faults(2, &[(0, 1)]), [FaultScope::One(0, 1)]);
     let both = [(0, 1), (1, 0)];
-    assert_eq!(faults(2, &both), [Extent::One(0, 1), Extent::One(1, 0)]);
+    assert_eq!(
+        faults(2, &both),
+        [FaultScope::One(0, 1), FaultScope::One(1, 0)]
+    );
     let all = [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)];
-    assert_eq!(faults(3, &all), [Extent::All]);
+    assert_eq!(faults(3, &all), [FaultScope::All]);
     let of_one = [(0, 1), (0, 2), (1, 0), (2, 0)];
-    assert_eq!(faults(3, &of_one), [Extent::To(0), Extent::From(0)]);
+    assert_eq!(faults(3, &of_one), [FaultScope::To(0), FaultScope::From(0)]);
     let mixed = [(0, 1), (0, 2), (0, 3), (2, 3)];
-    assert_eq!(faults(4, &mixed), [Extent::From(0), Extent::One(2, 3)]);
+    assert_eq!(
+        faults(4, &mixed),
+        [FaultScope::From(0), FaultScope::One(2, 3)]
+    );
 }
 
 #[test]
-fn ports_between_hosts() {
-    let (mut questions, mut answers) = healthy(2);
+fn closed_ports_between_hosts_are_findings() {
+    let (mut plan, mut answers) = healthy(2);
     let paths = [
         ((0, 1), 7946, PortKind::Presence, Reached::Silent),
         ((1, 0), 2377, PortKind::Manager, Reached::Refused),
     ];
     for (hosts, port, what, reached) in paths {
-        connects(&mut questions, &mut answers, hosts, port, what, reached);
+        add_connection(&mut plan, &mut answers, hosts, port, what, reached);
     }
-    let diagnosis = diagnose(&questions, &answers);
+    let diagnosis = diagnose(&plan, &answers);
     let descriptions = descriptions(&diagnosis);
     let manager = "TCP port 2377 from h1 to h0 is closed: open it in the firewall between them";
     assert_eq!(descriptions[0], manager, "the worst comes first");
@@ -205,17 +211,17 @@ fn ports_between_hosts() {
 }
 
 #[test]
-fn the_port_of_encrypted_tunnels_matters_where_there_are_some() {
-    let (mut questions, mut answers) = healthy(3);
-    questions.encrypted = true;
+fn the_encrypted_tunnel_port_is_checked_between_hosts_that_use_it() {
+    let (mut plan, mut answers) = healthy(3);
+    plan.encrypted = true;
     symptoms(&mut answers, 0).encrypted = Some(vec![false; 3]);
-    let diagnosis = diagnose(&questions, &answers);
+    let diagnosis = diagnose(&plan, &answers);
     assert_eq!(
         (descriptions(&diagnosis).len(), diagnosis.unchecked.len()),
         (0, 1)
     );
     symptoms(&mut answers, 2).encrypted = Some(vec![true; 3]);
-    let diagnosis = diagnose(&questions, &answers);
+    let diagnosis = diagnose(&plan, &answers);
     let descriptions = descriptions(&diagnosis);
     assert!(descriptions[0].starts_with("UDP port 4790 from h2 to h0 is closed"));
     assert_eq!((descriptions.len(), diagnosis.unchecked.len()), (1, 0));
@@ -228,22 +234,15 @@ fn published_ports() {
         target: 80,
     };
     let check = |reached: [Reached; 4], closed: bool, expected: &[&str]| {
-        let (mut questions, mut answers) = healthy(3);
+        let (mut plan, mut answers) = healthy(3);
         if closed {
-            hears(&mut answers, 0, 1, Heard::default());
+            set_received(&mut answers, 0, 1, Heard::default());
         }
         let hosts = [(0, 1), (2, 1), (0, 2), (1, 2)];
         for (hosts, reached) in hosts.into_iter().zip(reached) {
-            connects(
-                &mut questions,
-                &mut answers,
-                hosts,
-                8080,
-                published(),
-                reached,
-            );
+            add_connection(&mut plan, &mut answers, hosts, 8080, published(), reached);
         }
-        let diagnosis = diagnose(&questions, &answers);
+        let diagnosis = diagnose(&plan, &answers);
         let descriptions: Vec<String> = descriptions(&diagnosis).split_off(usize::from(closed));
         assert_eq!(descriptions.len(), expected.len(), "{descriptions:?}");
         for (descriptions, expected) in descriptions.iter().zip(expected) {
@@ -263,11 +262,11 @@ fn published_ports() {
 
 #[test]
 fn unresponsive_hosts_are_findings() {
-    let (mut questions, mut answers) = healthy(3);
-    questions.absent.push(("h9".into(), NodeState::Down));
+    let (mut plan, mut answers) = healthy(3);
+    plan.absent.push(("h9".into(), NodeState::Down));
     answers[1] = None;
     symptoms(&mut answers, 2).tunnels = Err("the kernel lacks it".into());
-    let diagnosis = diagnose(&questions, &answers);
+    let diagnosis = diagnose(&plan, &answers);
     let descriptions = descriptions(&diagnosis);
     assert!(descriptions[0].starts_with("h9 is down: start its daemon"));
     assert!(descriptions[1].starts_with("h1 did not answer"));
@@ -280,20 +279,20 @@ fn unresponsive_hosts_are_findings() {
 }
 
 #[test]
-fn a_busy_host_is_not_taken_for_one_that_is_cut_off() {
-    let (questions, mut answers) = healthy(3);
+fn a_busy_host_is_not_reported_as_unreachable() {
+    let (plan, mut answers) = healthy(3);
     symptoms(&mut answers, 1).tunnels.as_mut().unwrap().heard = Vec::new();
     for other in [0, 2] {
-        hears(&mut answers, 1, other, Heard::default());
+        set_received(&mut answers, 1, other, Heard::default());
     }
-    let diagnosis = diagnose(&questions, &answers);
+    let diagnosis = diagnose(&plan, &answers);
     assert_eq!(descriptions(&diagnosis), [""; 0]);
     assert_eq!(diagnosis.unchecked, ["tunnels of h1: it is too busy"]);
 }
 
 #[test]
-fn clocks_and_names() {
-    let (questions, mut answers) = healthy(3);
+fn clock_skew_and_silent_resolvers_are_findings() {
+    let (plan, mut answers) = healthy(3);
     // The leader's clock is wrong: all others are ahead of it.
     for index in [1, 2] {
         answers[index].as_mut().unwrap().ahead = 3_200_000_000;
@@ -301,29 +300,29 @@ fn clocks_and_names() {
     let names = symptoms(&mut answers, 1);
     names.resolvers = 4;
     names.silent_resolvers = vec!["task".into()];
-    let descriptions = descriptions(&diagnose(&questions, &answers));
+    let descriptions = descriptions(&diagnose(&plan, &answers));
     assert!(descriptions[0].starts_with("1 of 4 containers on h1 get no answer"));
     assert!(descriptions[1].starts_with("the clock of h0 is 3.2 s behind that of h"));
     assert_eq!(descriptions.len(), 2, "{descriptions:?}");
 }
 
 #[test]
-fn what_a_daemon_knows_is_a_finding_and_replaces_guesses() {
+fn problems_reported_by_a_daemon_replace_inferred_findings() {
     let taken = Problem {
         port: Some(8080),
         ..Problem::severe("published ports", "the port is taken", "free it")
     };
     let missing = Problem::severe(Problem::NETWORKS, "a network is missing", "make it");
     for problem in [taken, missing] {
-        let (mut questions, mut answers) = healthy(3);
+        let (mut plan, mut answers) = healthy(3);
         for (hosts, reached) in [((0, 1), Reached::Refused), ((0, 2), Reached::Answered)] {
             let (service, target) = ("web".into(), 80);
             let what = PortKind::Published { service, target };
-            connects(&mut questions, &mut answers, hosts, 8080, what, reached);
+            add_connection(&mut plan, &mut answers, hosts, 8080, what, reached);
         }
         symptoms(&mut answers, 1).problems = Some(vec![problem.clone()]);
         symptoms(&mut answers, 2).problems = None;
-        let diagnosis = diagnose(&questions, &answers);
+        let diagnosis = diagnose(&plan, &answers);
         assert_eq!(descriptions(&diagnosis), [format!("on h1, {problem}")]);
         assert!(diagnosis.unchecked[0].contains("h2: older version"));
     }
@@ -331,8 +330,8 @@ fn what_a_daemon_knows_is_a_finding_and_replaces_guesses() {
 
 #[test]
 fn a_port_that_is_closed_inside_of_encrypted_tunnels_is_found() {
-    let (mut questions, mut answers) = healthy(4);
-    questions.encrypted = true;
+    let (mut plan, mut answers) = healthy(4);
+    plan.encrypted = true;
     // h2 has a tunnel only to h1, and h3 runs a version that does not probe.
     let probes = [
         (vec![1, 3], vec![1]),
@@ -345,9 +344,9 @@ fn a_port_that_is_closed_inside_of_encrypted_tunnels_is_found() {
         symptoms.encrypted = Some(vec![true; 4]);
         symptoms.decrypted = Decrypted { peers, heard };
     }
-    assert_eq!(descriptions(&diagnose(&questions, &answers)), [""; 0]);
+    assert_eq!(descriptions(&diagnose(&plan, &answers)), [""; 0]);
     symptoms(&mut answers, 1).decrypted.heard.clear();
-    let descriptions = descriptions(&diagnose(&questions, &answers));
+    let descriptions = descriptions(&diagnose(&plan, &answers));
     assert_eq!(descriptions.len(), 1, "{descriptions:?}");
     for text in ["UDP port 4791", "firewall of h1", "starling-sec"] {
         assert!(descriptions[0].contains(text), "{descriptions:?}");
@@ -355,11 +354,11 @@ fn a_port_that_is_closed_inside_of_encrypted_tunnels_is_found() {
 }
 
 #[test]
-fn tunnels_are_tried_at_the_data_path_address() {
-    let (mut questions, _) = healthy(2);
-    questions.hosts[1].data_path = Some([192, 168, 50, 1].into());
+fn tunnels_are_probed_at_the_data_path_address() {
+    let (mut plan, _) = healthy(2);
+    plan.hosts[1].data_path = Some([192, 168, 50, 1].into());
     assert_eq!(
-        format!("{:?}", questions.of(1, 0).hosts),
+        format!("{:?}", plan.of(1, 0).hosts),
         "[10.0.0.0, 192.168.50.1]"
     );
 }

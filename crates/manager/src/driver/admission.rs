@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_grows_up_to_its_limit_and_shrinks_always() {
+    fn the_size_limit_blocks_growth_but_never_shrinking() {
         let mut store = Store::new();
         let mut index = 0;
         let refusal = loop {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_older_managers_do_not_understand_is_refused_by_name() {
+    fn features_unknown_to_older_managers_are_refused_by_name() {
         let view = Store::new();
         let plain = proposal(Some(1), vec![config("c", 10)]);
         assert_eq!(admit(&view, formats::OLDEST, &plain), Ok(()));

@@ -19,9 +19,9 @@ use wire::pb::dispatcher::{LogFrame, LogFrames, LogsStart, LogsStop};
 const BACKLOG: usize = 16;
 /// The number of messages from one node that may wait for other nodes' lines or for the client. Beyond that, flow
 /// control blocks the node's stream.
-const BACKLOG_OF_NODE: usize = 4;
+const BACKLOG_PER_NODE: usize = 4;
 /// The number of lines buffered for the reader's client.
-const LINES: usize = 256;
+const LINE_BUFFER: usize = 256;
 
 /// A message from a node for one subscription.
 pub(super) enum FromNode {
@@ -73,7 +73,7 @@ impl LogBroker {
 
     /// Streams the logs of the selected tasks until all logs end or the stream is dropped.
     pub(crate) fn read(self: &Arc<Self>, selector: LogSelector, options: LogOptions) -> LogStream {
-        let (lines, receiver) = mpsc::channel(LINES);
+        let (lines, receiver) = mpsc::channel(LINE_BUFFER);
         let (reader, inbox) = mpsc::channel(BACKLOG);
         let reader = Reader::new(Arc::clone(self), selector, options, reader, lines);
         tokio::spawn(reader.run(inbox));
@@ -102,7 +102,7 @@ impl LogBroker {
                     began: false,
                     services,
                     reader,
-                    room: Arc::new(Semaphore::new(BACKLOG_OF_NODE)),
+                    room: Arc::new(Semaphore::new(BACKLOG_PER_NODE)),
                 },
             );
             (id, tasks)

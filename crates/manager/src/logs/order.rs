@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_takes_up_room_until_its_last_line_is_gone() {
+    fn a_message_counts_against_the_backlog_until_its_last_line_is_read() {
         let mut order = Order::default();
         let room = Arc::new(());
         order.open(1, false);

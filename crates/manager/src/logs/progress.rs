@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_shown_is_not_asked_for_and_not_shown_again() {
+    fn resuming_skips_lines_that_were_already_shown() {
         let options = LogOptions {
             tail: Some(3),
             since: Some(Timestamp(5)),

@@ -35,7 +35,7 @@ const INCOMPLETE: &str =
 type Tasks = BTreeMap<TaskId, ServiceId>;
 
 /// An open subscription on a node.
-struct Asked {
+struct NodeSubscription {
     node: NodeId,
     tasks: Tasks,
     /// The deadline for the node to start sending.
@@ -59,7 +59,7 @@ pub(super) struct Reader {
     /// Cloned into each subscription.
     inbox: mpsc::Sender<FromNode>,
     lines: mpsc::Sender<Result<LogMessage, String>>,
-    open: BTreeMap<u64, Asked>,
+    open: BTreeMap<u64, NodeSubscription>,
     missing: BTreeMap<NodeId, Missing>,
     asked: BTreeSet<TaskId>,
     progress: Progress,
@@ -70,7 +70,7 @@ pub(super) struct Reader {
 }
 
 /// The client has stopped reading.
-struct Gone;
+struct ClientGone;
 
 impl Reader {
     pub(super) fn new(
@@ -110,14 +110,14 @@ impl Reader {
                         self.take(message);
                         Ok(())
                     }
-                    None => Err(Gone),
+                    None => Err(ClientGone),
                 },
                 batch = events.recv(), if self.options.follow => {
-                    self.news(batch);
+                    self.follow_new_tasks(batch);
                     Ok(())
                 }
                 _ = check.tick() => self.check().await,
-                () = self.lines.closed() => Err(Gone),
+                () = self.lines.closed() => Err(ClientGone),
             };
             if step.is_err() || self.forward().await.is_err() {
                 break;
@@ -225,7 +225,7 @@ impl Reader {
                 Some(subscription) => {
                     self.order.open(subscription, is_past);
                     let now = Instant::now();
-                    let asked = Asked {
+                    let asked = NodeSubscription {
                         node: node.clone(),
                         tasks,
                         until: now + BEGIN_TIMEOUT,
@@ -249,13 +249,13 @@ impl Reader {
     }
 
     /// Forwards the lines that no older line can precede.
-    async fn forward(&mut self) -> Result<(), Gone> {
+    async fn forward(&mut self) -> Result<(), ClientGone> {
         // Without `follow`, all lines are ordered, including those of a node that is about to reconnect.
         while self.options.follow || self.missing.is_empty() {
             let Some(line) = self.order.pop() else {
                 break;
             };
-            self.lines.send(Ok(line)).await.map_err(|_| Gone)?;
+            self.lines.send(Ok(line)).await.map_err(|_| ClientGone)?;
         }
         Ok(())
     }
@@ -289,7 +289,7 @@ impl Reader {
     }
 
     /// Subscribes to tasks that have started since the last batch.
-    fn news(&mut self, batch: Result<Arc<EventBatch>, broadcast::error::RecvError>) {
+    fn follow_new_tasks(&mut self, batch: Result<Arc<EventBatch>, broadcast::error::RecvError>) {
         match batch {
             Ok(batch) => {
                 let tasks: Vec<Arc<Task>> = batch
@@ -309,7 +309,7 @@ impl Reader {
     }
 
     /// Detects nodes that were lost before they started sending, and retries those that may be back.
-    async fn check(&mut self) -> Result<(), Gone> {
+    async fn check(&mut self) -> Result<(), ClientGone> {
         let now = Instant::now();
         let lost = self.open.iter();
         let lost = lost.filter(|(id, asked)| self.broker.is_lost(**id, now >= asked.until));
@@ -322,7 +322,7 @@ impl Reader {
             }
         }
         let follows = self.options.follow;
-        let is_silent = |asked: &Asked| follows && now >= asked.heard + ORDER_TIMEOUT;
+        let is_silent = |asked: &NodeSubscription| follows && now >= asked.heard + ORDER_TIMEOUT;
         for (subscription, _) in self.open.iter().filter(|(_, asked)| is_silent(asked)) {
             self.order.release(*subscription);
         }
@@ -361,7 +361,7 @@ impl Reader {
     }
 
     /// Reports an unavailable node once, as a log line. A notice would end the stream for Docker clients.
-    async fn report_missing(&self, node: &NodeId, missing: &mut Missing) -> Result<(), Gone> {
+    async fn report_missing(&self, node: &NodeId, missing: &mut Missing) -> Result<(), ClientGone> {
         let Some((task, service)) = missing.tasks.first_key_value() else {
             return Ok(());
         };
@@ -381,7 +381,7 @@ impl Reader {
             time: wall(),
             data: text.into_bytes(),
         };
-        self.lines.send(Ok(line)).await.map_err(|_| Gone)
+        self.lines.send(Ok(line)).await.map_err(|_| ClientGone)
     }
 }
 

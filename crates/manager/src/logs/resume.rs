@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// The number of lines buffered for the client.
-const LINES: usize = 256;
+const LINE_BUFFER: usize = 256;
 
 /// The source of logs on any manager.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ pub(crate) struct LogSource {
 }
 
 /// How a stream of one leader ended.
-enum End {
+enum StreamEnd {
     /// There is nothing more.
     Complete,
     /// The leader lost leadership or is unreachable.
@@ -44,7 +44,7 @@ impl LogSource {
         options: LogOptions,
     ) -> Result<LogStream, ControlError> {
         let first = self.open(&selector, &options).await?;
-        let (lines, receiver) = mpsc::channel(LINES);
+        let (lines, receiver) = mpsc::channel(LINE_BUFFER);
         tokio::spawn(self.pump(first, selector, options, lines));
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
@@ -63,7 +63,7 @@ impl LogSource {
                 }
                 Route::Remote(channel) => from_leader(channel, selector, options)
                     .await
-                    .map_err(|status| forward::failed(&status)),
+                    .map_err(|status| forward::classify_status(&status)),
             }
         };
         self.leader.find(LEADER_WAIT, attempt).await
@@ -80,8 +80,8 @@ impl LogSource {
         let mut progress = Progress::default();
         loop {
             match self.forward(&mut stream, &mut progress, &lines).await {
-                End::Complete | End::Gone => return,
-                End::BrokeOff => {}
+                StreamEnd::Complete | StreamEnd::Gone => return,
+                StreamEnd::BrokeOff => {}
             }
             let rest = progress.resume_all(&options);
             stream = match self.open(&selector, &rest).await {
@@ -102,11 +102,11 @@ impl LogSource {
         stream: &mut FromLeader,
         progress: &mut Progress,
         lines: &mpsc::Sender<Result<LogMessage, String>>,
-    ) -> End {
+    ) -> StreamEnd {
         let mut leadership = self.raft.leadership();
-        let here = leadership.borrow_and_update().i_lead;
+        let here = leadership.borrow_and_update().is_leader;
         let deposed = async {
-            if !here || leadership.wait_for(|state| !state.i_lead).await.is_err() {
+            if !here || leadership.wait_for(|state| !state.is_leader).await.is_err() {
                 // A stream from another manager reports its own interruption.
                 std::future::pending::<()>().await;
             }
@@ -115,21 +115,21 @@ impl LogSource {
         loop {
             let next = tokio::select! {
                 next = stream.next() => next,
-                () = &mut deposed => return End::BrokeOff,
-                () = lines.closed() => return End::Gone,
+                () = &mut deposed => return StreamEnd::BrokeOff,
+                () = lines.closed() => return StreamEnd::Gone,
             };
             let sent = match next {
-                None => return End::Complete,
+                None => return StreamEnd::Complete,
                 Some(Err(Missed::BrokeOff(reason))) => {
                     tracing::debug!(%reason, "the leader's log stream was interrupted");
-                    return End::BrokeOff;
+                    return StreamEnd::BrokeOff;
                 }
                 Some(Err(Missed::Notice(notice))) => lines.send(Err(notice)).await,
                 Some(Ok(line)) if progress.is_new(&line) => lines.send(Ok(line)).await,
                 Some(Ok(_)) => Ok(()),
             };
             if sent.is_err() {
-                return End::Gone;
+                return StreamEnd::Gone;
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The gRPC service through which followers read logs from the leader.
 
 use super::{FromLeader, LogBroker, Missed};
-use crate::auth::Gate;
+use crate::auth::Authorizer;
 use crate::control::forward;
 use consensus::Raft;
 use futures_util::StreamExt;
@@ -16,7 +16,7 @@ use wire::pb::logs::logs_server::Logs;
 /// Serves the logs on the leader.
 #[derive(Clone)]
 pub(crate) struct LogsService {
-    pub(crate) gate: Gate,
+    pub(crate) authorizer: Authorizer,
     pub(crate) raft: Raft,
     pub(crate) broker: Arc<LogBroker>,
 }
@@ -26,7 +26,7 @@ impl LogsService {
     async fn deposed(self) -> Option<Result<pb::Batch, Status>> {
         let mut leadership = self.raft.leadership();
         // An error means that Raft has stopped, and this manager with it.
-        let _ = leadership.wait_for(|state| !state.i_lead).await;
+        let _ = leadership.wait_for(|state| !state.is_leader).await;
         Some(Err(Status::unavailable(
             "this manager is no longer the leader",
         )))
@@ -41,8 +41,8 @@ impl Logs for LogsService {
         &self,
         request: Request<pb::ReadRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
-        self.gate.manager(&request)?;
-        if !self.raft.leadership().borrow().i_lead {
+        self.authorizer.manager(&request)?;
+        if !self.raft.leadership().borrow().is_leader {
             return Err(Status::unavailable("this manager does not lead"));
         }
         let (selector, options) = wire::logs::read_request_parts(request.into_inner())

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_goes_on_from_any_index_that_is_kept_and_reads_each_batch_once() {
+    async fn a_reader_resumes_from_any_retained_index_and_reads_each_batch_once() {
         let ring = Arc::new(Ring::default());
         for index in [1, 2, 5] {
             ring.push(&batch(index, 1));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_snapshot_that_takes_the_place_of_entries_is_a_gap() {
+    async fn entries_replaced_by_a_snapshot_are_a_gap() {
         let ring = Arc::new(Ring::default());
         ring.push(&batch(1, 1));
         let mut reader = ring.read(1).unwrap();

@@ -7,9 +7,9 @@ use std::time::Duration;
 use store::Store;
 
 /// The time that a single-member group has to elect itself. It reads its log first.
-const LEAD_ALONE: Duration = Duration::from_secs(60);
+const ELECTION_WAIT: Duration = Duration::from_secs(60);
 /// The delay before retrying a proposal that came too early.
-const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
+const PROPOSE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 impl Manager {
     /// Waits to become the leader as the only manager, and demotes all other managers.
@@ -18,7 +18,7 @@ impl Manager {
             let mut leadership = self.leadership();
             // The sender lives as long as this manager.
             let _ = leadership
-                .wait_for(|now| now.i_lead || now.halted.is_some())
+                .wait_for(|now| now.is_leader || now.halted.is_some())
                 .await;
             loop {
                 let changes = self.local(|view| sole_manager(view, &self.inner.node));
@@ -29,12 +29,12 @@ impl Manager {
                     Ok(()) => return,
                     Err(error) => tracing::debug!(%error, "the other managers are not workers yet"),
                 }
-                tokio::time::sleep(PROPOSE_AGAIN).await;
+                tokio::time::sleep(PROPOSE_RETRY_DELAY).await;
             }
         };
         tokio::select! {
-            done = tokio::time::timeout(LEAD_ALONE, led) => done.map_err(|_| {
-                let text = format!("this manager did not become the leader within {} s", LEAD_ALONE.as_secs());
+            done = tokio::time::timeout(ELECTION_WAIT, led) => done.map_err(|_| {
+                let text = format!("this manager did not become the leader within {} s", ELECTION_WAIT.as_secs());
                 ControlError::Unavailable(text)
             }),
             end = self.halted() => {

@@ -1,13 +1,14 @@
 //! The client that a node uses to request addresses for its standalone containers from the leader.
 
 use crate::Connector;
-use crate::control::forward::failed;
+use crate::control::forward::classify_status;
 use model::control::ControlError;
 use model::network::StandaloneContainer;
 use model::{Network, NetworkId};
 use std::net::IpAddr;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
+// The gRPC service keeps its old name, because older nodes call it.
 use wire::pb::guests::guests_client::GuestsClient;
 use wire::pb::guests::{FindRequest, JoinRequest, LeaveRequest};
 
@@ -39,11 +40,11 @@ impl StandaloneContainerClient {
             .0
             .find(FindRequest { reference })
             .await
-            .map_err(refused)?;
-        found.into_inner().try_into().map_err(undecodable)
+            .map_err(status_to_error)?;
+        found.into_inner().try_into().map_err(decode_error)
     }
 
-    /// Registers a container's names and allocates its addresses, including the `chosen` ones.
+    /// Registers a container's names and allocates its addresses, including `requested_addresses`.
     ///
     /// # Errors
     /// As [`StandaloneContainerClient::find`], and when the addresses cannot be allocated.
@@ -52,19 +53,22 @@ impl StandaloneContainerClient {
         network: &NetworkId,
         container: &str,
         names: &[String],
-        chosen: &[IpAddr],
+        requested_addresses: &[IpAddr],
     ) -> Result<StandaloneContainer, ControlError> {
         let request = JoinRequest {
             network: network.to_string(),
             container: container.to_owned(),
             names: names.to_vec(),
-            addresses: chosen.iter().map(ToString::to_string).collect(),
+            addresses: requested_addresses
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
         };
-        let standalone_container = self.0.join(request).await.map_err(refused)?;
+        let standalone_container = self.0.join(request).await.map_err(status_to_error)?;
         standalone_container
             .into_inner()
             .try_into()
-            .map_err(undecodable)
+            .map_err(decode_error)
     }
 
     /// Releases the container's addresses on this network, if it has any.
@@ -76,18 +80,22 @@ impl StandaloneContainerClient {
             network: network.to_string(),
             container: container.to_owned(),
         };
-        self.0.leave(request).await.map(drop).map_err(refused)
+        self.0
+            .leave(request)
+            .await
+            .map(drop)
+            .map_err(status_to_error)
     }
 }
 
-fn refused(status: Status) -> ControlError {
+fn status_to_error(status: Status) -> ControlError {
     if status.code() == Code::Unimplemented {
         let text = "the leader runs an older version of Starling that cannot attach containers to overlay networks: upgrade all managers";
         return ControlError::Unimplemented(text.into());
     }
-    failed(&status).into()
+    classify_status(&status).into()
 }
 
-fn undecodable(error: wire::DecodeError) -> ControlError {
+fn decode_error(error: wire::DecodeError) -> ControlError {
     ControlError::FailedPrecondition(format!("cannot decode the leader's response: {error}"))
 }

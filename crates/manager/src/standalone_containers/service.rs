@@ -1,6 +1,6 @@
 //! The gRPC service through which the leader leases addresses to standalone containers.
 
-use crate::auth::Gate;
+use crate::auth::Authorizer;
 use crate::control::LocalControl;
 use crate::driver::ProposalError;
 use model::network::StandaloneContainer;
@@ -18,10 +18,10 @@ const ID_DIGITS: usize = 64;
 /// Limits on the total bytes of a container's names, and on the standalone containers per node. They bound what a
 /// worker can add to the state to a few MiB.
 const MAX_NAME_BYTES: usize = 4096;
-const MAX_STANDALONE_CONTAINERS_OF_NODE: usize = 2048;
+const MAX_STANDALONE_CONTAINERS_PER_NODE: usize = 2048;
 
 pub(crate) struct StandaloneContainerService {
-    pub(crate) gate: Gate,
+    pub(crate) authorizer: Authorizer,
     pub(crate) here: LocalControl,
     /// Ensures that concurrent requests get consecutive addresses.
     pub(crate) memory: Mutex<allocator::Memory>,
@@ -30,7 +30,7 @@ pub(crate) struct StandaloneContainerService {
 impl StandaloneContainerService {
     /// Authenticates the caller, then waits for a read barrier to confirm leadership and an up-to-date state.
     async fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
-        let node = self.gate.node(request)?;
+        let node = self.authorizer.node(request)?;
         let current = self.here.raft.read_barrier().await;
         current.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(node)
@@ -55,8 +55,10 @@ impl StandaloneContainerService {
                 "the aliases of a container are limited to {MAX_NAME_BYTES} bytes in total"
             )));
         }
-        let chosen: Result<Vec<IpAddr>, _> = addresses.iter().map(|a| a.parse()).collect();
-        let chosen = chosen.map_err(|_| Status::invalid_argument("invalid IP address"))?;
+        let requested_addresses: Result<Vec<IpAddr>, _> =
+            addresses.iter().map(|a| a.parse()).collect();
+        let requested_addresses =
+            requested_addresses.map_err(|_| Status::invalid_argument("invalid IP address"))?;
         let view = self.here.machine.view();
         let network = attachable(&view, &network)?;
         if network
@@ -74,10 +76,10 @@ impl StandaloneContainerService {
         if standalone_containers
             .filter(|standalone_container| standalone_container.node == node)
             .count()
-            >= MAX_STANDALONE_CONTAINERS_OF_NODE
+            >= MAX_STANDALONE_CONTAINERS_PER_NODE
         {
             return Err(Status::failed_precondition(format!(
-                "this node has {MAX_STANDALONE_CONTAINERS_OF_NODE} containers on overlay networks: stop some"
+                "this node has {MAX_STANDALONE_CONTAINERS_PER_NODE} containers on overlay networks: stop some"
             )));
         }
         let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
@@ -86,7 +88,7 @@ impl StandaloneContainerService {
             &mut memory,
             network,
             &container,
-            &chosen,
+            &requested_addresses,
         );
         let addresses = addresses.map_err(Status::failed_precondition)?;
         let standalone_container = StandaloneContainer {

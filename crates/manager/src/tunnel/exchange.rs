@@ -1,7 +1,7 @@
 //! The leader joins the two ends of a tunnel.
 
 use super::pump;
-use crate::auth::Gate;
+use crate::auth::Authorizer;
 use crate::control::LocalControl;
 use crate::control::forward::NOT_LEADING;
 use crate::dispatcher::Sessions;
@@ -26,31 +26,35 @@ use wire::pb::tunnel::tunnel_server::Tunnel;
 /// the leader first.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to check meanwhile whether the node has a new session or is down.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of tunnels being opened at once. It is well below the capacity of a session's queue, whose
 /// overflow closes the session.
-const OPENING_AT_ONCE: usize = 64;
+const MAX_OPENING: usize = 64;
 
 /// The callers that are waiting for a callback, by node and ticket.
 type Waiting = BTreeMap<(NodeId, u64), oneshot::Sender<DuplexStream>>;
 type Chunks = BoxStream<'static, Result<Chunk, Status>>;
 
-pub(crate) struct Exchange {
-    gate: Gate,
+pub(crate) struct TunnelBroker {
+    authorizer: Authorizer,
     here: LocalControl,
     sessions: Arc<Sessions>,
     waiting: Mutex<Waiting>,
     opening: Semaphore,
 }
 
-impl Exchange {
-    pub(crate) fn new(gate: Gate, here: LocalControl, sessions: Arc<Sessions>) -> Exchange {
-        Exchange {
-            gate,
+impl TunnelBroker {
+    pub(crate) fn new(
+        authorizer: Authorizer,
+        here: LocalControl,
+        sessions: Arc<Sessions>,
+    ) -> TunnelBroker {
+        TunnelBroker {
+            authorizer,
             here,
             sessions,
             waiting: Mutex::default(),
-            opening: Semaphore::new(OPENING_AT_ONCE),
+            opening: Semaphore::new(MAX_OPENING),
         }
     }
 
@@ -75,7 +79,7 @@ impl Exchange {
         self.waiting().insert((node.clone(), ticket), asker);
         let mut asked_in = None;
         loop {
-            if !self.here.raft.leadership().borrow().i_lead {
+            if !self.here.raft.leadership().borrow().is_leader {
                 return Err(Status::unavailable(NOT_LEADING));
             }
             let state = self.here.machine.view().node(node).map(|n| n.status.state);
@@ -87,7 +91,7 @@ impl Exchange {
                 (_, Some(session)) if asked_in != Some(session) => {
                     if self
                         .sessions
-                        .ability(session)
+                        .capabilities(session)
                         .is_some_and(|can| !can.tunnels)
                     {
                         let why = "runs an older version of Starling, whose tasks cannot be reached from a manager: upgrade it";
@@ -99,7 +103,7 @@ impl Exchange {
                 }
                 _ => {}
             }
-            if let Ok(answered) = timeout(LOOK_AGAIN, &mut answer).await {
+            if let Ok(answered) = timeout(POLL_INTERVAL, &mut answer).await {
                 return answered.map_err(|_| Status::unavailable("the node hung up"));
             }
         }
@@ -114,19 +118,19 @@ impl Exchange {
 }
 
 #[tonic::async_trait]
-impl Tunnel for Exchange {
+impl Tunnel for TunnelBroker {
     type OpenStream = Chunks;
     type AnswerStream = Chunks;
 
     async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
-        self.gate.manager(&request)?;
+        self.authorizer.manager(&request)?;
         let mut incoming = request.into_inner();
         let node = NodeId::from(first(&mut incoming).await?.node);
         Ok(carry(self.reach(&node).await?, incoming))
     }
 
     async fn answer(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
-        let node = self.gate.node(&request)?;
+        let node = self.authorizer.node(&request)?;
         let mut incoming = request.into_inner();
         let ticket = first(&mut incoming).await?.ticket;
         let (near, far) = pump::ends();

@@ -5,10 +5,10 @@
 mod exchange;
 mod pump;
 
-pub(crate) use exchange::Exchange;
+pub(crate) use exchange::TunnelBroker;
 
 use crate::Connector;
-use crate::control::forward::failed;
+use crate::control::forward::classify_status;
 use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use model::NodeId;
 use model::control::ControlError;
@@ -32,7 +32,7 @@ pub enum Side<'a> {
 
 /// A tunnel from this manager to `node`.
 pub(crate) async fn open(
-    exchange: &Exchange,
+    exchange: &TunnelBroker,
     leader: &LeaderChannel,
     node: &NodeId,
 ) -> Result<DuplexStream, ControlError> {
@@ -46,7 +46,7 @@ pub(crate) async fn open(
                 let text = "the leader runs an older version of Starling that cannot reach tasks: upgrade all managers";
                 Failed::Final(ControlError::Unimplemented(text.into()))
             }
-            _ => failed(&status),
+            _ => classify_status(&status),
         })
     };
     leader.find(LEADER_WAIT, attempt).await
