@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_manager_that_goes_on_alone_keeps_its_addresses() {
+    async fn a_forced_new_cluster_keeps_the_managers_addresses() {
         let known = |advertise: &str| Addresses {
             listen: "0.0.0.0:2377".into(),
             advertise: advertise.into(),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_this_host_lacks_is_warned_of() {
+    fn a_non_local_address_causes_a_warning() {
         assert_eq!(warnings("127.0.0.1"), [""; 0]);
         assert_eq!(warnings(""), [""; 0]);
         let found = warnings("203.0.113.9");
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn packets_of_networks_come_to_an_address_of_this_host() {
+    async fn the_data_path_address_is_local() {
         assert_eq!(data_path("").await.unwrap(), None);
         let own = data_path("127.0.0.1").await.unwrap();
         assert_eq!(own, Some("127.0.0.1".parse().unwrap()));

@@ -11,11 +11,11 @@ use std::path::Path;
 /// The name of the file, which is stored next to the containers' network state.
 const FILE: &str = "facts";
 /// The number of bytes that may be appended to a small file before it is rewritten. A large file may double in size.
-const LEAST_ROOM: usize = 64 << 10;
+const MIN_APPEND_BYTES: usize = 64 << 10;
 
 /// The facts received from the managers.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct KnownFacts {
     pub(super) facts: BTreeMap<FactKey, Fact>,
     /// The keys of the facts about standalone containers.
     pub(super) standalone_containers: BTreeSet<FactKey>,
@@ -25,7 +25,7 @@ pub(super) struct Known {
     pub(super) index: u64,
 }
 
-impl Known {
+impl KnownFacts {
     pub(super) fn take(&mut self, facts: Facts) {
         self.came += 1;
         if facts.complete {
@@ -101,7 +101,7 @@ pub(super) fn last(dir: &Path) -> Option<Facts> {
     };
     let facts = wire::facts::read(&bytes);
     let unused = |error: &_| tracing::info!(%error, "the last known networks are not used");
-    let mut known = Known::default();
+    let mut known = KnownFacts::default();
     for facts in facts.inspect_err(unused).ok()? {
         known.take(facts);
     }
@@ -135,7 +135,7 @@ impl Saved {
         let file = disk::replace(&dir.join(FILE), disk::PUBLIC)
             .durability(disk::Durability::Process)
             .write_with(|file| file.write_all(&bytes))?;
-        self.open = Some((file, bytes.len().max(LEAST_ROOM)));
+        self.open = Some((file, bytes.len().max(MIN_APPEND_BYTES)));
         Ok(())
     }
 }
@@ -154,9 +154,9 @@ mod tests {
     use model::network::ServiceFact;
 
     #[test]
-    fn the_next_daemon_knows_all_changes_and_the_file_stays_small() {
+    fn saved_facts_survive_a_restart_and_the_file_stays_small() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut known, mut saved, mut rewrites) = (Known::default(), Saved::default(), 0);
+        let (mut known, mut saved, mut rewrites) = (KnownFacts::default(), Saved::default(), 0);
         let service = |number: u64| {
             Fact::Service(ServiceFact {
                 service: format!("service{}", number % 50).into(),

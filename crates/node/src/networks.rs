@@ -6,7 +6,7 @@ mod facts_view;
 pub(crate) use facts_view::FactsView;
 
 use super::events;
-use super::facts::{self, Known, Saved};
+use super::facts::{self, KnownFacts, Saved};
 use super::host::Host;
 use super::sockets::SocketHolder;
 use agent::{ExecError, ProgressFn};
@@ -29,13 +29,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, error::Elapsed, timeout};
 
 /// A task that has waited this long for its networks reports that. It takes milliseconds on a host that is not busy.
-const SAY_AFTER: Duration = Duration::from_secs(2);
+const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// A task with published ports counts as running once it listens on them, or at the latest this long after its start,
 /// since it may open them only on demand. A health check can wait longer.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping task may finish in-flight requests before its stop signal, unless its service overrides this. It
 /// gets no new connections by then. Longer requests are left to the task and its grace period.
-const REST_TIMEOUT: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for an exited process's last data to be acknowledged. It takes a round trip, unless the peer is
 /// gone.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -43,11 +43,11 @@ const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_secs(1);
 /// The minimum interval between rounds of applying facts. When a hundred tasks start, each one affects all the others.
 /// An isolated change is applied immediately.
-const GATHERING: Duration = Duration::from_millis(20);
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause after a round is this multiple of its duration, up to a limit, so a busier host batches more changes. The
 /// limit is well below the time that the leader waits for hosts before it stops a task.
-const GATHERING_FACTOR: u32 = 4;
-const LONGEST_GATHERING: Duration = Duration::from_secs(1);
+const BATCH_INTERVAL_FACTOR: u32 = 4;
+const MAX_BATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum interval between checks of the host's nftables rules. Other software rarely changes them, and reading
 /// them takes the kernel some time.
 const WARNINGS_PERIOD: Duration = Duration::from_secs(1);
@@ -57,8 +57,8 @@ pub(crate) struct Networks {
     plane: DataPlane,
     data_path: Option<IpAddr>,
     dir: PathBuf,
-    known: Arc<Mutex<Known>>,
-    news: mpsc::UnboundedSender<News>,
+    known: Arc<Mutex<KnownFacts>>,
+    news: mpsc::UnboundedSender<FactsUpdate>,
     done: watch::Receiver<Done>,
     follows: watch::Receiver<u64>,
     /// The network configuration of each prepared task.
@@ -69,7 +69,7 @@ pub(crate) struct Networks {
 type Done = u64;
 
 /// A message of facts to apply.
-struct News {
+struct FactsUpdate {
     facts: Facts,
     /// The number of messages received up to and including this one.
     came: u64,
@@ -113,7 +113,7 @@ impl Networks {
         plane.work_beside(engine.networks().clone());
         tokio::spawn(events::repairs(plane.repairs(), hub.clone()));
         let (news, incoming) = mpsc::unbounded_channel();
-        let known = Arc::new(Mutex::new(Known::default()));
+        let known = Arc::new(Mutex::new(KnownFacts::default()));
         let (done, done_by) = watch::channel(0);
         let (follows, followed) = watch::channel(0);
         let follower = Follower {
@@ -167,7 +167,7 @@ impl Networks {
         let mut known = lock(&self.known);
         known.take(facts.clone());
         // The follower is only gone while this daemon is stopping.
-        let _ = self.news.send(News {
+        let _ = self.news.send(FactsUpdate {
             facts,
             came: known.came,
             index: known.index,
@@ -227,7 +227,7 @@ impl Networks {
             // The follower is only gone while this daemon is stopping.
             let _ = done.wait_for(|done| *done >= came).await;
         });
-        if timeout(SAY_AFTER, &mut ready).await.is_err() {
+        if timeout(REPORT_WAIT_AFTER, &mut ready).await.is_err() {
             say(match unknown() {
                 Some(network) => format!("waiting for the managers to describe network {network}"),
                 None => "waiting for its networks: this host is still applying changes".into(),
@@ -293,7 +293,7 @@ impl Networks {
     /// Waits until a task that is about to be stopped has no requests in flight, or the wait times out.
     pub(crate) async fn at_rest(&self, task: &TaskId, limit: Option<Duration>) {
         let rests = self.plane.rests(task);
-        note(task, timeout(limit.unwrap_or(REST_TIMEOUT), rests).await);
+        note(task, timeout(limit.unwrap_or(DRAIN_TIMEOUT), rests).await);
     }
 
     /// Takes an exited task off its networks, so that other tasks may get its addresses and ports.
@@ -345,13 +345,13 @@ struct Follower {
     host: Arc<dyn Host>,
     plane: DataPlane,
     dir: PathBuf,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<KnownFacts>>,
     done: watch::Sender<Done>,
     follows: watch::Sender<u64>,
 }
 
 impl Follower {
-    async fn run(self, mut incoming: mpsc::UnboundedReceiver<News>) {
+    async fn run(self, mut incoming: mpsc::UnboundedReceiver<FactsUpdate>) {
         let mut last: Option<String> = None;
         let (mut came, mut index) = (0, 0);
         let mut next = Instant::now();
@@ -386,8 +386,8 @@ impl Follower {
                 tracing::warn!(%error, "a new daemon will know this host's networks only from the managers");
             }
             let applied = self.plane.apply(news).await;
-            let pause = (began.elapsed() * GATHERING_FACTOR).min(LONGEST_GATHERING);
-            next = (began + GATHERING).max(Instant::now() + pause);
+            let pause = (began.elapsed() * BATCH_INTERVAL_FACTOR).min(MAX_BATCH_INTERVAL);
+            next = (began + BATCH_INTERVAL).max(Instant::now() + pause);
             // A failure affects one network or container, and must not delay the others.
             self.done.send_replace(came);
             if self.plane.follows().await {

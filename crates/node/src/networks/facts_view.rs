@@ -1,6 +1,6 @@
 //! The engine's view of the facts about this host's networks and standalone containers.
 
-use super::{Done, Known, Networks, lock};
+use super::{Done, KnownFacts, Networks, lock};
 use model::doctor::Problem;
 use model::network::{Attachment, Fact, FactKey, StandaloneContainer};
 use model::{Network, NetworkId, NodeId};
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// A read-only view of the facts. It stops changing when its [`Networks`] is dropped.
 #[derive(Clone)]
 pub(crate) struct FactsView {
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<KnownFacts>>,
     done: watch::Receiver<Done>,
     diagnostics: Diagnostics,
 }

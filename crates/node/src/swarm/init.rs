@@ -87,7 +87,7 @@ impl Swarm {
         let config = &self.inner.config;
         let paths = config.paths();
         state::wipe(&paths).map_err(SwarmError::refused)?;
-        let founding = Founding::new(&request.spec)?;
+        let founding = InitialCredentials::new(&request.spec)?;
         founding
             .identity
             .store(&paths.certificates())
@@ -134,13 +134,13 @@ pub(super) fn with_port(mut advertise: SocketAddr, listen: SocketAddr) -> Socket
 }
 
 /// The CA and the first identity of a new cluster.
-struct Founding {
+struct InitialCredentials {
     ca: RootCa,
     identity: Identity,
 }
 
-impl Founding {
-    fn new(spec: &ClusterSpec) -> Result<Founding, SwarmError> {
+impl InitialCredentials {
+    fn new(spec: &ClusterSpec) -> Result<InitialCredentials, SwarmError> {
         let ca = CertificateAuthority::create().map_err(SwarmError::refused)?;
         let authority = CertificateAuthority::load(&ca).map_err(SwarmError::refused)?;
         let key = new_key().map_err(SwarmError::refused)?;
@@ -155,7 +155,7 @@ impl Founding {
             .issue(&request, &issued)
             .map_err(SwarmError::refused)?;
         let identity = Identity::new(ca.cert_pem.clone(), certificate, key);
-        Ok(Founding {
+        Ok(InitialCredentials {
             identity: identity.map_err(SwarmError::refused)?,
             ca,
         })

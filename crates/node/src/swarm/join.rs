@@ -55,7 +55,7 @@ impl Swarm {
         let _turn = self.inner.changing.lock().await;
         self.must_be_outside()?;
         self.inner.phase.send_replace(Phase::Pending);
-        match self.take_part(request).await {
+        match self.join_cluster(request).await {
             Ok(local_node) => {
                 self.enter(local_node);
                 Ok(())
@@ -67,7 +67,7 @@ impl Swarm {
         }
     }
 
-    async fn take_part(&self, request: Join) -> Result<Arc<LocalNode>, SwarmError> {
+    async fn join_cluster(&self, request: Join) -> Result<Arc<LocalNode>, SwarmError> {
         let config = &self.inner.config;
         let paths = config.paths();
         let mut listen = request.listen;

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use wire::pb::membership::{JoinRequest, LeaveRequest};
 
 /// The delay before a failed renewal or join is retried.
-pub(super) const TRY_AGAIN: Duration = Duration::from_secs(10);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The timeout for joining the Raft group, which waits for other membership changes and transfers the full state.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for leaving the Raft group.
@@ -256,7 +256,7 @@ impl LocalNode {
     async fn join_until_joined(self: Arc<Self>) {
         while let Err(error) = self.join_group().await {
             tracing::warn!(%error, "the managers have not added this one to the Raft group yet");
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 

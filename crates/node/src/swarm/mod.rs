@@ -28,7 +28,7 @@ use manager::Connector;
 use manager::{End, Manager};
 use model::{ClusterId, NodeId, Role};
 use pki::Credentials;
-use restore::{Found, RAN_WELL};
+use restore::{Found, MIN_STABLE_UPTIME};
 use state::{Paths, State};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -180,7 +180,7 @@ impl Swarm {
                 if self.is_taken(local_node) {
                     tracing::error!(reason, "the manager of this node stopped; restarting it");
                     local_node.stop_manager().await;
-                    if local_node.ran_for() > RAN_WELL {
+                    if local_node.ran_for() > MIN_STABLE_UPTIME {
                         self.reset_pause();
                     }
                     self.try_later(

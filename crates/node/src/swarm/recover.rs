@@ -24,7 +24,7 @@ use tonic::Code;
 /// How long to search for a leader before the quorum counts as lost. This covers several elections.
 const LOOK_FOR_LEADER: Duration = Duration::from_secs(5);
 /// The delay before a manager is queried again.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const QUERY_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 const WORKER: &str =
     "this node is a worker: the data of the swarm is on its managers. Run this on one of them";
@@ -195,11 +195,11 @@ async fn majority_is_lost(
     }
     let mut asked = JoinSet::new();
     if let Some(manager) = manager {
-        asked.spawn(ask_here(manager));
+        asked.spawn(query_local(manager));
     }
     for addr in others {
         let connector = Connector::new(Arc::clone(credentials));
-        asked.spawn(ask_there(connector, addr.clone()));
+        asked.spawn(query_remote(connector, addr.clone()));
     }
     let response = timeout(LOOK_FOR_LEADER, async {
         while let Some(response) = asked.join_next().await {
@@ -225,14 +225,14 @@ async fn majority_is_lost(
 }
 
 /// Runs a query that succeeds only if a majority of managers agrees on a leader.
-async fn ask_here(manager: Manager) -> Option<Response> {
+async fn query_local(manager: Manager) -> Option<Response> {
     manager.query(Query::Cluster).await.ok()?;
     let leader = manager.leadership().borrow().leader.clone();
     let leader = leader.map(|leader| format!("node {} at {}", leader.node_id, leader.addr));
     Some(Response::Leader(leader.unwrap_or_default()))
 }
 
-async fn ask_there(connector: Connector, addr: String) -> Option<Response> {
+async fn query_remote(connector: Connector, addr: String) -> Option<Response> {
     loop {
         if let Ok(channel) = connector.channel(&addr).await {
             let question = tonic::Request::new((&Query::Cluster).into());
@@ -250,6 +250,6 @@ async fn ask_there(connector: Connector, addr: String) -> Option<Response> {
                 Err(_) => {}
             }
         }
-        sleep(ASK_AGAIN).await;
+        sleep(QUERY_RETRY_DELAY).await;
     }
 }

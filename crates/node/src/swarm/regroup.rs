@@ -1,6 +1,6 @@
 //! Forms a Raft group with only this manager, and handles the managers that were left out.
 
-use super::local_node::{LocalNode, TRY_AGAIN};
+use super::local_node::{LocalNode, RETRY_DELAY};
 use super::state::{Deposed, State};
 use super::{SwarmConfig, SwarmError};
 use consensus::{Member, force_new_group};
@@ -65,7 +65,7 @@ impl LocalNode {
             && let Err(error) = self.depose_others().await
         {
             tracing::warn!(%error, "the managers that were lost are not workers yet");
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 

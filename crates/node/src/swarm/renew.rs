@@ -1,6 +1,6 @@
 //! Renews the node's certificate before it expires.
 
-use super::local_node::{LocalNode, TRY_AGAIN};
+use super::local_node::{LocalNode, RETRY_DELAY};
 use super::{SwarmError, enter};
 use model::Role;
 use pki::random;
@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 
 /// The maximum interval between checks of the certificate's expiry, in case the clock was changed.
-const LOOK_AGAIN: Duration = Duration::from_secs(3600);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 impl LocalNode {
     /// Renews the certificate in time, as long as the node is in the swarm.
@@ -24,14 +24,14 @@ impl LocalNode {
             } else if due().is_zero() {
                 self.renew().await
             } else {
-                sleep(due().min(LOOK_AGAIN)).await;
+                sleep(due().min(MAX_CHECK_INTERVAL)).await;
                 continue;
             };
             // If only the write failed, the new certificate is already in use.
             unwritten = done.is_err() && !due().is_zero();
             if let Err(error) = done {
                 tracing::warn!(%error, "the certificate of this node was not renewed; trying again");
-                sleep(TRY_AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }

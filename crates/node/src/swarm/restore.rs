@@ -16,7 +16,7 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The maximum delay, which bounds how long an operator waits after fixing the cause.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// A manager that ran for longer than this before it stopped is restarted after the initial delay.
-pub(super) const RAN_WELL: Duration = Duration::from_secs(60);
+pub(super) const MIN_STABLE_UPTIME: Duration = Duration::from_secs(60);
 
 /// The saved state from which a node can be started.
 pub(super) struct Found {

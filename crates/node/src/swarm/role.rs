@@ -16,12 +16,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The delay before a role change is retried. The CA may not know of it yet, or no manager may be reachable.
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The number of retries at that delay, two seconds in total. After that the cause is not transient (a full disk, a
 /// port in use), and each attempt makes the CA issue a certificate, so the delay doubles.
 const QUICK_TRIES: u32 = 10;
 /// The maximum delay, which bounds how long an operator waits after fixing the cause.
-const TRY_AGAIN_MAX: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// How long a manager that was removed from the Raft group waits for its new role before it counts as removed from the
 /// swarm. This is Docker's timeout for a role change.
 const ROLE_WAIT: Duration = Duration::from_secs(16);
@@ -203,7 +203,7 @@ impl Swarm {
                     }
                 }
             }
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
         false
     }
@@ -212,7 +212,7 @@ impl Swarm {
 fn pause(failures: u32) -> Duration {
     let doublings = failures.saturating_sub(QUICK_TRIES).min(u32::BITS - 1);
     let factor = 1_u32 << doublings;
-    TRY_AGAIN.saturating_mul(factor).min(TRY_AGAIN_MAX)
+    RETRY_DELAY.saturating_mul(factor).min(MAX_RETRY_DELAY)
 }
 
 fn must_be(identity: &Identity, role: Role) -> Result<(), SwarmError> {

@@ -62,7 +62,7 @@ fn flushed_rows_survive_reopening() {
 }
 
 #[test]
-fn large_rows_are_whole_and_in_the_synced_file() {
+fn large_rows_are_stored_completely_in_the_synced_file() {
     let scratch = Scratch::new("large");
     let value = |length: usize| -> Vec<u8> { (0..length).map(|at| (at % 251) as u8).collect() };
     {
@@ -85,7 +85,7 @@ fn large_rows_are_whole_and_in_the_synced_file() {
 }
 
 #[test]
-fn a_row_is_never_missing_unseen() {
+fn a_damaged_table_yields_all_rows_or_none() {
     let scratch = Scratch::new("damaged");
     let rows = scratch.filled();
     let file = scratch.table().join("db");
@@ -133,7 +133,7 @@ fn a_database_that_sled_cannot_open_does_not_prevent_startup() {
 }
 
 #[test]
-fn writes_go_on_after_a_failure() {
+fn writes_resume_after_a_failure() {
     let scratch = Scratch::new("failure");
     drop(scratch.filled());
     let table = scratch.open();

@@ -41,11 +41,11 @@ impl FakeAgent {
         FakeAgent::open_with(connector, manager, pb::Hello::default()).await
     }
 
-    /// The same, for an agent with more capabilities than the first version had.
+    /// Opens a session that announces `capabilities`.
     pub(super) async fn open_with(
         connector: &Connector,
         manager: &str,
-        able: pb::Hello,
+        capabilities: pb::Hello,
     ) -> FakeAgent {
         let mut addr = manager.to_owned();
         for _ in 0..100 {
@@ -76,7 +76,7 @@ impl FakeAgent {
             };
             let hello = to_manager::Message::Hello(pb::Hello {
                 description: Some((&description).into()),
-                ..able.clone()
+                ..capabilities.clone()
             });
             outgoing.send(wrap(hello)).await.unwrap();
             let mut client = DispatcherClient::new(channel.clone());
@@ -184,11 +184,11 @@ fn beat(outgoing: mpsc::Sender<pb::ToManager>) -> tokio::task::AbortHandle {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_runs_on_the_agent_of_one_manager() {
-    let node = TestNode::founder().await;
+    let node = TestNode::first_manager().await;
     let membership = node.swarm.membership().borrow().clone().unwrap();
     assert_eq!(membership.managers, [node.addr()]);
     let mut agent = FakeAgent::open(&membership.connector, &node.addr()).await;
-    let service = node.create("web").await;
+    let service = node.create_service("web").await;
     while agent.tasks.len() < 2 {
         agent.next().await;
     }
@@ -225,7 +225,7 @@ async fn a_service_runs_on_the_agent_of_one_manager() {
     let found = node.swarm.query(tasks.clone()).await.unwrap().tasks;
     assert!(found.iter().any(|t| !t.up_to_date));
     // The agent follows its assignments until all wanted tasks have the new spec.
-    let patience = tokio::time::Instant::now() + DEADLINE;
+    let deadline = tokio::time::Instant::now() + DEADLINE;
     loop {
         agent.report_all().await;
         agent.next().await;
@@ -236,7 +236,7 @@ async fn a_service_runs_on_the_agent_of_one_manager() {
         if found.iter().filter(runs).count() == 2 {
             break;
         }
-        assert!(tokio::time::Instant::now() < patience, "{found:?}");
+        assert!(tokio::time::Instant::now() < deadline, "{found:?}");
     }
 
     let nodes = node
@@ -252,8 +252,8 @@ async fn a_service_runs_on_the_agent_of_one_manager() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_session_ends_is_disconnected_at_once() {
-    let node = TestNode::founder().await;
+async fn a_node_is_disconnected_as_soon_as_its_session_closes() {
+    let node = TestNode::first_manager().await;
     let membership = node.swarm.membership().borrow().clone().unwrap();
     let agent = FakeAgent::open(&membership.connector, &node.addr()).await;
     let manager = node.swarm.manager().unwrap();
@@ -272,7 +272,7 @@ async fn a_node_whose_session_ends_is_disconnected_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_agent_is_not_examined() {
-    let node = TestNode::founder().await;
+    let node = TestNode::first_manager().await;
     let membership = node.swarm.membership().borrow().clone().unwrap();
     let _agent = FakeAgent::open(&membership.connector, &node.addr()).await;
     let unchecked = eventually_some("a session", async || {

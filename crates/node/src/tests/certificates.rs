@@ -27,7 +27,7 @@ fn identity(ca: &RootCa, role: Role) -> Identity {
 }
 
 #[test]
-fn a_certificate_says_who_may_do_what_where() {
+fn a_certificate_holds_node_cluster_and_role() {
     let ca = CertificateAuthority::create().unwrap();
     for role in [Role::Worker, Role::Manager] {
         let identity = identity(&ca, role);

@@ -6,8 +6,8 @@ use crate::swarm::LocalState;
 use model::NodeState;
 use model::control::ControlError;
 
-async fn three() -> Vec<TestNode> {
-    let first = TestNode::founder().await;
+async fn three_managers() -> Vec<TestNode> {
+    let first = TestNode::first_manager().await;
     let second = TestNode::joined(&first, Role::Manager).await;
     // Join through a follower.
     let third = TestNode::joined(&second, Role::Manager).await;
@@ -19,13 +19,16 @@ async fn leader(nodes: &[TestNode]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_manager_takes_every_call_and_a_dead_leader_loses_nothing() {
-    let mut nodes = three().await;
+async fn any_manager_serves_requests_and_writes_survive_the_leader() {
+    let mut nodes = three_managers().await;
     for (at, node) in nodes.iter().enumerate() {
-        node.create(&format!("before-{at}")).await;
+        node.create_service(&format!("before-{at}")).await;
     }
     for node in &nodes {
-        assert_eq!(node.names().await, ["before-0", "before-1", "before-2"]);
+        assert_eq!(
+            node.service_names().await,
+            ["before-0", "before-1", "before-2"]
+        );
         assert_eq!(node.swarm.info().manager_count, 3);
     }
     let statuses = nodes[2]
@@ -40,14 +43,14 @@ async fn every_manager_takes_every_call_and_a_dead_leader_loses_nothing() {
     let dead = nodes.remove(leader(&nodes).await);
     dead.swarm.shutdown().await;
     // Call immediately: the call waits for the new leader.
-    nodes[0].create("after-0").await;
-    nodes[1].create("after-1").await;
+    nodes[0].create_service("after-0").await;
+    nodes[1].create_service("after-1").await;
     for node in &nodes {
         let names = ["after-0", "after-1", "before-0", "before-1", "before-2"];
-        assert_eq!(node.names().await, names);
+        assert_eq!(node.service_names().await, names);
     }
     let back = dead.restarted().await;
-    assert_eq!(back.names().await.len(), 5);
+    assert_eq!(back.service_names().await.len(), 5);
     nodes.push(back);
     for node in nodes {
         node.swarm.shutdown().await;
@@ -56,7 +59,7 @@ async fn every_manager_takes_every_call_and_a_dead_leader_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_in_flight_when_the_leader_fails_are_applied_once() {
-    let mut nodes = three().await;
+    let mut nodes = three_managers().await;
     let dead = nodes.remove(leader(&nodes).await);
     let writer = nodes[0].swarm.clone();
     let writing = tokio::spawn(async move {
@@ -70,15 +73,15 @@ async fn writes_in_flight_when_the_leader_fails_are_applied_once() {
     dead.swarm.shutdown().await;
     writing.await.unwrap();
     let expected: Vec<_> = (0..40).map(|at| format!("s{at:02}")).collect();
-    assert_eq!(nodes[1].names().await, expected);
+    assert_eq!(nodes[1].service_names().await, expected);
     for node in nodes {
         node.swarm.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_leaves_the_group_and_the_rest_goes_on() {
-    let mut nodes = three().await;
+async fn the_cluster_continues_after_a_manager_leaves() {
+    let mut nodes = three_managers().await;
     let error = nodes[0].swarm.leave(false).await.unwrap_err().to_string();
     assert!(
         error.contains("Doing so may lose the consensus of your cluster."),
@@ -88,7 +91,7 @@ async fn a_manager_leaves_the_group_and_the_rest_goes_on() {
     let id = gone.swarm.info().node.unwrap();
     gone.swarm.leave(true).await.unwrap();
     assert_eq!(gone.swarm.info().state, LocalState::Inactive);
-    nodes[0].create("after").await;
+    nodes[0].create_service("after").await;
     let count = || async {
         let found = nodes[1]
             .swarm
@@ -113,7 +116,7 @@ async fn a_manager_leaves_the_group_and_the_rest_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_that_is_down_can_be_removed_by_force() {
-    let mut nodes = three().await;
+    let mut nodes = three_managers().await;
     let gone = nodes.remove(leader(&nodes).await);
     let id = gone.swarm.info().node.unwrap();
     gone.swarm.shutdown().await;
@@ -133,7 +136,7 @@ async fn a_manager_that_is_down_can_be_removed_by_force() {
             .all(|n| n.node.id != id && n.node.manager.is_some())
     );
     assert_eq!(left.len(), 2);
-    nodes[1].create("after").await;
+    nodes[1].create_service("after").await;
     for node in nodes {
         node.swarm.shutdown().await;
     }
@@ -141,7 +144,7 @@ async fn a_manager_that_is_down_can_be_removed_by_force() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_of_the_group_cannot_be_removed_as_nodes() {
-    let nodes = three().await;
+    let nodes = three_managers().await;
     let id = nodes[1].swarm.info().node.unwrap();
     let write = Write::RemoveNode {
         id: id.clone(),
@@ -160,7 +163,7 @@ async fn members_of_the_group_cannot_be_removed_as_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agents_find_the_new_leader() {
-    let mut nodes = three().await;
+    let mut nodes = three_managers().await;
     let worker = TestNode::joined(&nodes[1], Role::Worker).await;
     let membership = worker.swarm.membership().borrow().clone().unwrap();
     assert_eq!(membership.managers.len(), 3);
@@ -179,7 +182,7 @@ async fn agents_find_the_new_leader() {
     dead.swarm.shutdown().await;
     drop(agent);
     let mut agent = FakeAgent::open(&membership.connector, &nodes[0].addr()).await;
-    nodes[0].create("web").await;
+    nodes[0].create_service("web").await;
     while agent.tasks.len() < 2 {
         agent.next().await;
     }

@@ -7,7 +7,7 @@ use model::control::ControlError;
 use model::secret_or_config::SecretOrConfigData;
 use model::{SecretOrConfigKind, SecretOrConfigSpec};
 
-/// Bytes of a config; a few of them fill a segment of the log.
+/// The size of a config in bytes. A few configs fill a log segment.
 const CONFIG: usize = 900 << 10;
 
 async fn config(node: &TestNode, number: usize) -> Result<Written, ControlError> {
@@ -24,21 +24,21 @@ async fn config(node: &TestNode, number: usize) -> Result<Written, ControlError>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificate_fresh() {
+async fn a_manager_recovers_from_a_full_disk_and_still_renews_its_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let disk = SmallDisk::mount(dir.path().join("disk"));
     let swarm = Swarm::open(SwarmConfig::new(dir.path().join("disk/swarm"))).await;
     let node = TestNode { swarm, dir };
     node.swarm.init(loopback()).await.unwrap();
-    node.create("web").await;
+    node.create_service("web").await;
     let fillers = disk.fill();
-    let mut made = 0;
+    let mut created = 0;
     let error = loop {
-        match config(&node, made).await {
-            Ok(_) => made += 1,
+        match config(&node, created).await {
+            Ok(_) => created += 1,
             Err(error) => break error.to_string(),
         }
-        assert!(made < 100, "the disk is not full");
+        assert!(created < 100, "the disk is not full");
     };
     let failed = async || (node.swarm.info().state == LocalState::Error).then_some(());
     eventually_some("the manager has stopped", failed).await;
@@ -67,8 +67,8 @@ async fn a_manager_whose_disk_was_full_is_started_again_and_keeps_its_certificat
     }
     let back = async || (node.swarm.info().state == LocalState::Active).then_some(());
     eventually_some("the manager is back", back).await;
-    assert_eq!(node.names().await, ["web"]);
-    node.create("after").await;
+    assert_eq!(node.service_names().await, ["web"]);
+    node.create_service("after").await;
     node.swarm.shutdown().await;
     // Unmount before the directory is removed.
     drop(disk);

@@ -11,17 +11,21 @@ fn format(node: &TestNode) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn managers_that_read_the_newest_format_get_it_and_others_do_not_join() {
-    let founder = TestNode::founder().await;
-    let second = TestNode::joined(&founder, Role::Manager).await;
-    for node in [&founder, &second] {
+async fn the_log_format_is_raised_and_older_managers_cannot_join() {
+    let first_manager = TestNode::first_manager().await;
+    let second = TestNode::joined(&first_manager, Role::Manager).await;
+    for node in [&first_manager, &second] {
         let newest = async || (format(node) == formats::NEWEST).then_some(());
         eventually_some("the newest format", newest).await;
     }
 
     // A 0.1.0 manager does not report which formats it reads.
     let membership = second.swarm.membership().borrow().clone().unwrap();
-    let channel = membership.connector.channel(&founder.addr()).await.unwrap();
+    let channel = membership
+        .connector
+        .channel(&first_manager.addr())
+        .await
+        .unwrap();
     let request = JoinRequest {
         node: second.swarm.info().node.unwrap().as_str().into(),
         raft_id: 7,
@@ -34,8 +38,8 @@ async fn managers_that_read_the_newest_format_get_it_and_others_do_not_join() {
         text.contains("install the version of the other managers"),
         "{text}"
     );
-    assert_eq!(founder.swarm.info().managers.len(), 2);
-    for node in [second, founder] {
+    assert_eq!(first_manager.swarm.info().managers.len(), 2);
+    for node in [second, first_manager] {
         node.swarm.shutdown().await;
     }
 }

@@ -8,13 +8,13 @@ use pki::JoinToken;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_finds_its_state_again_after_a_restart() {
-    let node = TestNode::founder().await;
+    let node = TestNode::first_manager().await;
     let id = node.swarm.info().node.unwrap();
-    node.create("web").await;
+    node.create_service("web").await;
     assert_eq!(node.swarm.info().state, LocalState::Active);
     assert_eq!(node.swarm.info().nodes, 1);
     let node = node.restarted().await;
-    assert_eq!(node.names().await, ["web"]);
+    assert_eq!(node.service_names().await, ["web"]);
     assert_eq!(node.swarm.info().node.unwrap(), id);
     assert_eq!(node.swarm.info().addr, "127.0.0.1");
     node.swarm.shutdown().await;
@@ -22,7 +22,7 @@ async fn a_manager_finds_its_state_again_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_in_one_swarm_at_a_time_and_leaves_nothing_behind() {
-    let node = TestNode::founder().await;
+    let node = TestNode::first_manager().await;
     let error = node.swarm.init(loopback()).await.unwrap_err();
     assert!(
         error
@@ -32,7 +32,7 @@ async fn a_node_is_in_one_swarm_at_a_time_and_leaves_nothing_behind() {
     );
     let error = node
         .swarm
-        .join(node.invitation(Role::Worker))
+        .join(node.join_request(Role::Worker))
         .await
         .unwrap_err();
     assert!(
@@ -56,16 +56,16 @@ async fn a_node_is_in_one_swarm_at_a_time_and_leaves_nothing_behind() {
     let error = node.swarm.leave(true).await.unwrap_err();
     assert_eq!(error.to_string(), "This node is not part of a swarm");
     node.swarm.init(loopback()).await.unwrap();
-    assert!(node.names().await.is_empty());
+    assert!(node.service_names().await.is_empty());
     node.swarm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_tokens_are_refused_and_change_nothing() {
-    let founder = TestNode::founder().await;
-    let other = TestNode::founder().await;
+    let first_manager = TestNode::first_manager().await;
+    let other = TestNode::first_manager().await;
     let joiner = TestNode::new().await;
-    let good = founder.invitation(Role::Worker);
+    let good = first_manager.join_request(Role::Worker);
     let try_join = async |token: String| {
         let join = Join {
             token,
@@ -77,7 +77,14 @@ async fn bad_tokens_are_refused_and_change_nothing() {
     let error = try_join("SWMTKN-1-nonsense".into()).await;
     assert_eq!(error, SwarmError::Invalid("invalid join token".into()));
 
-    let root = founder.swarm.info().cluster.unwrap().ca.cert_pem.clone();
+    let root = first_manager
+        .swarm
+        .info()
+        .cluster
+        .unwrap()
+        .ca
+        .cert_pem
+        .clone();
     let wrong = JoinToken::new(&root, &JoinSecret("0".repeat(25)));
     let error = try_join(wrong.to_string()).await;
     let expected = "rpc error: code = InvalidArgument desc = A valid join token is necessary to join this cluster";
@@ -85,7 +92,7 @@ async fn bad_tokens_are_refused_and_change_nothing() {
     let error = ControlError::from(error);
     assert!(matches!(error, ControlError::InvalidArgument(text) if expected.ends_with(&text)));
 
-    let error = try_join(other.invitation(Role::Worker).token)
+    let error = try_join(other.join_request(Role::Worker).token)
         .await
         .to_string();
     assert!(
@@ -108,37 +115,40 @@ async fn bad_tokens_are_refused_and_change_nothing() {
     assert!(error.contains("cannot connect to 127.0.0.1:1"), "{error}");
 
     assert_eq!(joiner.swarm.info().state, LocalState::Inactive);
-    assert_eq!(founder.swarm.info().nodes, 1);
+    assert_eq!(first_manager.swarm.info().nodes, 1);
     joiner.swarm.join(good).await.unwrap();
-    assert_eq!(founder.swarm.info().nodes, 2);
-    for node in [founder, other, joiner] {
+    assert_eq!(first_manager.swarm.info().nodes, 2);
+    for node in [first_manager, other, joiner] {
         node.swarm.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rotated_tokens_open_nothing_any_more() {
-    let founder = TestNode::founder().await;
-    let old = founder.invitation(Role::Worker);
-    let manager_token = founder.invitation(Role::Manager).token;
-    let cluster = founder.swarm.info().cluster.unwrap();
+async fn rotated_tokens_are_refused() {
+    let first_manager = TestNode::first_manager().await;
+    let old = first_manager.join_request(Role::Worker);
+    let manager_token = first_manager.join_request(Role::Manager).token;
+    let cluster = first_manager.swarm.info().cluster.unwrap();
     let write = Write::UpdateCluster {
         version: cluster.meta.version,
         spec: cluster.spec.clone(),
         rotate_worker_token: true,
         rotate_manager_token: false,
     };
-    founder.swarm.write(write).await.unwrap();
+    first_manager.swarm.write(write).await.unwrap();
     let joiner = TestNode::new().await;
     let error = joiner.swarm.join(old).await.unwrap_err().to_string();
     assert!(error.contains("A valid join token is necessary"), "{error}");
-    assert_eq!(founder.invitation(Role::Manager).token, manager_token);
+    assert_eq!(
+        first_manager.join_request(Role::Manager).token,
+        manager_token
+    );
     joiner
         .swarm
-        .join(founder.invitation(Role::Worker))
+        .join(first_manager.join_request(Role::Worker))
         .await
         .unwrap();
-    for node in [founder, joiner] {
+    for node in [first_manager, joiner] {
         node.swarm.shutdown().await;
     }
 }
@@ -157,25 +167,25 @@ async fn a_port_in_use_is_a_clear_error_and_changes_nothing() {
         error.contains(&format!("cannot listen on {listen}")),
         "{error}"
     );
-    let founder = TestNode::founder().await;
+    let first_manager = TestNode::first_manager().await;
     let join = Join {
         listen,
-        ..founder.invitation(Role::Manager)
+        ..first_manager.join_request(Role::Manager)
     };
     let error = node.swarm.join(join).await.unwrap_err().to_string();
     assert!(error.contains("cannot listen on"), "{error}");
-    assert_eq!(founder.swarm.info().nodes, 1);
+    assert_eq!(first_manager.swarm.info().nodes, 1);
     assert_eq!(node.swarm.info().state, LocalState::Inactive);
     node.swarm.init(loopback()).await.unwrap();
-    for node in [founder, node] {
+    for node in [first_manager, node] {
         node.swarm.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_comes_back_and_leaves_without_force() {
-    let founder = TestNode::founder().await;
-    let worker = TestNode::joined(&founder, Role::Worker).await;
+async fn a_worker_survives_a_restart_and_leaves_without_force() {
+    let first_manager = TestNode::first_manager().await;
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
     let id = worker.swarm.info().node.unwrap();
     assert!(worker.swarm.manager().is_none());
     let error = worker
@@ -199,11 +209,11 @@ async fn a_worker_comes_back_and_leaves_without_force() {
     assert!(worker.swarm.membership().borrow().is_none());
     worker.swarm.leave(false).await.unwrap();
     assert_eq!(worker.swarm.info().state, LocalState::Inactive);
-    founder.swarm.shutdown().await;
+    first_manager.swarm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_unfinished_join_left_is_cleared_away() {
+async fn leftovers_of_an_unfinished_join_are_removed() {
     let node = TestNode::new().await;
     let dir = node.dir.path().join("swarm");
     std::fs::create_dir_all(dir.join("raft")).unwrap();
@@ -224,8 +234,8 @@ async fn what_an_unfinished_join_left_is_cleared_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_whose_port_is_taken_comes_back_when_it_is_free() {
-    let node = TestNode::founder().await;
-    node.create("web").await;
+    let node = TestNode::first_manager().await;
+    node.create_service("web").await;
     let addr = node.addr();
     node.swarm.shutdown().await;
     let taken = std::net::TcpListener::bind(&addr).unwrap();
@@ -238,37 +248,37 @@ async fn a_manager_whose_port_is_taken_comes_back_when_it_is_free() {
     drop(taken);
     let active = || async { (node.swarm.info().state == LocalState::Active).then_some(()) };
     eventually_some("the manager is back", active).await;
-    assert_eq!(node.names().await, ["web"]);
+    assert_eq!(node.service_names().await, ["web"]);
     node.swarm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_renewed_on_managers_and_workers() {
-    let founder = TestNode::founder().await;
-    let worker = TestNode::joined(&founder, Role::Worker).await;
-    for node in [&founder, &worker] {
+    let first_manager = TestNode::first_manager().await;
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
+    for node in [&first_manager, &worker] {
         let file = node.dir.path().join("swarm/certificates/swarm-node.crt");
         let before = std::fs::read_to_string(&file).unwrap();
         let connector = node.swarm.membership().borrow().clone().unwrap().connector;
         node.swarm.renew_now().await.unwrap();
         assert_ne!(std::fs::read_to_string(&file).unwrap(), before);
         // A connector obtained earlier uses the new certificate.
-        connector.channel(&founder.addr()).await.unwrap();
+        connector.channel(&first_manager.addr()).await.unwrap();
     }
-    let founder = founder.restarted().await;
-    assert_eq!(founder.swarm.info().state, LocalState::Active);
-    for node in [worker, founder] {
+    let first_manager = first_manager.restarted().await;
+    assert_eq!(first_manager.swarm.info().state, LocalState::Active);
+    for node in [worker, first_manager] {
         node.swarm.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_goes_away_leaves_nothing_half_made() {
+async fn init_completes_after_its_caller_cancels() {
     let node = TestNode::new().await;
     // Cancel the call before it can do anything that takes time.
     let init = tokio::time::timeout(Duration::ZERO, node.swarm.init(loopback())).await;
     assert!(init.is_err());
     let active = || async { (node.swarm.info().state == LocalState::Active).then_some(()) };
-    eventually_some("the swarm is made nevertheless", active).await;
+    eventually_some("the cancelled init to complete", active).await;
     node.swarm.shutdown().await;
 }

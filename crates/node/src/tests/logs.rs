@@ -20,7 +20,7 @@ fn options(follow: bool) -> LogOptions {
 }
 
 /// Answers one log request with a line for each task.
-async fn answer(agent: &mut FakeAgent) {
+async fn send_lines(agent: &mut FakeAgent) {
     loop {
         if let to_agent::Message::LogsStart(start) = agent.next().await {
             assert_eq!(start.options.unwrap().tail, Some(7));
@@ -44,11 +44,11 @@ async fn answer(agent: &mut FakeAgent) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lines_come_from_all_tasks_and_missing_logs_are_reported() {
-    let leader = TestNode::founder().await;
+    let leader = TestNode::first_manager().await;
     let follower = TestNode::joined(&leader, Role::Manager).await;
     let membership = follower.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
-    let service = leader.create("web").await;
+    let service = leader.create_service("web").await;
     while agent.tasks.len() < 2 {
         agent.next().await;
     }
@@ -65,7 +65,7 @@ async fn lines_come_from_all_tasks_and_missing_logs_are_reported() {
         .logs(selector.clone(), options(false))
         .await
         .unwrap();
-    let (lines, ()) = tokio::join!(read.collect::<Vec<_>>(), answer(&mut agent));
+    let (lines, ()) = tokio::join!(read.collect::<Vec<_>>(), send_lines(&mut agent));
     let (notice, lines) = lines.split_last().unwrap();
     assert_eq!(lines.len(), 2);
     for line in lines {
@@ -105,11 +105,11 @@ async fn lines_come_from_all_tasks_and_missing_logs_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn following_takes_new_tasks_in_and_ends_with_its_reader() {
-    let leader = TestNode::founder().await;
+async fn following_includes_new_tasks_and_stops_with_its_reader() {
+    let leader = TestNode::first_manager().await;
     let membership = leader.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
-    let service = leader.create("web").await;
+    let service = leader.create_service("web").await;
     let selector = LogSelector {
         services: vec![service],
         tasks: Vec::new(),
@@ -125,7 +125,7 @@ async fn following_takes_new_tasks_in_and_ends_with_its_reader() {
             line.unwrap().unwrap();
         }
     };
-    tokio::join!(next, answer(&mut agent));
+    tokio::join!(next, send_lines(&mut agent));
     drop(read);
     leader.swarm.shutdown().await;
 }
@@ -183,21 +183,24 @@ async fn one_task(node: &TestNode, agent: &mut FakeAgent) -> LogSelector {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn following_reports_an_unavailable_node_and_resumes_when_it_is_back() {
-    let leader = TestNode::founder().await;
+    let leader = TestNode::first_manager().await;
     let membership = leader.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
     let selector = one_task(&leader, &mut agent).await;
     let mut read = leader.swarm.logs(selector, options(true)).await.unwrap();
-    let asked = follow(&mut agent, 100).await;
-    assert_eq!((asked.tail, asked.since), (Some(7), None));
+    let requested = follow(&mut agent, 100).await;
+    assert_eq!((requested.tail, requested.since), (Some(7), None));
     assert_eq!(next_line(&mut read).await, (100, "line\n".into()));
     drop(agent);
     let (_, notice) = next_line(&mut read).await;
     let expected = format!("[starling] node {} is not available", membership.node);
     assert!(notice.starts_with(&expected), "{notice}");
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
-    let asked = follow(&mut agent, 200).await;
-    assert_eq!((asked.tail, asked.since), (None, Some(Timestamp(101))));
+    let requested = follow(&mut agent, 200).await;
+    assert_eq!(
+        (requested.tail, requested.since),
+        (None, Some(Timestamp(101)))
+    );
     assert_eq!(next_line(&mut read).await, (200, "line\n".into()));
     drop(read);
     leader.swarm.shutdown().await;
@@ -205,7 +208,7 @@ async fn following_reports_an_unavailable_node_and_resumes_when_it_is_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_daemon_restarts_is_waited_for() {
-    let leader = TestNode::founder().await;
+    let leader = TestNode::first_manager().await;
     let membership = leader.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
     let selector = one_task(&leader, &mut agent).await;
@@ -217,7 +220,7 @@ async fn a_node_whose_daemon_restarts_is_waited_for() {
     let read = leader.swarm.logs(selector, options(false)).await.unwrap();
     let back = async {
         let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
-        answer(&mut agent).await;
+        send_lines(&mut agent).await;
     };
     let (lines, ()) = tokio::join!(read.collect::<Vec<_>>(), back);
     assert_eq!(lines.len(), 1, "one line and no notice: {lines:?}");
@@ -226,8 +229,8 @@ async fn a_node_whose_daemon_restarts_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_go_on_when_the_leader_changes() {
-    let mut nodes = vec![TestNode::founder().await];
+async fn logs_resume_after_a_leader_change() {
+    let mut nodes = vec![TestNode::first_manager().await];
     for _ in 0..2 {
         let next = TestNode::joined(&nodes[0], Role::Manager).await;
         nodes.push(next);
@@ -244,8 +247,11 @@ async fn logs_go_on_when_the_leader_changes() {
     dead.swarm.shutdown().await;
     drop(agent);
     let mut agent = FakeAgent::open(&membership.connector, &nodes[1].addr()).await;
-    let asked = follow(&mut agent, 200).await;
-    assert_eq!((asked.tail, asked.since), (None, Some(Timestamp(101))));
+    let requested = follow(&mut agent, 200).await;
+    assert_eq!(
+        (requested.tail, requested.since),
+        (None, Some(Timestamp(101)))
+    );
     let resumed = async {
         loop {
             let (time, text) = next_line(&mut read).await;
@@ -289,15 +295,15 @@ async fn lines_at(agent: &mut FakeAgent, times: &[i64]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_of_several_nodes_come_in_the_order_of_their_time() {
-    let leader = TestNode::founder().await;
+async fn lines_of_several_nodes_are_ordered_by_time() {
+    let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let mut agents = Vec::new();
     for node in [&leader, &worker] {
         let membership = node.swarm.membership().borrow().clone().unwrap();
         agents.push(FakeAgent::open(&membership.connector, &leader.addr()).await);
     }
-    let service = leader.create("web").await;
+    let service = leader.create_service("web").await;
     for agent in &mut agents {
         while agent.tasks.is_empty() {
             agent.next().await;
@@ -328,10 +334,10 @@ async fn lines_of_several_nodes_come_in_the_order_of_their_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_that_is_not_healthy_yet_has_logs() {
-    let leader = TestNode::founder().await;
+    let leader = TestNode::first_manager().await;
     let membership = leader.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
-    let service = leader.create("web").await;
+    let service = leader.create_service("web").await;
     while agent.tasks.len() < 2 {
         agent.next().await;
     }
@@ -356,7 +362,7 @@ async fn a_container_that_is_not_healthy_yet_has_logs() {
     };
     for selector in [of_service, of_task] {
         let read = leader.swarm.logs(selector, options(false)).await.unwrap();
-        let (lines, ()) = tokio::join!(read.collect::<Vec<_>>(), answer(&mut agent));
+        let (lines, ()) = tokio::join!(read.collect::<Vec<_>>(), send_lines(&mut agent));
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert_eq!(lines[0].as_ref().unwrap().task, task);
     }

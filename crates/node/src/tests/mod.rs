@@ -37,7 +37,7 @@ impl TestNode {
     }
 
     /// The first manager of a cluster.
-    async fn founder() -> TestNode {
+    async fn first_manager() -> TestNode {
         let node = TestNode::new().await;
         node.swarm.init(loopback()).await.unwrap();
         node
@@ -45,11 +45,11 @@ impl TestNode {
 
     async fn joined(to: &TestNode, role: Role) -> TestNode {
         let node = TestNode::new().await;
-        node.swarm.join(to.invitation(role)).await.unwrap();
+        node.swarm.join(to.join_request(role)).await.unwrap();
         node
     }
 
-    fn invitation(&self, role: Role) -> Join {
+    fn join_request(&self, role: Role) -> Join {
         let cluster = self.swarm.info().cluster.unwrap();
         let (worker, manager) = join_tokens(&cluster);
         Join {
@@ -71,8 +71,8 @@ impl TestNode {
     fn addr(&self) -> String {
         let me = self.swarm.info().node.unwrap();
         let managers = self.swarm.info().managers.into_iter();
-        let mut mine = managers.filter(|(node, _)| *node == me.as_str());
-        mine.next().unwrap().1
+        let mut own = managers.filter(|(node, _)| *node == me.as_str());
+        own.next().unwrap().1
     }
 
     /// Simulates a daemon restart.
@@ -84,7 +84,7 @@ impl TestNode {
         TestNode { swarm, dir }
     }
 
-    async fn create(&self, name: &str) -> ServiceId {
+    async fn create_service(&self, name: &str) -> ServiceId {
         let written = self
             .swarm
             .write(Write::CreateService(Arc::new(service(name, 2))))
@@ -95,7 +95,7 @@ impl TestNode {
         }
     }
 
-    async fn names(&self) -> Vec<String> {
+    async fn service_names(&self) -> Vec<String> {
         let found = self
             .swarm
             .query(Query::Services(Selector::All))
@@ -112,7 +112,7 @@ impl TestNode {
 
     fn leads(&self) -> bool {
         let manager = self.swarm.manager();
-        manager.is_some_and(|m| m.leadership().borrow().i_lead)
+        manager.is_some_and(|m| m.leadership().borrow().is_leader)
     }
 }
 

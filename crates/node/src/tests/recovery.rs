@@ -18,22 +18,25 @@ async fn refusal(node: &TestNode) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers() {
-    let founder = TestNode::founder().await;
-    let second = TestNode::joined(&founder, Role::Manager).await;
-    let third = TestNode::joined(&founder, Role::Manager).await;
-    founder.create("before").await;
-    let cluster = founder.swarm.info().cluster.unwrap();
-    let me = founder.swarm.info().node.unwrap();
+async fn force_new_cluster_keeps_the_state_and_demotes_the_other_managers() {
+    let first_manager = TestNode::first_manager().await;
+    let second = TestNode::joined(&first_manager, Role::Manager).await;
+    let third = TestNode::joined(&first_manager, Role::Manager).await;
+    first_manager.create_service("before").await;
+    let cluster = first_manager.swarm.info().cluster.unwrap();
+    let me = first_manager.swarm.info().node.unwrap();
     let lost = [&second, &third].map(|node| node.swarm.info().node.unwrap());
     second.swarm.shutdown().await;
     third.swarm.shutdown().await;
 
-    let alone = founder.swarm.force_new_cluster(Recover::default()).await;
+    let alone = first_manager
+        .swarm
+        .force_new_cluster(Recover::default())
+        .await;
     assert_eq!(alone, Ok(me.clone()));
-    assert_eq!(founder.names().await, ["before"]);
-    founder.create("after").await;
-    let now = founder.swarm.info();
+    assert_eq!(first_manager.service_names().await, ["before"]);
+    first_manager.create_service("after").await;
+    let now = first_manager.swarm.info();
     assert_eq!((now.state, now.manager_count), (LocalState::Active, 1));
     let now = now.cluster.unwrap();
     assert_eq!(
@@ -46,14 +49,14 @@ async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers
         )
     );
     for id in &lost {
-        let node = node(&founder, id).await;
+        let node = node(&first_manager, id).await;
         assert_eq!((node.spec.role, node.role), (Role::Worker, Role::Worker));
     }
     // Add a new manager and restart. The lost managers no longer count.
-    let fourth = TestNode::joined(&founder, Role::Manager).await;
-    let founder = founder.restarted().await;
-    founder.create("two").await;
-    assert_eq!(fourth.names().await, ["after", "before", "two"]);
+    let fourth = TestNode::joined(&first_manager, Role::Manager).await;
+    let first_manager = first_manager.restarted().await;
+    first_manager.create_service("two").await;
+    assert_eq!(fourth.service_names().await, ["after", "before", "two"]);
 
     // These two are a majority of the old group. They learn that it no longer exists.
     let back = [second.restarted().await, third.restarted().await];
@@ -65,8 +68,11 @@ async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers
         .await;
         assert_eq!(node.swarm.info().node.as_ref(), Some(id));
     }
-    assert_eq!(founder.names().await, ["after", "before", "two"]);
-    for node in back.into_iter().chain([founder, fourth]) {
+    assert_eq!(
+        first_manager.service_names().await,
+        ["after", "before", "two"]
+    );
+    for node in back.into_iter().chain([first_manager, fourth]) {
         node.swarm.shutdown().await;
     }
 }
@@ -75,39 +81,43 @@ async fn one_manager_goes_on_with_everything_and_the_others_come_back_as_workers
 async fn force_new_cluster_is_refused_while_there_is_a_quorum() {
     let outside = TestNode::new().await;
     assert_eq!(refusal(&outside).await, "This node is not part of a swarm");
-    let founder = TestNode::founder().await;
-    let worker = TestNode::joined(&founder, Role::Worker).await;
+    let first_manager = TestNode::first_manager().await;
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
     let text = refusal(&worker).await;
     assert!(text.contains("this node is a worker"), "{text}");
-    let second = TestNode::joined(&founder, Role::Manager).await;
-    for node in [&founder, &second] {
+    let second = TestNode::joined(&first_manager, Role::Manager).await;
+    for node in [&first_manager, &second] {
         let text = refusal(node).await;
         assert!(text.contains("the swarm has a leader"), "{text}");
     }
     // Nothing was touched.
-    second.create("web").await;
-    assert_eq!(founder.names().await, ["web"]);
-    assert_eq!(founder.swarm.info().manager_count, 2);
-    for node in [worker, second, founder] {
+    second.create_service("web").await;
+    assert_eq!(first_manager.service_names().await, ["web"]);
+    assert_eq!(first_manager.swarm.info().manager_count, 2);
+    for node in [worker, second, first_manager] {
         node.swarm.shutdown().await;
     }
 }
 
-/// The same host got another address, or its data came from another one.
+/// Covers a host whose address changed, and data that was copied from another host.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_manager_can_force_a_new_cluster_at_another_address() {
-    let founder = TestNode::founder().await;
-    founder.create("web").await;
-    let before = founder.addr();
+    let first_manager = TestNode::first_manager().await;
+    first_manager.create_service("web").await;
+    let before = first_manager.addr();
     let request = Recover {
         listen: Some(LOOPBACK),
         advertise: Some(LOOPBACK),
     };
-    founder.swarm.force_new_cluster(request).await.unwrap();
-    assert_ne!(founder.addr(), before);
-    assert_eq!(founder.names().await, ["web"]);
-    let worker = TestNode::joined(&founder, Role::Worker).await;
-    for node in [worker, founder] {
+    first_manager
+        .swarm
+        .force_new_cluster(request)
+        .await
+        .unwrap();
+    assert_ne!(first_manager.addr(), before);
+    assert_eq!(first_manager.service_names().await, ["web"]);
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
+    for node in [worker, first_manager] {
         node.swarm.shutdown().await;
     }
 }

@@ -56,9 +56,16 @@ async fn session(channel: &Channel) -> Code {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn anonymous_callers_workers_and_other_clusters_are_refused() {
-    let founder = TestNode::founder().await;
-    let addr = founder.addr();
-    let root = founder.swarm.info().cluster.unwrap().ca.cert_pem.clone();
+    let first_manager = TestNode::first_manager().await;
+    let addr = first_manager.addr();
+    let root = first_manager
+        .swarm
+        .info()
+        .cluster
+        .unwrap()
+        .ca
+        .cert_pem
+        .clone();
 
     let stranger = connect_with(&addr, tls::anonymous(&root).unwrap())
         .await
@@ -67,7 +74,7 @@ async fn anonymous_callers_workers_and_other_clusters_are_refused() {
     assert_eq!(session(&stranger).await, Code::Unauthenticated);
     CaClient::new(stranger).root(RootRequest {}).await.unwrap();
 
-    let worker = TestNode::joined(&founder, Role::Worker).await;
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
     let connector = worker
         .swarm
         .membership()
@@ -80,7 +87,7 @@ async fn anonymous_callers_workers_and_other_clusters_are_refused() {
     assert_eq!(session(&channel).await, Code::Ok);
 
     // A manager of another cluster that trusts this cluster's root.
-    let other = TestNode::founder().await;
+    let other = TestNode::first_manager().await;
     let foreign = other.swarm.membership().borrow().clone().unwrap().connector;
     let error = foreign.channel(&addr).await.unwrap_err().to_string();
     assert!(error.contains("certificate"), "{error}");
@@ -91,7 +98,7 @@ async fn anonymous_callers_workers_and_other_clusters_are_refused() {
         Ok(channel) => CaClient::new(channel).root(RootRequest {}).await.is_err(),
     };
     assert!(refused);
-    for node in [founder, worker, other] {
+    for node in [first_manager, worker, other] {
         node.swarm.shutdown().await;
     }
 }
@@ -119,9 +126,9 @@ fn foreign_client(node: &TestNode, root: &str) -> Arc<rustls::ClientConfig> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_is_refused_with_the_certificate_that_it_has() {
-    let founder = TestNode::founder().await;
-    let worker = TestNode::joined(&founder, Role::Worker).await;
+async fn a_removed_nodes_certificate_is_refused() {
+    let first_manager = TestNode::first_manager().await;
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
     let id = worker.swarm.info().node.unwrap();
     let connector = worker
         .swarm
@@ -130,12 +137,12 @@ async fn a_removed_node_is_refused_with_the_certificate_that_it_has() {
         .clone()
         .unwrap()
         .connector;
-    let channel = connector.channel(&founder.addr()).await.unwrap();
+    let channel = connector.channel(&first_manager.addr()).await.unwrap();
     let write = Write::RemoveNode {
         id: id.clone(),
         force: true,
     };
-    founder.swarm.write(write).await.unwrap();
+    first_manager.swarm.write(write).await.unwrap();
     let error = DispatcherClient::new(channel.clone())
         .session(tokio_stream::empty())
         .await
@@ -157,15 +164,15 @@ async fn a_removed_node_is_refused_with_the_certificate_that_it_has() {
         error.message().contains("was removed from swarm"),
         "{error}"
     );
-    for node in [founder, worker] {
+    for node in [first_manager, worker] {
         node.swarm.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_renewed_with_proof_of_the_key() {
-    let founder = TestNode::founder().await;
-    let worker = TestNode::joined(&founder, Role::Worker).await;
+    let first_manager = TestNode::first_manager().await;
+    let worker = TestNode::joined(&first_manager, Role::Worker).await;
     let dir = worker.dir.path().join("swarm/certificates");
     let identity = pki::Identity::load(&dir).unwrap().unwrap();
     let root = identity.root_pem().to_owned();
@@ -175,7 +182,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
         forwarded: false,
     };
     // Without a client certificate, as a node does whose certificate has expired.
-    let channel = connect_with(&founder.addr(), tls::anonymous(&root).unwrap())
+    let channel = connect_with(&first_manager.addr(), tls::anonymous(&root).unwrap())
         .await
         .unwrap();
     let reply = CaClient::new(channel)
@@ -188,7 +195,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
     assert_ne!(renewed.certificate_pem(), identity.certificate_pem());
     let credentials = Arc::new(Credentials::new(renewed).unwrap());
     let channel = Connector::new(credentials)
-        .channel(&founder.addr())
+        .channel(&first_manager.addr())
         .await
         .unwrap();
     assert_eq!(session(&channel).await, Code::Ok);
@@ -197,7 +204,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    for node in [founder, worker] {
+    for node in [first_manager, worker] {
         node.swarm.shutdown().await;
     }
 }
@@ -205,7 +212,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
 /// The state is restored from a snapshot, which is taken after each entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_manager_stays_locked_out_after_the_others_have_restarted() {
-    let founder = TestNode::new().await;
+    let first_manager = TestNode::new().await;
     let init = Init {
         spec: ClusterSpec {
             snapshot_interval: 1,
@@ -214,8 +221,8 @@ async fn a_removed_manager_stays_locked_out_after_the_others_have_restarted() {
         },
         ..loopback()
     };
-    founder.swarm.init(init).await.unwrap();
-    let gone = TestNode::joined(&founder, Role::Manager).await;
+    first_manager.swarm.init(init).await.unwrap();
+    let gone = TestNode::joined(&first_manager, Role::Manager).await;
     let id = gone.swarm.info().node.unwrap();
     // The connector keeps its certificate, whatever happens to the node's membership.
     let connector = gone.swarm.membership().borrow().clone().unwrap().connector;
@@ -223,17 +230,17 @@ async fn a_removed_manager_stays_locked_out_after_the_others_have_restarted() {
     let remove = || async {
         let id = id.clone();
         let write = Write::RemoveNode { id, force: true };
-        founder.swarm.write(write).await.ok()
+        first_manager.swarm.write(write).await.ok()
     };
     eventually_some("the node is removed", remove).await;
     for at in 0..3 {
-        founder.create(&format!("s{at}")).await;
+        first_manager.create_service(&format!("s{at}")).await;
     }
 
-    let founder = founder.restarted().await;
-    eventually_some("a leader", async || founder.leads().then_some(())).await;
-    let channel = connector.channel(&founder.addr()).await.unwrap();
+    let first_manager = first_manager.restarted().await;
+    eventually_some("a leader", async || first_manager.leads().then_some(())).await;
+    let channel = connector.channel(&first_manager.addr()).await.unwrap();
     assert_eq!(manager_calls(&channel).await, [Code::PermissionDenied; 4]);
     assert_eq!(session(&channel).await, Code::PermissionDenied);
-    founder.swarm.shutdown().await;
+    first_manager.swarm.shutdown().await;
 }

@@ -8,8 +8,8 @@ use test_support::expect_within;
 use wire::pb::dispatcher::to_agent;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_is_told_when_its_role_changes() {
-    let leader = TestNode::founder().await;
+async fn an_agent_is_notified_of_a_role_change() {
+    let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let membership = worker.swarm.membership().borrow().clone().unwrap();
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
@@ -55,8 +55,8 @@ async fn secret_or_config(node: &TestNode, kind: SecretOrConfigKind, name: &str)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
-    let leader = TestNode::founder().await;
+async fn any_manager_hides_secret_data_and_serves_plans_and_events() {
+    let leader = TestNode::first_manager().await;
     let follower = TestNode::joined(&leader, Role::Manager).await;
     secret_or_config(&follower, SecretOrConfigKind::Secret, "key").await;
     secret_or_config(&follower, SecretOrConfigKind::Config, "conf").await;
@@ -84,17 +84,20 @@ async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
         assert_eq!(
             (plan.unplaced.len(), plan.start.len()),
             (2, 0),
-            "nobody is ready"
+            "no node is ready"
         );
         assert!(
             plan.unplaced[0].reason.starts_with("no suitable node"),
             "{plan:?}"
         );
     }
-    assert!(leader.names().await.is_empty(), "a plan creates nothing");
+    assert!(
+        leader.service_names().await.is_empty(),
+        "a plan creates nothing"
+    );
 
-    let id = leader.create("web").await;
-    follower.names().await;
+    let id = leader.create_service("web").await;
+    follower.service_names().await;
     let indexes = |node: &TestNode| {
         let manager = node.swarm.manager().unwrap();
         let mut reader = manager.events_from(1).unwrap();
@@ -132,7 +135,7 @@ async fn secrets_stay_with_the_managers_and_plans_and_events_come_from_any() {
 /// forever unless it reports the lost quorum.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_quorum_is_reported_within_seconds() {
-    let first = TestNode::founder().await;
+    let first = TestNode::first_manager().await;
     let mut nodes = vec![first];
     for _ in 0..2 {
         let next = TestNode::joined(&nodes[0], Role::Manager).await;
@@ -143,7 +146,7 @@ async fn a_lost_quorum_is_reported_within_seconds() {
     for node in nodes {
         node.swarm.shutdown().await;
     }
-    let begun = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let write = Write::CreateService(Arc::new(service("web", 1)));
     let error = survivor.swarm.write(write).await.unwrap_err();
     assert!(
@@ -152,7 +155,7 @@ async fn a_lost_quorum_is_reported_within_seconds() {
             .starts_with("The swarm does not have a leader."),
         "{error}"
     );
-    let took = begun.elapsed();
+    let took = started.elapsed();
     expect_within("the refusal", took, Duration::from_secs(10));
     let query = Query::Nodes(Selector::Id(NodeId::from("x")));
     assert!(survivor.swarm.query(query).await.is_err());

@@ -32,7 +32,7 @@ async fn network(leader: &TestNode, name: &str, attachable: bool) -> NetworkId {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_keeps_its_address_until_it_leaves_or_its_node_is_removed() {
-    let leader = TestNode::founder().await;
+    let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (open, closed) = (
         network(&leader, "open", true).await,
@@ -43,10 +43,10 @@ async fn a_container_keeps_its_address_until_it_leaves_or_its_node_is_removed() 
             .await
             .unwrap()
     };
-    let join = async |node, network, container: &str, chosen: &[IpAddr]| {
+    let join = async |node, network, container: &str, requested: &[IpAddr]| {
         let standalone_container = client(node)
             .await
-            .join(network, container, &[], chosen)
+            .join(network, container, &[], requested)
             .await;
         standalone_container
             .map(|standalone_container| standalone_container.addresses[0].addr())
@@ -64,7 +64,7 @@ async fn a_container_keeps_its_address_until_it_leaves_or_its_node_is_removed() 
     assert_eq!(join(&worker, &open, &a, &[]).await, Ok(first));
     // This node cannot release another node's address.
     client(&leader).await.leave(&open, &a).await.unwrap();
-    for (network, container, chosen, words) in [
+    for (network, container, requested, expected) in [
         (&closed, b.as_str(), vec![], "not manually attachable"),
         (&open, &a, vec![], "another node"),
         (&open, "task", vec![], "invalid container ID"),
@@ -72,10 +72,10 @@ async fn a_container_keeps_its_address_until_it_leaves_or_its_node_is_removed() 
         (&open, &b, vec![subnet.gateway], "already in use"),
         (&open, &b, vec![subnet.net.broadcast()], "no subnet"),
     ] {
-        let refusal = join(&leader, network, container, &chosen)
+        let refusal = join(&leader, network, container, &requested)
             .await
             .unwrap_err();
-        assert!(refusal.contains(words), "{refusal}");
+        assert!(refusal.contains(expected), "{refusal}");
     }
     let id = worker.membership().node;
     leader

@@ -20,8 +20,8 @@ async fn ticket(agent: &mut FakeAgent) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
-    let leader = TestNode::founder().await;
+async fn a_tunnel_supports_half_close_and_only_its_target_may_answer() {
+    let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (me, addr) = (worker.membership(), leader.addr());
     let hello = Hello {
@@ -38,7 +38,7 @@ async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
             assert!(me.connector.answer_tunnel(&addr, ticket).await.is_err());
             tunnel
         };
-        // As a follower does.
+        // Open the tunnel through the leader, as a follower does.
         let asked = call(
             manager.bulk_channel(&addr).await.unwrap(),
             Side::Open(&me.node),
@@ -70,8 +70,8 @@ async fn each_direction_ends_by_itself_and_only_the_asked_node_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_managers_get_tunnels_and_older_nodes_are_named() {
-    let leader = TestNode::founder().await;
+async fn tunnels_are_refused_to_non_managers_and_for_older_nodes() {
+    let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (me, addr) = (worker.membership(), leader.addr());
     let root = leader.swarm.info().cluster.unwrap().ca.cert_pem.clone();
