@@ -109,7 +109,7 @@ impl Actions {
                 None => None,
             };
             let progress = progress_sender(&id, &events, Outcome::Progress);
-            let mut outcome = carry_out(&*executor, action, waiter, &progress).await;
+            let mut outcome = execute(&*executor, action, waiter, &progress).await;
             // Release the slot: the process may take long to become reachable.
             drop(slot);
             if let Outcome::Started(container) = &outcome {
@@ -120,7 +120,7 @@ impl Actions {
                 }
             }
             // The receiver is only dropped at shutdown.
-            let _ = events.send(Event::Did(id, outcome)).await;
+            let _ = events.send(Event::Outcome(id, outcome)).await;
         };
         busy.last = Some(tokio::spawn(work));
     }
@@ -142,7 +142,9 @@ impl Actions {
                 },
             };
             // The receiver is only dropped at shutdown.
-            let _ = events.send(Event::Did(task, Outcome::Exited(exit))).await;
+            let _ = events
+                .send(Event::Outcome(task, Outcome::Exited(exit)))
+                .await;
         };
         let busy = self.tasks.entry(id.clone()).or_default();
         busy.waiter = Some(tokio::spawn(work));
@@ -156,7 +158,7 @@ impl Actions {
         let (events, task) = (self.events.clone(), id.clone());
         let work = async move {
             while let Some(health) = changes.next().await {
-                let event = Event::Did(task.clone(), Outcome::Health(health));
+                let event = Event::Outcome(task.clone(), Outcome::Health(health));
                 if events.send(event).await.is_err() {
                     return;
                 }
@@ -198,11 +200,11 @@ fn progress_sender(
     let (id, events) = (id.clone(), events.clone());
     move |what| {
         // If the queue is full, drop the message: the queued events matter more.
-        let _ = events.try_send(Event::Did(id.clone(), outcome(what)));
+        let _ = events.try_send(Event::Outcome(id.clone(), outcome(what)));
     }
 }
 
-async fn carry_out(
+async fn execute(
     executor: &dyn Executor,
     action: Action,
     waiter: Option<JoinHandle<()>>,

@@ -32,7 +32,7 @@ const EVENT_BATCH: usize = 1024;
 /// hundred with busy disks. After the timeout, closing the session has the same effect.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sequence number for reports that need no acknowledgement. The worker's numbers start at 1.
-const UNANSWERED: u64 = 0;
+const NO_ACK_SEQUENCE: u64 = 0;
 
 /// The agent's configuration and dependencies.
 pub struct AgentConfig {
@@ -57,7 +57,7 @@ pub(crate) enum Event {
     Down,
     Assignments(pb::Assignments),
     Reported(u64),
-    Did(TaskId, Outcome),
+    Outcome(TaskId, Outcome),
 }
 
 /// Why the agent did not start.
@@ -211,7 +211,7 @@ impl Driver {
         }
         let mut pending = PendingWork::default();
         self.step(Input::Found(found), &mut pending);
-        self.carry_out(&mut pending).await;
+        self.execute(&mut pending).await;
         let mut events = Vec::with_capacity(EVENT_BATCH);
         loop {
             let due = [self.wake, self.blocked.until()];
@@ -231,7 +231,7 @@ impl Driver {
                 self.wake = None;
                 self.step(Input::Tick, &mut pending);
             }
-            self.carry_out(&mut pending).await;
+            self.execute(&mut pending).await;
         }
     }
 
@@ -259,7 +259,7 @@ impl Driver {
                 }
             },
             Event::Reported(sequence) => self.step(Input::Reported { sequence }, pending),
-            Event::Did(id, outcome) => {
+            Event::Outcome(id, outcome) => {
                 match &outcome {
                     Outcome::Started(_) => self.actions.watch(&id),
                     Outcome::Checked(_) => {
@@ -300,10 +300,10 @@ impl Driver {
 
     /// Persists all steps of the round in one write, then runs the rest of the batch. If the write fails, the batch is
     /// kept and grows until a write succeeds.
-    async fn carry_out(&mut self, pending: &mut PendingWork) {
+    async fn execute(&mut self, pending: &mut PendingWork) {
         if !pending.writes.is_empty() && !self.write(pending).await {
             let new_statuses = self.blocked.new_statuses(pending, &self.worker);
-            self.report(UNANSWERED, &new_statuses);
+            self.report(NO_ACK_SEQUENCE, &new_statuses);
             return;
         }
         self.blocked.written(pending, &self.worker);

@@ -147,7 +147,7 @@ impl Worker {
                 let done = self.outbox.acknowledge(sequence);
                 self.mark_reported(done, ReportState::Acknowledged);
             }
-            Input::Did(id, outcome) => self.did(now, id, outcome),
+            Input::Did(id, outcome) => self.apply_outcome(now, id, outcome),
             Input::Tick => {}
         }
         let overdue = self.outbox.overdue(now);
@@ -198,12 +198,12 @@ impl Worker {
         self.ask_complete_at = None;
     }
 
-    fn did(&mut self, now: Timestamp, id: TaskId, outcome: Outcome) {
-        if self.orphans.did(&id, &outcome, now) {
+    fn apply_outcome(&mut self, now: Timestamp, id: TaskId, outcome: Outcome) {
+        if self.orphans.apply_outcome(&id, &outcome, now) {
             return;
         }
         if let Some(entry) = self.entries.get_mut(&id) {
-            entry.did(outcome, now);
+            entry.apply_outcome(outcome, now);
             self.touched.insert(id);
         }
     }

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_follower_gets_the_past_in_order_then_a_mark_then_what_comes() {
+    async fn following_yields_ordered_backlog_then_mark_then_live_lines() {
         let (a, lines_of_a) = mpsc::channel(8);
         let (b, lines_of_b) = mpsc::channel(8);
         let mut ordered = Ordered::new(true);

@@ -20,9 +20,9 @@ use wire::pb::dispatcher::{LogFrames, LogsTaken, ToAgent, ToManager, Welcome};
 
 /// How a manager responds to a new session.
 #[derive(Clone)]
-pub(super) enum Answer {
+pub(super) enum SessionResponse {
     Lead,
-    Refer(String),
+    Redirect(String),
     Refuse,
 }
 
@@ -40,9 +40,9 @@ pub(super) struct Session {
 }
 
 struct Service {
-    /// Where the last session came from.
+    /// The client address of the last session.
     session_from: Mutex<Option<std::net::SocketAddr>>,
-    answer: Answer,
+    answer: SessionResponse,
     sessions: mpsc::Sender<Session>,
     logs: mpsc::Sender<Streaming<LogFrames>>,
 }
@@ -64,19 +64,24 @@ impl Dispatcher for Service {
         *self.session_from.lock().await = request.remote_addr();
         let (outbound, messages) = mpsc::channel(64);
         match &self.answer {
-            Answer::Refuse => return Err(Status::permission_denied("node1 is not a member")),
-            Answer::Refer(leader) => {
+            SessionResponse::Refuse => {
+                return Err(Status::permission_denied("node1 is not a member"));
+            }
+            SessionResponse::Redirect(leader) => {
                 let leader = leader.clone();
                 let kind = ToAgentKind::NotLeader(wire::pb::dispatcher::NotLeader { leader });
-                outbound.send(Ok(to_agent(kind))).await.expect("room");
+                outbound
+                    .send(Ok(to_agent(kind)))
+                    .await
+                    .expect("the channel has capacity");
             }
-            Answer::Lead => {
+            SessionResponse::Lead => {
                 let inbound = request.into_inner();
                 let session = Session { inbound, outbound };
                 self.sessions
                     .send(session)
                     .await
-                    .expect("a test that listens");
+                    .expect("the test holds the receiver");
             }
         }
         Ok(Response::new(ReceiverStream::new(messages)))
@@ -104,19 +109,19 @@ impl Dispatcher for Service {
         assert_ne!(
             request.remote_addr(),
             session,
-            "logs have a connection of their own"
+            "logs must use a separate connection"
         );
         self.logs
             .send(request.into_inner())
             .await
-            .expect("a test that listens");
-        // The call lasts until the agent has sent everything; the test reads.
+            .expect("the test holds the receiver");
+        // Keep the call open while the test reads the stream.
         std::future::pending().await
     }
 }
 
 impl Manager {
-    pub(super) async fn start(answer: Answer) -> Manager {
+    pub(super) async fn start(answer: SessionResponse) -> Manager {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let (sessions, opened) = mpsc::channel(8);
@@ -139,7 +144,7 @@ impl Manager {
         }
     }
 
-    /// The next session, welcomed, with its Hello.
+    /// Accepts the next session, sends Welcome, and returns the session with the agent's Hello.
     pub(super) async fn session(&self) -> (Session, wire::pb::dispatcher::Hello) {
         let mut sessions = self.sessions.lock().await;
         let mut session = in_time("a session", sessions.recv())
@@ -173,7 +178,7 @@ impl Session {
         self.outbound
             .send(Ok(to_agent(kind)))
             .await
-            .expect("an agent that listens");
+            .expect("the agent is connected");
     }
 
     async fn next(&mut self) -> ToManagerKind {
@@ -186,7 +191,7 @@ impl Session {
     }
 
     /// The agent's next message other than a heartbeat.
-    pub(super) async fn said(&mut self) -> ToManagerKind {
+    pub(super) async fn next_message(&mut self) -> ToManagerKind {
         loop {
             match self.next().await {
                 ToManagerKind::Heartbeat(_) => {}
@@ -231,7 +236,7 @@ impl Session {
             .await;
     }
 
-    /// Sends assignments; the digest is that of `listed`.
+    /// Sends assignments; the digest covers only `tasks`.
     pub(super) async fn assign(&self, index: u64, complete: bool, tasks: &[AssignedTask]) {
         let assignments = Assignments {
             index,
@@ -252,7 +257,7 @@ impl Session {
         done: impl Fn(&TaskId, &TaskStatus) -> bool,
     ) -> TaskStatus {
         loop {
-            let report = match self.said().await {
+            let report = match self.next_message().await {
                 ToManagerKind::Report(report) => report,
                 other => panic!("not a report: {other:?}"),
             };
@@ -266,22 +271,22 @@ impl Session {
         }
     }
 
-    pub(super) async fn reaches(&mut self, task: &str, state: TaskState) -> TaskStatus {
+    pub(super) async fn wait_for_state(&mut self, task: &str, state: TaskState) -> TaskStatus {
         self.report(|id, status| id.as_str() == task && status.state == state)
             .await
     }
 }
 
 /// Plain HTTP/2 over loopback.
-pub(super) struct Plain;
+pub(super) struct PlainConnector;
 
 #[async_trait]
-impl Connector for Plain {
+impl Connector for PlainConnector {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
         Ok(endpoint(addr)?.connect().await?)
     }
 
     fn answer_tunnel(&self, _: &str, _: u64) {
-        unreachable!("this dispatcher asks for none");
+        unreachable!("this dispatcher requests no tunnels");
     }
 }

@@ -1,6 +1,6 @@
 //! The leader requests probes of the paths to other nodes.
 
-use super::dispatcher::{Answer, Manager};
+use super::dispatcher::{Manager, SessionResponse};
 use super::fakes::Node;
 use model::doctor::Examination;
 use test_support::in_time;
@@ -9,8 +9,8 @@ use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 
 #[tokio::test]
-async fn questions_are_answered_with_their_number() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn probe_responses_carry_the_request_number() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
     let (mut session, _) = manager.session().await;

@@ -1,6 +1,6 @@
 //! An executor and a journal in memory.
 
-use super::dispatcher::Plain;
+use super::dispatcher::PlainConnector;
 use crate::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use crate::{
     AgentConfig, AgentHandle, ExecError, Executor, Journal, LogFrame, ProgressFn, Started,
@@ -40,14 +40,14 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
 pub(super) struct Host {
     /// Running containers, with their exit code once they ended.
     pub(super) containers: Mutex<BTreeMap<TaskId, watch::Sender<Option<i64>>>>,
-    /// What was called, in order.
+    /// The executor's calls, in order.
     pub(super) calls: Mutex<Vec<String>>,
     /// Preparations of these tasks never finish.
     pub(super) stuck: Mutex<BTreeSet<TaskId>>,
     /// The networks of these tasks are not ready.
     pub(super) without_networks: watch::Sender<BTreeSet<TaskId>>,
     /// The images of these tasks cannot be pulled.
-    pub(super) imageless: Mutex<BTreeSet<TaskId>>,
+    pub(super) without_image: Mutex<BTreeSet<TaskId>>,
     /// The health check results of these tasks.
     pub(super) health: Mutex<BTreeMap<TaskId, watch::Sender<Health>>>,
     pub(super) starting: AtomicUsize,
@@ -63,13 +63,13 @@ impl Host {
         self.calls.lock().unwrap().iter().any(|call| call == what)
     }
 
-    /// A container that an earlier daemon started.
-    pub(super) fn runs(&self, task: &str) {
+    /// Adds a running container.
+    pub(super) fn add_running(&self, task: &str) {
         let mut containers = self.containers.lock().unwrap();
         containers.insert(task.into(), watch::Sender::new(None));
     }
 
-    pub(super) fn ends(&self, task: &str, code: i64) {
+    pub(super) fn exit(&self, task: &str, code: i64) {
         self.containers.lock().unwrap()[task].send_replace(Some(code));
     }
 
@@ -126,7 +126,7 @@ impl Executor for Host {
             progress("pulling image web:9".into());
             std::future::pending::<()>().await;
         }
-        if self.imageless.lock().unwrap().contains(&task.id) {
+        if self.without_image.lock().unwrap().contains(&task.id) {
             return Err(ExecError::permanent("No such image: web:9"));
         }
         Ok(())
@@ -146,7 +146,7 @@ impl Executor for Host {
         self.most_starting.fetch_max(now, Ordering::SeqCst);
         tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         self.starting.fetch_sub(1, Ordering::SeqCst);
-        self.runs(task.as_str());
+        self.add_running(task.as_str());
         Ok(Started {
             container: container(task),
             checked: self.health.lock().unwrap().contains_key(task),
@@ -277,7 +277,7 @@ impl Node {
         let config = AgentConfig {
             node: "node1".into(),
             managers: managers.iter().map(|addr| (*addr).to_owned()).collect(),
-            connector: Arc::new(Plain),
+            connector: Arc::new(PlainConnector),
             executor: Arc::clone(&self.host) as Arc<dyn Executor>,
             journal: Arc::clone(&self.journal) as Arc<dyn Journal>,
         };

@@ -1,6 +1,6 @@
 //! Sending logs to the leader.
 
-use super::dispatcher::{Answer, Manager, Session};
+use super::dispatcher::{Manager, Session, SessionResponse};
 use super::fakes::Node;
 use test_support::in_time;
 use tonic::Streaming;
@@ -43,8 +43,8 @@ async fn frames(call: &mut Streaming<LogFrames>, count: usize) -> Vec<LogFrame> 
 }
 
 #[tokio::test]
-async fn logs_are_sent_to_their_end() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn logs_are_sent_completely_and_the_stream_closes() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
     let (session, _) = manager.session().await;
@@ -63,8 +63,8 @@ async fn logs_are_sent_to_their_end() {
 }
 
 #[tokio::test]
-async fn a_follower_gets_further_tasks_until_it_is_stopped() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_log_subscription_accepts_more_tasks_until_it_is_stopped() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
     let (session, _) = manager.session().await;

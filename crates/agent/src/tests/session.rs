@@ -1,6 +1,6 @@
 //! Finding the leader and keeping the session.
 
-use super::dispatcher::{Answer, Manager};
+use super::dispatcher::{Manager, SessionResponse};
 use super::fakes::Node;
 use crate::Leave;
 use std::time::{Duration, Instant};
@@ -11,18 +11,18 @@ use wire::pb::dispatcher::to_manager::Message as ToManager;
 use wire::pb::dispatcher::{self as pb, Managers, NotLeader, RoleChanged};
 
 #[tokio::test]
-async fn a_session_begins_with_a_description_and_goes_on_with_heartbeats() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_session_sends_the_node_description_and_then_heartbeats() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
     let (mut session, hello) = manager.session().await;
     assert_eq!(hello.description.unwrap().hostname, "box");
     assert_eq!(hello.last_index, 0);
-    let asked = Instant::now();
+    let started = Instant::now();
     for _ in 0..5 {
         session.heartbeat().await;
     }
-    assert!(asked.elapsed() >= Duration::from_millis(100));
+    assert!(started.elapsed() >= Duration::from_millis(100));
     let mut status = agent.status();
     let up = in_time("status", status.wait_for(|status| status.leader.is_some())).await;
     assert_eq!(up.unwrap().leader, Some(manager.addr.clone()));
@@ -30,8 +30,8 @@ async fn a_session_begins_with_a_description_and_goes_on_with_heartbeats() {
 
 #[tokio::test]
 async fn a_follower_redirects_the_agent() {
-    let leader = Manager::start(Answer::Lead).await;
-    let follower = Manager::start(Answer::Refer(leader.addr.clone())).await;
+    let leader = Manager::start(SessionResponse::Lead).await;
+    let follower = Manager::start(SessionResponse::Redirect(leader.addr.clone())).await;
     let node = Node::default();
     let agent = node.start(&[&follower.addr]).await;
     leader.session().await;
@@ -44,28 +44,28 @@ async fn a_follower_redirects_the_agent() {
 }
 
 #[tokio::test]
-async fn a_manager_that_is_off_delays_nothing() {
+async fn an_unreachable_manager_does_not_delay_finding_the_leader() {
     // Accepts but never responds, like a partitioned host.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent_addr = silent.local_addr().unwrap().to_string();
-    let leader = Manager::start(Answer::Lead).await;
+    let leader = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
-    let asked = Instant::now();
+    let started = Instant::now();
     let _agent = node
         .start(&[&silent_addr, "127.0.0.1:1", &leader.addr])
         .await;
     leader.session().await;
     expect_within(
         "finding the leader",
-        asked.elapsed(),
+        started.elapsed(),
         Duration::from_secs(2),
     );
 }
 
 #[tokio::test]
 async fn a_lost_session_is_opened_again_and_a_deposed_leader_names_its_successor() {
-    let first = Manager::start(Answer::Lead).await;
-    let second = Manager::start(Answer::Lead).await;
+    let first = Manager::start(SessionResponse::Lead).await;
+    let second = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&first.addr]).await;
     let (session, _) = first.session().await;
@@ -78,8 +78,8 @@ async fn a_lost_session_is_opened_again_and_a_deposed_leader_names_its_successor
 
 #[tokio::test]
 async fn the_agent_learns_of_managers() {
-    let first = Manager::start(Answer::Lead).await;
-    let second = Manager::start(Answer::Lead).await;
+    let first = Manager::start(SessionResponse::Lead).await;
+    let second = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let agent = node.start(&[&first.addr]).await;
     let (session, _) = first.session().await;
@@ -95,26 +95,26 @@ async fn the_agent_learns_of_managers() {
 
 #[tokio::test]
 async fn a_removed_node_detects_its_removal() {
-    let manager = Manager::start(Answer::Refuse).await;
+    let manager = Manager::start(SessionResponse::Refuse).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
-    let asked = Instant::now();
+    let started = Instant::now();
     let mut status = agent.status();
     let refused = in_time("refusal", status.wait_for(|status| status.refused)).await;
     let error = refused.unwrap().error.clone();
     assert!(error.contains("node1 is not a member"), "{error}");
     // One refusal is not enough: removal is irreversible.
     assert!(
-        asked.elapsed() >= Duration::from_secs(1),
+        started.elapsed() >= Duration::from_secs(1),
         "{:?}",
-        asked.elapsed()
+        started.elapsed()
     );
     agent.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_wrong_digest_asks_for_everything() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_digest_mismatch_requests_the_complete_set() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
     let (mut session, _) = manager.session().await;
@@ -126,13 +126,13 @@ async fn a_wrong_digest_asks_for_everything() {
         digest: 99,
     };
     session.send(ToAgent::Assignments((&wrong).into())).await;
-    let said = session.said().await;
-    assert!(matches!(said, ToManager::NeedComplete(_)), "{said:?}");
+    let message = session.next_message().await;
+    assert!(matches!(message, ToManager::NeedComplete(_)), "{message:?}");
 }
 
 #[tokio::test]
-async fn the_role_that_the_managers_want_is_known() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn the_status_shows_the_assigned_role() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
     let mut status = agent.status();
@@ -150,21 +150,21 @@ async fn the_role_that_the_managers_want_is_known() {
 
 #[tokio::test]
 async fn a_stopping_daemon_waits_until_its_shutdown_is_committed() {
-    let manager = Manager::start(Answer::Lead).await;
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
     let (mut session, _) = manager.session().await;
     let mut status = agent.status();
     let up = status.wait_for(|status| status.leader.is_some());
     in_time("status", up).await.unwrap();
-    for (said, expected) in [
+    for (reason, expected) in [
         (Leave::Host, pb::Leave::Host),
         (Leave::Daemon, pb::Leave::Daemon),
     ] {
-        let leaving = agent.leave(said);
+        let leaving = agent.leave(reason);
         let answered = async {
             while session.beat().await.leave() != expected {}
-            if said == Leave::Daemon {
+            if reason == Leave::Daemon {
                 // The agent is still connected.
                 session.heartbeat().await;
                 session.send(ToAgent::Left(pb::Left {})).await;

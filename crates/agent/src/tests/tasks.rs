@@ -1,6 +1,6 @@
 //! Tasks from assignment to removal, through restarts of the agent.
 
-use super::dispatcher::{Answer, Manager, Session};
+use super::dispatcher::{Manager, Session, SessionResponse};
 use super::fakes::{Node, task};
 use crate::actions::STARTS_PER_CORE;
 use crate::worker::Health;
@@ -14,24 +14,24 @@ use std::sync::atomic::Ordering;
 use test_support::eventually;
 use tokio::sync::watch;
 
-async fn begin(manager: &Manager) -> Session {
+async fn open_session(manager: &Manager) -> Session {
     manager.session().await.0
 }
 
 #[tokio::test]
 async fn a_task_runs_is_stopped_and_removed() {
-    let manager = Manager::start(Answer::Lead).await;
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Ready)]).await;
-    session.reaches("a", TaskState::Ready).await;
+    session.wait_for_state("a", TaskState::Ready).await;
     assert!(!node.host.called("start a"));
     session.assign(2, false, &[task("a", Running)]).await;
-    let status = session.reaches("a", TaskState::Running).await;
+    let status = session.wait_for_state("a", TaskState::Running).await;
     assert_eq!(status.container.unwrap().id, "c-a");
     session.assign(3, false, &[task("a", Shutdown)]).await;
-    let status = session.reaches("a", TaskState::Shutdown).await;
+    let status = session.wait_for_state("a", TaskState::Shutdown).await;
     assert_eq!(status.container.unwrap().exit_code, 143);
     session.assign(4, true, &[]).await;
     eventually("removal", || node.host.called("remove a")).await;
@@ -42,12 +42,12 @@ async fn a_task_runs_is_stopped_and_removed() {
 }
 
 #[tokio::test]
-async fn ends_and_rejections_are_reported_with_their_reason() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn exits_and_rejections_are_reported_with_their_reason() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
-    node.host.imageless.lock().unwrap().insert("b".into());
+    node.host.without_image.lock().unwrap().insert("b".into());
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session
         .assign(1, true, &[task("a", Running), task("b", Running)])
         .await;
@@ -61,30 +61,30 @@ async fn ends_and_rejections_are_reported_with_their_reason() {
     seen.sort();
     let rejected = (TaskState::Rejected, "No such image: web:9".to_owned());
     assert_eq!(seen, [(TaskState::Running, String::new()), rejected]);
-    node.host.ends("a", 3);
-    let failed = session.reaches("a", TaskState::Failed).await;
+    node.host.exit("a", 3);
+    let failed = session.wait_for_state("a", TaskState::Failed).await;
     assert_eq!(failed.error, "task: non-zero exit (3)");
 }
 
 #[tokio::test]
-async fn a_stop_cancels_a_preparation_that_takes_for_ever() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_stop_cancels_a_stuck_preparation() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     node.host.stuck.lock().unwrap().insert("a".into());
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
     eventually("the preparation", || node.host.called("prepare a")).await;
     session.assign(2, true, &[task("a", Shutdown)]).await;
-    session.reaches("a", TaskState::Shutdown).await;
+    session.wait_for_state("a", TaskState::Shutdown).await;
 }
 
 #[tokio::test]
-async fn many_tasks_start_beside_one_another_and_share_journal_writes() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn tasks_start_concurrently_and_share_journal_writes() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     let tasks: Vec<_> = (0..100)
         .map(|n| task(&format!("t{n:03}"), Running))
         .collect();
@@ -113,80 +113,80 @@ async fn many_tasks_start_beside_one_another_and_share_journal_writes() {
     let cores = std::thread::available_parallelism().unwrap().get();
     assert!(
         most > 1 && most <= cores * STARTS_PER_CORE,
-        "{most} at once"
+        "{most} concurrent starts"
     );
     let writes = node.journal.writes.load(Ordering::SeqCst);
     assert!(writes < tasks.len(), "{writes} journal writes");
 }
 
 #[tokio::test]
-async fn a_restarted_agent_adopts_what_runs() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_restarted_agent_adopts_running_containers() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session
         .assign(7, true, &[task("a", Running), task("b", Running)])
         .await;
     eventually("both to run", || node.host.running() == ["a", "b"]).await;
-    session.reaches("b", TaskState::Running).await;
+    session.wait_for_state("b", TaskState::Running).await;
     agent.shutdown().await;
     drop(session);
     assert_eq!(node.host.running(), ["a", "b"]);
-    node.host.ends("a", 1);
+    node.host.exit("a", 1);
     node.host.calls.lock().unwrap().clear();
     let _agent = node.start(&[&manager.addr]).await;
     let (mut session, hello) = manager.session().await;
     assert_eq!(hello.last_index, 7);
-    session.reaches("a", TaskState::Failed).await;
+    session.wait_for_state("a", TaskState::Failed).await;
     session
         .assign(7, true, &[task("a", Running), task("b", Running)])
         .await;
-    node.host.ends("b", 0);
-    session.reaches("b", TaskState::Complete).await;
+    node.host.exit("b", 0);
+    session.wait_for_state("b", TaskState::Complete).await;
     assert_eq!(node.host.calls.lock().unwrap().as_slice(), [] as [&str; 0]);
 }
 
 #[tokio::test]
-async fn tasks_live_through_the_loss_of_the_session() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn tasks_survive_a_lost_session() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
-    session.reaches("a", TaskState::Running).await;
+    session.wait_for_state("a", TaskState::Running).await;
     drop(session);
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     // Reported again: the new leader may not have the status.
-    session.reaches("a", TaskState::Running).await;
+    session.wait_for_state("a", TaskState::Running).await;
     assert_eq!(node.host.running(), ["a"]);
 }
 
 #[tokio::test]
-async fn nothing_begins_before_the_journal_is_written() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn no_action_starts_before_the_journal_is_written() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     node.journal.failures.store(1, Ordering::SeqCst);
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
     eventually("a failed write", || {
         node.journal.failures.load(Ordering::SeqCst) == 0
     })
     .await;
     assert!(!node.host.called("prepare a"));
-    session.reaches("a", TaskState::Running).await;
+    session.wait_for_state("a", TaskState::Running).await;
     assert!(node.journal.writes.load(Ordering::SeqCst) > 0);
 }
 
 #[tokio::test]
-async fn tasks_say_that_the_journal_cannot_be_written() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn tasks_report_journal_write_failures() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("old", Running)]).await;
-    session.reaches("old", TaskState::Running).await;
+    session.wait_for_state("old", TaskState::Running).await;
     node.journal.failures.store(usize::MAX, Ordering::SeqCst);
     let why = |status: &model::TaskStatus| status.error.ends_with(": disk full");
     let (old, a, b) = (task("old", Running), task("a", Running), task("b", Running));
@@ -200,7 +200,7 @@ async fn tasks_say_that_the_journal_cannot_be_written() {
     let reported =
         |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "b" && why(status);
     session.report(reported).await;
-    node.host.ends("old", 1);
+    node.host.exit("old", 1);
     let reported =
         |id: &model::TaskId, status: &model::TaskStatus| id.as_str() == "old" && why(status);
     let status = session.report(reported).await;
@@ -220,14 +220,14 @@ async fn tasks_say_that_the_journal_cannot_be_written() {
 }
 
 #[tokio::test]
-async fn a_task_runs_when_its_health_check_says_so() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn the_task_state_follows_the_health_check() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let check = watch::Sender::new(Health::Starting(String::new()));
     let checks = || node.host.health.lock().unwrap();
     checks().insert("a".into(), check.clone());
     let agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
     let why = "health probe failed 2 of 3 times: no";
     check.send_replace(Health::Starting(why.into()));
@@ -235,17 +235,17 @@ async fn a_task_runs_when_its_health_check_says_so() {
     let status = session.report(waits).await;
     assert_eq!(status.state, TaskState::Starting);
     check.send_replace(Health::Healthy);
-    let status = session.reaches("a", TaskState::Running).await;
+    let status = session.wait_for_state("a", TaskState::Running).await;
     assert_eq!(status.error, "");
     // A new agent resumes watching.
     agent.shutdown().await;
     drop(session);
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
     let why = "health probe failed 3 of 3 times: no";
     check.send_replace(Health::Unhealthy(why.into()));
-    let status = session.reaches("a", TaskState::Failed).await;
+    let status = session.wait_for_state("a", TaskState::Failed).await;
     let text = "task: non-zero exit (143): dockerexec: unhealthy container";
     assert_eq!(
         (status.error.as_str(), status.message.as_str()),
@@ -256,10 +256,10 @@ async fn a_task_runs_when_its_health_check_says_so() {
 
 #[tokio::test]
 async fn secrets_reach_the_executor_and_not_the_journal() {
-    let manager = Manager::start(Answer::Lead).await;
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     let secret = SecretOrConfig {
         spec: Arc::new(SecretOrConfigSpec {
             name: "password".into(),
@@ -271,7 +271,7 @@ async fn secrets_reach_the_executor_and_not_the_journal() {
     let mut task = task_with("a", Running, &["s"]);
     task.registry_auth = Some(RegistryAuth("hunter3".into()));
     session.assign_with(1, &task, Arc::new(secret)).await;
-    session.reaches("a", TaskState::Running).await;
+    session.wait_for_state("a", TaskState::Running).await;
     assert!(node.host.called("give s"));
     for (key, value) in node.journal.rows.lock().unwrap().iter() {
         let value = String::from_utf8_lossy(value);
@@ -280,22 +280,23 @@ async fn secrets_reach_the_executor_and_not_the_journal() {
 }
 
 #[tokio::test]
-async fn a_long_preparation_says_what_it_waits_for() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_long_preparation_reports_its_progress() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     node.host.stuck.lock().unwrap().insert("a".into());
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &[task("a", Running)]).await;
-    let says = |_: &model::TaskId, status: &model::TaskStatus| status.message.contains("pulling");
-    let status = session.report(says).await;
+    let is_pulling =
+        |_: &model::TaskId, status: &model::TaskStatus| status.message.contains("pulling");
+    let status = session.report(is_pulling).await;
     assert_eq!(status.state, TaskState::Preparing);
     assert_eq!(status.message, "pulling image web:9");
 }
 
 #[tokio::test]
-async fn tasks_wait_for_their_networks_with_a_reason_and_hold_up_nobody() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn tasks_waiting_for_networks_report_it_and_do_not_block_others() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let waiting = (0..=cores * STARTS_PER_CORE).map(|n| task(&format!("w{n}"), Running));
@@ -303,7 +304,7 @@ async fn tasks_wait_for_their_networks_with_a_reason_and_hold_up_nobody() {
     let ids = all.iter().map(|task| task.id.clone());
     node.host.without_networks.send_replace(ids.collect());
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(1, true, &all).await;
     let status = session.report(|_, status| !status.error.is_empty()).await;
     assert_eq!(status.state, TaskState::Starting);
@@ -311,25 +312,28 @@ async fn tasks_wait_for_their_networks_with_a_reason_and_hold_up_nobody() {
 
     all.push(task("other", Running));
     session.assign(2, true, &all).await;
-    session.reaches("other", TaskState::Running).await;
+    session.wait_for_state("other", TaskState::Running).await;
     all[0].desired = Shutdown;
     session.assign(3, true, &all).await;
-    session.reaches("w0", TaskState::Shutdown).await;
+    session.wait_for_state("w0", TaskState::Shutdown).await;
     assert_eq!(node.host.running(), ["other"]);
 
     node.host.without_networks.send_replace(Default::default());
-    assert_eq!(session.reaches("w1", TaskState::Running).await.error, "");
+    assert_eq!(
+        session.wait_for_state("w1", TaskState::Running).await.error,
+        ""
+    );
     assert!(!node.host.called("start w0"));
 }
 
 #[tokio::test]
-async fn the_next_session_names_the_tasks_that_are_held() {
-    let manager = Manager::start(Answer::Lead).await;
+async fn a_new_session_lists_the_assigned_tasks() {
+    let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
     let _agent = node.start(&[&manager.addr]).await;
-    let mut session = begin(&manager).await;
+    let mut session = open_session(&manager).await;
     session.assign(7, true, &[task("a", Running)]).await;
-    session.reaches("a", TaskState::Running).await;
+    session.wait_for_state("a", TaskState::Running).await;
     drop(session);
     let (_session, hello) = manager.session().await;
     let held = model::assignment::HeldAssignments::try_from(hello.held.unwrap()).unwrap();

@@ -283,7 +283,7 @@ impl Entry {
     }
 
     /// Applies an outcome from the executor.
-    pub(super) fn did(&mut self, outcome: Outcome, now: Timestamp) {
+    pub(super) fn apply_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         match outcome {
             Outcome::Prepared if self.finish(Busy::Prepare) => {
                 self.settle(TaskState::Ready, now, "prepared");

@@ -51,7 +51,7 @@ impl Orphans {
     }
 
     /// Applies an outcome from the executor. Returns false if the task is not an orphan.
-    pub(super) fn did(&mut self, id: &TaskId, outcome: &Outcome, now: Timestamp) -> bool {
+    pub(super) fn apply_outcome(&mut self, id: &TaskId, outcome: &Outcome, now: Timestamp) -> bool {
         let Some(orphan) = self.0.get_mut(id) else {
             return false;
         };

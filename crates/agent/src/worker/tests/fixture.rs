@@ -223,7 +223,7 @@ impl Fixture {
         self.assign(index, true, changes)
     }
 
-    pub(super) fn more(&mut self, index: u64, changes: &str) -> String {
+    pub(super) fn incremental(&mut self, index: u64, changes: &str) -> String {
         self.assign(index, false, changes)
     }
 
@@ -268,7 +268,7 @@ impl Fixture {
         }))
     }
 
-    pub(super) fn did(&mut self, id: &str, outcome: Outcome) -> String {
+    pub(super) fn apply_outcome(&mut self, id: &str, outcome: Outcome) -> String {
         self.input(Input::Did(id.into(), outcome))
     }
 
@@ -279,7 +279,7 @@ impl Fixture {
             at,
             ..Exit::default()
         };
-        self.did(id, Outcome::Exited(exit))
+        self.apply_outcome(id, Outcome::Exited(exit))
     }
 
     /// State, message and error of a task.
@@ -303,14 +303,14 @@ impl Fixture {
 
     /// Brings a new task to RUNNING.
     pub(super) fn run(&mut self, index: u64, id: &str) {
-        self.more(index, &format!("+{id}"));
-        self.did(id, Outcome::Prepared);
-        self.did(id, Outcome::Started(running(id)));
+        self.incremental(index, &format!("+{id}"));
+        self.apply_outcome(id, Outcome::Prepared);
+        self.apply_outcome(id, Outcome::Started(running(id)));
         self.acknowledge_all();
     }
 }
 
-pub(super) fn fails(message: &str, permanent: bool) -> Failure {
+pub(super) fn failure(message: &str, permanent: bool) -> Failure {
     Failure {
         message: message.into(),
         permanent,

@@ -13,25 +13,25 @@ use std::time::Duration;
 enum Event {
     /// The manager changes a task's desired state. The number selects the task and the state.
     SetDesired(u8),
-    /// The complete set comes (again).
+    /// The manager sends the complete set of assignments.
     Complete,
-    /// An old message comes late.
+    /// An outdated message arrives.
     Stale,
     /// A change is lost in transit.
     Lose(u8),
     /// The executor finishes an action. The number selects the action and its outcome.
-    Answer(u8),
+    FinishAction(u8),
     /// A container exits by itself.
     Exit(u8),
     /// A health check reports a result.
     Health(u8),
     Acknowledge,
-    Cut,
-    Join,
-    /// The daemon is killed and comes back.
+    Disconnect,
+    Connect,
+    /// The daemon is killed and restarted.
     Crash,
-    /// The journal is lost, too.
-    Amnesia,
+    /// The daemon restarts without its journal.
+    CrashWithoutJournal,
     Time(u16),
 }
 
@@ -41,21 +41,21 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::Complete),
         1 => Just(Event::Stale),
         1 => any::<u8>().prop_map(Event::Lose),
-        12 => any::<u8>().prop_map(Event::Answer),
+        12 => any::<u8>().prop_map(Event::FinishAction),
         2 => any::<u8>().prop_map(Event::Exit),
         3 => any::<u8>().prop_map(Event::Health),
         2 => Just(Event::Acknowledge),
-        1 => Just(Event::Cut),
-        2 => Just(Event::Join),
+        1 => Just(Event::Disconnect),
+        2 => Just(Event::Connect),
         1 => Just(Event::Crash),
-        1 => Just(Event::Amnesia),
+        1 => Just(Event::CrashWithoutJournal),
         3 => (1u16..3000).prop_map(Event::Time),
     ]
 }
 
 #[derive(Clone, Debug, Default)]
-struct Host {
-    made: bool,
+struct FakeContainer {
+    created: bool,
     runs: bool,
     exit: Option<i64>,
     health: Option<Health>,
@@ -92,9 +92,9 @@ struct World {
     index: u64,
     wanted: BTreeMap<TaskId, DesiredState>,
     next_task: u32,
-    /// Every task for which the worker applied an assignment that it must not run.
+    /// The tasks that the worker was assigned to stop. They must never start again.
     given_up: BTreeSet<TaskId>,
-    host: BTreeMap<TaskId, Host>,
+    host: BTreeMap<TaskId, FakeContainer>,
     pending: Vec<(TaskId, Action)>,
     journal: BTreeMap<String, JournalRecord>,
     /// The highest state reported since this process started.
@@ -105,7 +105,7 @@ struct World {
     wake: Option<Timestamp>,
     needs_complete: bool,
     /// The journal was lost at least once.
-    amnesia: bool,
+    lost_journal: bool,
 }
 
 impl World {
@@ -126,7 +126,7 @@ impl World {
             session: false,
             wake: None,
             needs_complete: false,
-            amnesia: false,
+            lost_journal: false,
         };
         world.input(Input::Found(vec![]));
         world
@@ -136,7 +136,7 @@ impl World {
         for output in self.worker.step(self.now, input) {
             match output {
                 Output::Journal(writes) => writes.into_iter().for_each(|w| self.write(w)),
-                Output::Do(action) => self.ask(action),
+                Output::Do(action) => self.enqueue(action),
                 Output::Report { sequence, statuses } => self.report(sequence, statuses),
                 Output::NeedComplete => {
                     assert!(self.session);
@@ -161,7 +161,7 @@ impl World {
         }
     }
 
-    fn ask(&mut self, action: Action) {
+    fn enqueue(&mut self, action: Action) {
         let id = match &action {
             Action::Prepare(task, secrets_and_configs) => {
                 let own = secret_of(&task.id).map(SecretOrConfigId::from);
@@ -216,7 +216,7 @@ impl World {
         self.unacknowledged.push((sequence, states));
     }
 
-    /// Secrets that this node has to know.
+    /// The secrets that the assigned tasks use.
     fn secrets_and_configs(&self) -> BTreeSet<SecretOrConfigId> {
         let secrets = self.wanted.keys().filter_map(secret_of);
         secrets.map(SecretOrConfigId::from).collect()
@@ -273,14 +273,14 @@ impl World {
             AssignmentChange::Put(assigned(&id, desired))
         } else {
             let id = ids[usize::from(pick) % ids.len()].clone();
-            let climbs = match self.wanted[&id] {
+            let next_state = match self.wanted[&id] {
                 DesiredState::Ready if pick.is_multiple_of(2) => Some(DesiredState::Complete),
                 DesiredState::Ready => Some(DesiredState::Running),
                 DesiredState::Running | DesiredState::Complete => Some(DesiredState::Shutdown),
                 DesiredState::Shutdown => Some(DesiredState::Remove),
                 DesiredState::Remove => None,
             };
-            match climbs {
+            match next_state {
                 Some(desired) => {
                     self.wanted.insert(id.clone(), desired);
                     AssignmentChange::SetDesired(id, desired)
@@ -319,8 +319,8 @@ impl World {
         self.input(Input::Assignments(message));
     }
 
-    /// The executor finishes one action; a stop drops what it overtakes.
-    fn answer(&mut self, pick: u8) {
+    /// The executor finishes one action; a stop cancels the task's other pending actions.
+    fn finish_action(&mut self, pick: u8) {
         if self.pending.is_empty() {
             return;
         }
@@ -335,7 +335,7 @@ impl World {
         let outcome = match action {
             Action::Prepare(..) if fails => Outcome::PrepareFailed(failure),
             Action::Prepare(..) => {
-                host.made = true;
+                host.created = true;
                 Outcome::Prepared
             }
             Action::Start(_) if fails => Outcome::StartFailed(failure),
@@ -362,7 +362,7 @@ impl World {
             }
             Action::Remove(_) if fails => Outcome::RemoveFailed("no".into()),
             Action::Remove(_) => {
-                assert!(!host.runs, "{id} runs and is removed");
+                assert!(!host.runs, "{id} was removed while running");
                 self.host.remove(&id);
                 Outcome::Removed
             }
@@ -440,14 +440,14 @@ impl World {
         self.input(Input::Reported { sequence });
     }
 
-    fn cut(&mut self) {
+    fn disconnect(&mut self) {
         self.session = false;
         self.unacknowledged.clear();
         self.needs_complete = false;
         self.input(Input::SessionDown);
     }
 
-    fn join(&mut self) {
+    fn connect(&mut self) {
         if !self.session {
             self.session = true;
             self.input(Input::SessionUp { node: "n".into() });
@@ -458,7 +458,7 @@ impl World {
     fn crash(&mut self, keep_journal: bool) {
         if !keep_journal {
             self.journal.clear();
-            self.amnesia = true;
+            self.lost_journal = true;
         }
         self.session = false;
         self.unacknowledged.clear();
@@ -466,7 +466,7 @@ impl World {
         self.reported.clear();
         self.needs_complete = false;
         self.worker = Worker::new(self.journal.values().cloned().collect());
-        let found = self.host.iter().filter(|(_, host)| host.made);
+        let found = self.host.iter().filter(|(_, host)| host.created);
         let found = found.map(|(id, host)| {
             let container = running(id.as_str());
             let existing = match (host.runs, host.exit) {
@@ -507,14 +507,14 @@ impl World {
                 old.index = self.worker.index() - 1;
                 self.input(Input::Assignments(old));
             }
-            Event::Answer(pick) => self.answer(pick),
+            Event::FinishAction(pick) => self.finish_action(pick),
             Event::Exit(pick) => self.exit(pick),
             Event::Health(pick) => self.health(pick),
             Event::Acknowledge => self.acknowledge(),
-            Event::Cut => self.cut(),
-            Event::Join => self.join(),
+            Event::Disconnect => self.disconnect(),
+            Event::Connect => self.connect(),
             Event::Crash => self.crash(true),
-            Event::Amnesia => self.crash(false),
+            Event::CrashWithoutJournal => self.crash(false),
             Event::Time(millis) => self.time(u64::from(millis)),
             Event::Complete | Event::Stale => {}
         }
@@ -525,13 +525,13 @@ impl World {
 
     /// Stops the faults. The node must reach the desired state within a bounded time.
     fn settle(&mut self) {
-        self.join();
+        self.connect();
         self.index += 1;
         self.complete();
         for _ in 0..100 {
             // 1 makes the executor succeed.
             while !self.pending.is_empty() {
-                self.answer(1);
+                self.finish_action(1);
             }
             self.all_healthy();
             self.acknowledge();
@@ -543,12 +543,15 @@ impl World {
     }
 
     fn check_settled(&self) {
-        for (id, host) in self.host.iter().filter(|(_, host)| host.made) {
+        for (id, host) in self.host.iter().filter(|(_, host)| host.created) {
             let desired = self.wanted.get(id);
             assert!(desired.is_some(), "{id} is left over");
             let running = [DesiredState::Running, DesiredState::Complete];
             let wanted = desired.is_some_and(|w| running.contains(w));
-            assert!(!host.runs || wanted, "{id} runs and is wanted {desired:?}");
+            assert!(
+                !host.runs || wanted,
+                "{id} is running, but its desired state is {desired:?}"
+            );
         }
         for (id, desired) in &self.wanted {
             let state = self.committed.get(id).copied();
@@ -560,7 +563,7 @@ impl World {
                     assert!(state >= Some(TaskState::Running), "{id} is {state:?}");
                     let runs = self.host.get(id).is_some_and(|host| host.runs);
                     // Without its journal, a worker reruns a finished task unless the manager has recorded its exit.
-                    let again = self.amnesia && state.is_some_and(TaskState::is_terminal);
+                    let again = self.lost_journal && state.is_some_and(TaskState::is_terminal);
                     assert!(
                         again || runs == (state == Some(TaskState::Running)),
                         "{id} is {state:?}"
@@ -581,7 +584,7 @@ impl World {
         assert_eq!(
             written,
             self.wanted.len(),
-            "the journal holds what is assigned"
+            "the journal must hold exactly the assigned tasks"
         );
     }
 }
@@ -589,9 +592,9 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
     #[test]
-    fn a_worker_does_what_is_wanted_through_any_faults(events in prop::collection::vec(event(), 1..150)) {
+    fn a_worker_converges_after_random_faults(events in prop::collection::vec(event(), 1..150)) {
         let mut world = World::new();
-        world.join();
+        world.connect();
         for event in events {
             world.apply(event);
         }

@@ -1,6 +1,6 @@
 //! How one task advances through its states.
 
-use super::fixture::{Fixture, fails, running};
+use super::fixture::{Fixture, failure, running};
 use crate::worker::{Exit, Outcome};
 use std::time::Duration;
 
@@ -8,132 +8,149 @@ const WAKE: &str = "; wake +2000ms";
 
 #[test]
 fn a_task_advances_to_running_and_complete() {
-    let mut b = Fixture::new();
+    let mut fixture = Fixture::new();
     assert_eq!(
-        b.complete(5, "+a"),
+        fixture.complete(5, "+a"),
         format!("journal a:preparing #5; prepare a; report a:preparing{WAKE}")
     );
     assert_eq!(
-        b.did("a", Outcome::Prepared),
+        fixture.apply_outcome("a", Outcome::Prepared),
         format!("start a; report a:starting{WAKE}")
     );
     assert_eq!(
-        b.did("a", Outcome::Started(running("a"))),
+        fixture.apply_outcome("a", Outcome::Started(running("a"))),
         format!("journal a:running; report a:running{WAKE}")
     );
     assert_eq!(
-        b.exits("a", 0),
+        fixture.exits("a", 0),
         format!("journal a:complete; report a:complete{WAKE}")
     );
-    b.acknowledge_all();
-    assert_eq!(b.more(6, "a=remove"), "journal a:complete #6");
-    assert_eq!(b.more(7, "-a"), "journal !a:complete #7; remove a");
-    assert_eq!(b.did("a", Outcome::Removed), "journal -a");
-    assert_eq!(b.worker.statuses().count(), 0);
+    fixture.acknowledge_all();
+    assert_eq!(fixture.incremental(6, "a=remove"), "journal a:complete #6");
+    assert_eq!(
+        fixture.incremental(7, "-a"),
+        "journal !a:complete #7; remove a"
+    );
+    assert_eq!(fixture.apply_outcome("a", Outcome::Removed), "journal -a");
+    assert_eq!(fixture.worker.statuses().count(), 0);
 }
 
 #[test]
-fn a_replacement_waits_in_ready_until_it_is_its_turn() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a=ready");
+fn a_task_stays_ready_until_its_desired_state_is_running() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a=ready");
     assert_eq!(
-        b.did("a", Outcome::Prepared),
+        fixture.apply_outcome("a", Outcome::Prepared),
         format!("report a:ready{WAKE}")
     );
-    b.acknowledge_all();
+    fixture.acknowledge_all();
     assert_eq!(
-        b.more(6, "a=running"),
+        fixture.incremental(6, "a=running"),
         format!("journal a:starting #6; start a; report a:starting{WAKE}")
     );
 }
 
 #[test]
 fn promotion_during_preparation_leads_to_the_start() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a=ready");
-    b.acknowledge_all();
-    assert_eq!(b.more(6, "a=running"), "journal a:preparing #6");
-    assert!(b.did("a", Outcome::Prepared).contains("start a"));
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a=ready");
+    fixture.acknowledge_all();
+    assert_eq!(
+        fixture.incremental(6, "a=running"),
+        "journal a:preparing #6"
+    );
+    assert!(
+        fixture
+            .apply_outcome("a", Outcome::Prepared)
+            .contains("start a")
+    );
 }
 
 #[test]
-fn what_cannot_be_prepared_is_rejected_with_the_reason() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    let said = b.did(
+fn a_permanent_prepare_failure_rejects_the_task() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    let output = fixture.apply_outcome(
         "a",
-        Outcome::PrepareFailed(fails("No such image: web:9", true)),
+        Outcome::PrepareFailed(failure("No such image: web:9", true)),
     );
     let text = "a:rejected(No such image: web:9)";
-    assert_eq!(said, format!("journal {text}; report {text}{WAKE}"));
+    assert_eq!(output, format!("journal {text}; report {text}{WAKE}"));
     // The container may be partly created. It is removed when the manager drops the task.
-    b.acknowledge_all();
-    assert!(b.more(6, "-a").ends_with("remove a"));
+    fixture.acknowledge_all();
+    assert!(fixture.incremental(6, "-a").ends_with("remove a"));
 }
 
 #[test]
-fn what_cannot_be_started_has_failed() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.did("a", Outcome::Prepared);
-    let said = b.did("a", Outcome::StartFailed(fails("exec: not found", true)));
-    assert!(said.contains("report a:failed(exec: not found)"), "{said}");
+fn a_permanent_start_failure_fails_the_task() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.apply_outcome("a", Outcome::Prepared);
+    let output = fixture.apply_outcome("a", Outcome::StartFailed(failure("exec: not found", true)));
+    assert!(
+        output.contains("report a:failed(exec: not found)"),
+        "{output}"
+    );
 }
 
 #[test]
 fn a_transient_failure_is_retried_and_reported() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.acknowledge_all();
-    let busy = || Outcome::PrepareFailed(fails("disk busy", false));
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.acknowledge_all();
+    let busy = || Outcome::PrepareFailed(failure("disk busy", false));
     assert_eq!(
-        b.did("a", busy()),
+        fixture.apply_outcome("a", busy()),
         "report a:preparing(disk busy); wake +1000ms"
     );
-    b.acknowledge_all();
-    assert_eq!(b.wait(Duration::from_millis(999)), "wake +1ms");
-    assert_eq!(b.wait(Duration::from_millis(1)), "prepare a");
+    fixture.acknowledge_all();
+    assert_eq!(fixture.wait(Duration::from_millis(999)), "wake +1ms");
+    assert_eq!(fixture.wait(Duration::from_millis(1)), "prepare a");
     // The same error is not reported twice.
-    assert_eq!(b.did("a", busy()), "wake +1000ms");
-    b.wait(Duration::from_secs(1));
-    assert!(b.did("a", Outcome::Prepared).contains("report a:starting"));
-    let said = b.did("a", Outcome::StartFailed(fails("busy", false)));
-    assert!(said.contains("a:starting(busy)"), "{said}");
-    b.acknowledge_all();
-    assert_eq!(b.wait(Duration::from_secs(1)), "start a");
+    assert_eq!(fixture.apply_outcome("a", busy()), "wake +1000ms");
+    fixture.wait(Duration::from_secs(1));
+    assert!(
+        fixture
+            .apply_outcome("a", Outcome::Prepared)
+            .contains("report a:starting")
+    );
+    let output = fixture.apply_outcome("a", Outcome::StartFailed(failure("busy", false)));
+    assert!(output.contains("a:starting(busy)"), "{output}");
+    fixture.acknowledge_all();
+    assert_eq!(fixture.wait(Duration::from_secs(1)), "start a");
 }
 
 #[test]
-fn reasons_that_change_at_every_try_are_bounded() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.acknowledge_all();
+fn reports_of_changing_transient_errors_are_limited() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.acknowledge_all();
     let mut reported = 0;
     for number in 0..14 {
         let why = format!("disk busy: file {number}");
-        let said = b.did("a", Outcome::PrepareFailed(fails(&why, false)));
-        reported += usize::from(said.contains("report"));
-        b.acknowledge_all();
-        b.wait(Duration::from_secs(1));
+        let output = fixture.apply_outcome("a", Outcome::PrepareFailed(failure(&why, false)));
+        reported += usize::from(output.contains("report"));
+        fixture.acknowledge_all();
+        fixture.wait(Duration::from_secs(1));
     }
     assert_eq!(reported, 8);
     // The limit resets with each state.
-    b.did("a", Outcome::Prepared);
-    let said = b.did("a", Outcome::StartFailed(fails("busy", false)));
-    assert!(said.contains("a:starting(busy)"), "{said}");
+    fixture.apply_outcome("a", Outcome::Prepared);
+    let output = fixture.apply_outcome("a", Outcome::StartFailed(failure("busy", false)));
+    assert!(output.contains("a:starting(busy)"), "{output}");
 }
 
 #[test]
-fn a_persistent_failure_is_left_to_another_node() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    let full = || Outcome::PrepareFailed(fails("disk full", false));
+fn repeated_transient_failures_reject_the_task() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    let full = || Outcome::PrepareFailed(failure("disk full", false));
     for _ in 0..14 {
-        assert!(!b.did("a", full()).contains("rejected"));
-        b.wait(Duration::from_secs(1));
+        assert!(!fixture.apply_outcome("a", full()).contains("rejected"));
+        fixture.wait(Duration::from_secs(1));
     }
-    let said = b.did("a", full());
-    assert!(said.contains("a:rejected(disk full)"), "{said}");
+    let output = fixture.apply_outcome("a", full());
+    assert!(output.contains("a:rejected(disk full)"), "{output}");
 }
 
 #[test]
@@ -154,34 +171,37 @@ fn a_nonzero_exit_fails_with_dockers_message() {
         ),
     ];
     for (code, oom_killed, error, expected) in cases {
-        let mut b = Fixture::new();
-        b.complete(4, "");
-        b.run(5, "a");
+        let mut fixture = Fixture::new();
+        fixture.complete(4, "");
+        fixture.run(5, "a");
         let exit = Exit {
             code,
             oom_killed,
-            at: b.now,
+            at: fixture.now,
             error: error.into(),
             ..Exit::default()
         };
-        let said = b.did("a", Outcome::Exited(exit));
+        let output = fixture.apply_outcome("a", Outcome::Exited(exit));
         assert!(
-            said.contains(&format!("report a:failed({expected})")),
-            "{said}"
+            output.contains(&format!("report a:failed({expected})")),
+            "{output}"
         );
     }
 }
 
 #[test]
-fn an_exit_that_overtakes_the_start_counts() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.did("a", Outcome::Prepared);
-    assert!(b.exits("a", 1).contains("report a:failed"));
-    b.acknowledge_all();
-    assert_eq!(b.did("a", Outcome::Started(running("a"))), "");
+fn an_exit_that_arrives_before_the_start_result_is_reported() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.apply_outcome("a", Outcome::Prepared);
+    assert!(fixture.exits("a", 1).contains("report a:failed"));
+    fixture.acknowledge_all();
     assert_eq!(
-        b.more(6, "-a"),
+        fixture.apply_outcome("a", Outcome::Started(running("a"))),
+        ""
+    );
+    assert_eq!(
+        fixture.incremental(6, "-a"),
         "journal !a:failed(task: non-zero exit (1)) #6; remove a"
     );
 }
@@ -189,91 +209,117 @@ fn an_exit_that_overtakes_the_start_counts() {
 #[test]
 fn a_stopped_task_ends_in_shutdown_whatever_its_exit_code() {
     for exit_first in [true, false] {
-        let mut b = Fixture::new();
-        b.complete(4, "");
-        b.run(5, "a");
-        assert_eq!(b.more(6, "a=shutdown"), "journal a:running #6; stop a");
-        let said = if exit_first {
-            let said = b.exits("a", 143);
-            assert_eq!(b.did("a", Outcome::Stopped), "wake +2000ms");
-            said
+        let mut fixture = Fixture::new();
+        fixture.complete(4, "");
+        fixture.run(5, "a");
+        assert_eq!(
+            fixture.incremental(6, "a=shutdown"),
+            "journal a:running #6; stop a"
+        );
+        let output = if exit_first {
+            let output = fixture.exits("a", 143);
+            assert_eq!(fixture.apply_outcome("a", Outcome::Stopped), "wake +2000ms");
+            output
         } else {
-            b.did("a", Outcome::Stopped)
+            fixture.apply_outcome("a", Outcome::Stopped)
         };
-        assert_eq!(said, format!("journal a:shutdown; report a:shutdown{WAKE}"));
+        assert_eq!(
+            output,
+            format!("journal a:shutdown; report a:shutdown{WAKE}")
+        );
         // Kept as history until the manager forgets it.
-        b.acknowledge_all();
-        assert_eq!(b.more(7, "-a"), "journal !a:shutdown #7; remove a");
+        fixture.acknowledge_all();
+        assert_eq!(
+            fixture.incremental(7, "-a"),
+            "journal !a:shutdown #7; remove a"
+        );
     }
 }
 
 #[test]
-fn a_task_that_never_began_needs_no_executor_to_end() {
-    let mut b = Fixture::new();
-    let said = b.complete(5, "+a=shutdown");
+fn an_unstarted_task_shuts_down_without_the_executor() {
+    let mut fixture = Fixture::new();
+    let output = fixture.complete(5, "+a=shutdown");
     assert_eq!(
-        said,
+        output,
         format!("journal a:shutdown #5; report a:shutdown{WAKE}")
     );
-    b.acknowledge_all();
-    assert_eq!(b.more(6, "-a"), "journal -a #6");
+    fixture.acknowledge_all();
+    assert_eq!(fixture.incremental(6, "-a"), "journal -a #6");
 }
 
 #[test]
-fn a_stop_overtakes_a_preparation_and_its_late_answer_is_ignored() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.acknowledge_all();
-    assert_eq!(b.more(6, "a=shutdown"), "journal a:preparing #6; stop a");
-    assert_eq!(b.did("a", Outcome::Prepared), "");
-    assert!(b.did("a", Outcome::Stopped).contains("report a:shutdown"));
+fn a_stop_during_preparation_ignores_the_late_result() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.acknowledge_all();
+    assert_eq!(
+        fixture.incremental(6, "a=shutdown"),
+        "journal a:preparing #6; stop a"
+    );
+    assert_eq!(fixture.apply_outcome("a", Outcome::Prepared), "");
+    assert!(
+        fixture
+            .apply_outcome("a", Outcome::Stopped)
+            .contains("report a:shutdown")
+    );
 }
 
 #[test]
-fn a_stop_during_the_start_lets_nothing_run() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.did("a", Outcome::Prepared);
-    b.acknowledge_all();
-    assert!(b.more(6, "a=shutdown").contains("stop a"));
-    assert_eq!(b.did("a", Outcome::Started(running("a"))), "");
-    assert!(b.did("a", Outcome::Stopped).contains("a:shutdown"));
+fn a_stop_during_the_start_ignores_the_late_result() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.apply_outcome("a", Outcome::Prepared);
+    fixture.acknowledge_all();
+    assert!(fixture.incremental(6, "a=shutdown").contains("stop a"));
+    assert_eq!(
+        fixture.apply_outcome("a", Outcome::Started(running("a"))),
+        ""
+    );
+    assert!(
+        fixture
+            .apply_outcome("a", Outcome::Stopped)
+            .contains("a:shutdown")
+    );
 }
 
 #[test]
 fn a_stop_that_fails_is_tried_again() {
-    let mut b = Fixture::new();
-    b.complete(4, "");
-    b.run(5, "a");
-    b.more(6, "a=shutdown");
-    let said = b.did("a", Outcome::StopFailed("supervisor lost".into()));
-    assert!(said.contains("a:running(supervisor lost)"), "{said}");
-    b.acknowledge_all();
-    assert_eq!(b.wait(Duration::from_secs(1)), "stop a");
+    let mut fixture = Fixture::new();
+    fixture.complete(4, "");
+    fixture.run(5, "a");
+    fixture.incremental(6, "a=shutdown");
+    let output = fixture.apply_outcome("a", Outcome::StopFailed("supervisor lost".into()));
+    assert!(output.contains("a:running(supervisor lost)"), "{output}");
+    fixture.acknowledge_all();
+    assert_eq!(fixture.wait(Duration::from_secs(1)), "stop a");
 }
 
 #[test]
 fn a_removal_that_fails_is_tried_again() {
-    let mut b = Fixture::new();
-    b.complete(4, "");
-    b.run(5, "a");
-    assert_eq!(b.more(6, "-a"), "journal !a:running #6; stop a");
+    let mut fixture = Fixture::new();
+    fixture.complete(4, "");
+    fixture.run(5, "a");
     assert_eq!(
-        b.did("a", Outcome::Stopped),
+        fixture.incremental(6, "-a"),
+        "journal !a:running #6; stop a"
+    );
+    assert_eq!(
+        fixture.apply_outcome("a", Outcome::Stopped),
         "journal !a:shutdown; remove a"
     );
     assert_eq!(
-        b.did("a", Outcome::RemoveFailed("busy".into())),
+        fixture.apply_outcome("a", Outcome::RemoveFailed("busy".into())),
         "wake +1000ms"
     );
-    assert_eq!(b.wait(Duration::from_secs(1)), "remove a");
-    assert_eq!(b.did("a", Outcome::Removed), "journal -a");
+    assert_eq!(fixture.wait(Duration::from_secs(1)), "remove a");
+    assert_eq!(fixture.apply_outcome("a", Outcome::Removed), "journal -a");
 }
 
 #[test]
-fn giving_up_ends_a_pause_before_a_retry() {
-    let mut b = Fixture::new();
-    b.complete(5, "+a");
-    b.did("a", Outcome::PrepareFailed(fails("no space", false)));
-    assert!(b.more(6, "a=shutdown").contains("stop a"));
+fn a_stop_does_not_wait_for_the_retry_delay() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.apply_outcome("a", Outcome::PrepareFailed(failure("no space", false)));
+    assert!(fixture.incremental(6, "a=shutdown").contains("stop a"));
 }
