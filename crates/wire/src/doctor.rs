@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_diagnosis_arrives_as_it_was_sent() {
+    fn a_diagnosis_round_trips() {
         let diagnosis = Diagnosis {
             hosts: vec!["h1".into()],
             checked: vec!["clocks".into()],

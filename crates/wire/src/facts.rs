@@ -183,7 +183,7 @@ mod tests {
     use model::network::{Port, Protocol, PublishMode};
 
     #[test]
-    fn facts_on_disk_are_read_as_they_were_written() {
+    fn stored_facts_round_trip() {
         let port = Port {
             name: "web".into(),
             protocol: Protocol::Udp,

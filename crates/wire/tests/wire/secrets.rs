@@ -83,7 +83,7 @@ fn cluster() -> objects::Cluster {
 }
 
 #[test]
-fn objects_and_what_holds_them() {
+fn objects_and_their_containers_hide_secrets() {
     keeps(&secret_or_config());
     keeps(&objects::SecretOrConfig {
         spec: Some(secret_or_config()),
@@ -102,7 +102,7 @@ fn objects_and_what_holds_them() {
 }
 
 #[test]
-fn requests_and_answers() {
+fn requests_and_responses_hide_secrets() {
     keeps(&ca::IssueRequest {
         token: text(),
         ..Default::default()
@@ -126,7 +126,7 @@ fn requests_and_answers() {
 }
 
 #[test]
-fn log_entries_and_raft_messages() {
+fn log_entries_and_raft_messages_hide_secrets() {
     keeps(&log::UpdateCluster {
         worker_token: Some(text()),
         manager_token: Some(text()),
@@ -160,7 +160,7 @@ fn log_entries_and_raft_messages() {
 }
 
 #[test]
-fn tunnel_chunks() {
+fn tunnel_chunks_hide_their_data() {
     keeps(&tunnel::Chunk {
         data: text().into(),
         ..Default::default()

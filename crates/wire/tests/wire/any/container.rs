@@ -103,7 +103,7 @@ fn privileges() -> BoxedStrategy<Privileges> {
         .boxed()
 }
 
-/// What refers to something outside of the container.
+/// Secrets, configs, secret variables, devices and the privileged flag.
 type Outside = (
     Vec<SecretRef>,
     Vec<ConfigRef>,

@@ -298,7 +298,7 @@ pub fn cause() -> impl Strategy<Value = RevisionCause> {
     ]
 }
 
-/// Histories with specs of their own, and with those of the service.
+/// Generates services whose revisions either have their own spec or share one with the service.
 pub fn service() -> BoxedStrategy<Service> {
     let revision = (any::<u64>(), service_spec(), time(), cause()).prop_map(
         |(number, spec, created_at, cause)| Revision {

@@ -52,7 +52,7 @@ pub fn endpoint_of_service() -> impl Strategy<Value = Endpoint> {
     (ports(), attachments()).prop_map(|(ports, addresses)| Endpoint { ports, addresses })
 }
 pub fn network_spec() -> BoxedStrategy<NetworkSpec> {
-    let asked =
+    let subnet_spec =
         (subnet(), of(subnet()), of(address())).prop_map(|(net, range, gateway)| SubnetSpec {
             net,
             range,
@@ -63,7 +63,7 @@ pub fn network_spec() -> BoxedStrategy<NetworkSpec> {
         labels(),
         driver(),
         any::<[bool; 4]>(),
-        vec(asked, 0..3),
+        vec(subnet_spec, 0..3),
     )
         .prop_map(|(name, labels, driver, flags, subnets)| NetworkSpec {
             name,
@@ -78,9 +78,9 @@ pub fn network_spec() -> BoxedStrategy<NetworkSpec> {
         .boxed()
 }
 pub fn hosts() -> impl Strategy<Value = Vec<HostEndpoint>> {
-    let place =
+    let endpoint =
         (id(), vec(subnet(), 0..3)).prop_map(|(node, addresses)| HostEndpoint { node, addresses });
-    vec(place, 0..3)
+    vec(endpoint, 0..3)
 }
 pub fn standalone_container() -> impl Strategy<Value = Arc<StandaloneContainer>> {
     let parts = (text(), id(), vec(text(), 0..3), vec(subnet(), 0..3));
@@ -94,7 +94,7 @@ pub fn standalone_container() -> impl Strategy<Value = Arc<StandaloneContainer>>
     })
 }
 pub fn network() -> BoxedStrategy<Network> {
-    let has = (subnet(), subnet(), address()).prop_map(|(net, range, gateway)| Subnet {
+    let allocated = (subnet(), subnet(), address()).prop_map(|(net, range, gateway)| Subnet {
         net,
         range,
         gateway,
@@ -103,7 +103,7 @@ pub fn network() -> BoxedStrategy<Network> {
         id(),
         meta(),
         network_spec(),
-        vec(has, 0..3),
+        vec(allocated, 0..3),
         (
             any::<u32>(),
             any::<u16>(),
