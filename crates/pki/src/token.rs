@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_as_it_was_written() {
+    fn a_join_token_round_trips() {
         let token = JoinToken::new("some certificate", &secret('7'));
         let text = token.to_string();
         assert_eq!(text.len(), 9 + 50 + 1 + 25);
