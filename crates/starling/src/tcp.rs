@@ -31,7 +31,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// The first byte of a TLS handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;
-/// The response to a client that forgot TLS. It is Go's text, which people search for.
+/// The response to a client that forgot TLS. It matches Go's net/http, so a web search finds the cause.
 const NOT_TLS: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
@@ -56,12 +56,12 @@ impl TcpSockets {
     /// Serves each socket in a task that runs until `stop`.
     pub(crate) fn serve(self, api: &Api, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
         let serve = |listener| {
-            let plain = TcpListenerStream::new(listener).inspect_ok(tune);
+            let plain = TcpListenerStream::new(listener).inspect_ok(set_socket_options);
             let (api, stop) = (api.clone(), stop.clone());
             match self.tls.clone() {
                 Some(tls) => tokio::spawn(serve_connections(
                     api,
-                    secured(plain, tls),
+                    tls_connections(plain, tls),
                     Peer::Client,
                     stop,
                 )),
@@ -73,25 +73,25 @@ impl TcpSockets {
 }
 
 /// Sets socket options. They can only fail on a closed connection, so errors are ignored.
-fn tune(tcp: &TcpStream) {
+fn set_socket_options(tcp: &TcpStream) {
     let _ = tcp.set_nodelay(true);
     let _ = SockRef::from(tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE));
 }
 
 /// The connections that completed the TLS handshake.
-fn secured(
+fn tls_connections(
     plain: impl Stream<Item = io::Result<TcpStream>>,
     tls: TlsAcceptor,
 ) -> impl Stream<Item = io::Result<TlsStream<TcpStream>>> {
     let handshakes = plain.map(move |accepted| {
         let tls = tls.clone();
         async move {
-            let done = timeout(HANDSHAKE_TIMEOUT, handshake(accepted?, tls)).await;
-            Ok(done.ok().flatten())
+            let result = timeout(HANDSHAKE_TIMEOUT, handshake(accepted?, tls)).await;
+            Ok(result.ok().flatten())
         }
     });
-    let done = handshakes.buffer_unordered(MAX_HANDSHAKES);
-    done.filter_map(|done: io::Result<_>| ready(done.transpose()))
+    let completed = handshakes.buffer_unordered(MAX_HANDSHAKES);
+    completed.filter_map(|result: io::Result<_>| ready(result.transpose()))
 }
 
 async fn handshake(mut tcp: TcpStream, tls: TlsAcceptor) -> Option<TlsStream<TcpStream>> {
@@ -100,10 +100,10 @@ async fn handshake(mut tcp: TcpStream, tls: TlsAcceptor) -> Option<TlsStream<Tcp
     tcp.peek(&mut first).await.ok()?;
     if first == [HANDSHAKE_RECORD] {
         match tls.accept(tcp).into_fallible().await {
-            Ok(secured) => return Some(secured),
-            Err((error, refused)) => {
+            Ok(tls_stream) => return Some(tls_stream),
+            Err((error, stream)) => {
                 tracing::info!(%client, %error, "a client of the API was refused");
-                tcp = refused;
+                tcp = stream;
             }
         }
     } else {
