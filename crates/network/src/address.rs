@@ -128,6 +128,9 @@ pub fn resolve_remote(text: &str) -> String {
 /// When there is none, or more than one.
 pub fn system_address(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
     let usable = interfaces.iter().filter(|i| i.up && !i.loopback);
+    // Containers' bridges have addresses too. A bridge counts only if it is where the host's own address must be.
+    let has_other = usable.clone().any(|i| !i.bridge && !i.addresses.is_empty());
+    let usable = usable.filter(|i| !(i.bridge && has_other));
     let all: Vec<(IpAddr, &str)> = usable
         .flat_map(|i| {
             i.addresses
@@ -218,6 +221,7 @@ mod tests {
                 name: name.trim_start_matches('!').into(),
                 up: !name.starts_with('!'),
                 loopback: name == "lo",
+                bridge: name.contains("br"),
                 addresses: addresses.map(|a| a.parse().unwrap()).collect(),
             }
         };
@@ -240,6 +244,17 @@ mod tests {
         check_advertise(one, "", "", "10.0.0.1:2377");
         check_advertise(one, "0.0.0.0:99", "", "10.0.0.1:99");
         check_advertise("lo=127.0.0.1 eth0=fd00::1", "", "", "[fd00::1]:2377");
+    }
+
+    #[test]
+    fn a_bridge_is_advertised_only_if_no_other_interface_has_an_address() {
+        check_advertise(
+            "eth0=10.0.0.1 starling-br=172.17.0.1",
+            "",
+            "",
+            "10.0.0.1:2377",
+        );
+        check_advertise("eth0= br0=10.0.0.1", "", "", "10.0.0.1:2377");
     }
 
     #[test]

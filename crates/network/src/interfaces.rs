@@ -2,7 +2,7 @@
 
 use futures_util::TryStreamExt;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
-use netlink_packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
+use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -16,6 +16,8 @@ pub struct Interface {
     pub up: bool,
     /// Whether it is a loopback interface.
     pub loopback: bool,
+    /// Whether it is a bridge.
+    pub bridge: bool,
     /// Its addresses with global scope (neither link-local nor host-local), in the kernel's order.
     pub addresses: Vec<IpAddr>,
 }
@@ -58,6 +60,9 @@ pub async fn interfaces() -> Result<Vec<Interface>, NetlinkError> {
 
 fn link(message: LinkMessage) -> Option<(u32, Interface)> {
     let flags = message.header.flags;
+    let bridge = message.attributes.iter().any(|attribute| {
+        matches!(attribute, LinkAttribute::LinkInfo(info) if info.contains(&LinkInfo::Kind(InfoKind::Bridge)))
+    });
     let name = message.attributes.into_iter().find_map(|attribute| {
         if let LinkAttribute::IfName(name) = attribute {
             Some(name)
@@ -69,6 +74,7 @@ fn link(message: LinkMessage) -> Option<(u32, Interface)> {
         name,
         up: flags.contains(LinkFlags::Up),
         loopback: flags.contains(LinkFlags::Loopback),
+        bridge,
         addresses: Vec::new(),
     };
     Some((message.header.index, interface))
