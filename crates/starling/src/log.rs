@@ -41,6 +41,7 @@ fn filter(level: &str) -> EnvFilter {
         "images",
         "manager",
         "network",
+        "node",
         "sandbox",
         "starling",
     ];
