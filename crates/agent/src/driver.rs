@@ -83,11 +83,6 @@ impl AgentHandle {
         self.status.subscribe()
     }
 
-    /// Replaces the manager addresses, for when all known managers are gone.
-    pub fn set_managers(&self, managers: Vec<String>) {
-        self.status.send_modify(|status| status.managers = managers);
-    }
-
     /// Notifies the leader of a shutdown. For [`Leave::Daemon`], returns once the leader has committed it, or cannot.
     /// When that follows [`Leave::Host`], it means that all tasks have stopped.
     pub async fn leave(&self, what: Leave) {

@@ -317,12 +317,4 @@ impl Engine {
             tracing::error!("some containers did not exit before the host shuts down");
         }
     }
-
-    /// Shuts down the supervisor, for a daemon that stops permanently.
-    ///
-    /// # Errors
-    /// When containers run, or it is lost already.
-    pub async fn shutdown_supervisor(&self) -> Result<(), sandbox::ClientError> {
-        self.0.supervisor().shutdown().await
-    }
 }

@@ -306,10 +306,6 @@ impl TaskState {
         TaskState::Orphaned,
     ];
 
-    /// The state with this number.
-    pub fn from_number(number: u16) -> Option<TaskState> {
-        Self::ALL.into_iter().find(|state| *state as u16 == number)
-    }
     /// The name in Docker's API.
     pub fn name(self) -> &'static str {
         match self {
