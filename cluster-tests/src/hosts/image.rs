@@ -99,7 +99,7 @@ fn header(kind: EntryType, mode: u32, size: u64) -> Header {
     header
 }
 
-/// Whether an ELF file (64 bit, little endian) asks for no interpreter, that is, no dynamic linker.
+/// Whether an ELF file (64 bit, little endian) is static: it names no dynamic linker.
 fn is_static(elf: &[u8]) -> bool {
     const PROGRAM_INTERPRETER: u32 = 3;
     let number = |at: usize, size: usize| -> Option<u64> {

@@ -94,7 +94,7 @@ mod tests {
         let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
         let update = read("starling-service-update.1");
         assert!(
-            update.contains("\\-\\-image") && update.contains("Another image"),
+            update.contains("\\-\\-image") && update.contains("Service image"),
             "{update}"
         );
         let example = "\n.nf\nstarling service update \\-f web";

@@ -66,7 +66,7 @@ fn the_socket_units_do_not_restart_with_the_service() -> Result<()> {
 fn sigterm_of_systemd_stops_containers_only_at_a_shutdown() -> Result<()> {
     on_a_host(|host| {
         // The scope is refused, so the supervisor stays where `systemctl kill` reaches it.
-        let scope = "echo \"$*\" >asked; exit 1";
+        let scope = "echo \"$*\" >>asked; exit 1";
         let state = format!("cat {}/state", host.dir().display());
         mock_systemd(host, &[("systemd-run", scope), ("systemctl", &state)])?;
         host.stop_daemon()?;

@@ -38,7 +38,7 @@ async fn filters_may_contain_unescaped_quotes() {
     let (status, refused) = send_raw(&server.socket(), &request("/services?filters=a b")).await;
     assert_eq!(status, 400, "{refused}");
     let text = refused["message"].as_str().expect("a message");
-    assert!(text.contains("blanks"), "{text}");
+    assert!(text.contains("spaces"), "{text}");
 }
 
 #[tokio::test]

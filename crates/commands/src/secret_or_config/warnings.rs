@@ -68,6 +68,10 @@ mod tests {
             &["byte-order mark", "(LF)"],
         );
         check("config", b"a=1\n", &[]);
-        check("config", b"#!/bin/sh\r\necho\r\n", &["Windows (CR LF)"]);
+        check(
+            "config",
+            b"#!/bin/sh\r\necho\r\n",
+            &["Windows line endings (CR LF)"],
+        );
     }
 }

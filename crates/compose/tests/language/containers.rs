@@ -87,7 +87,7 @@ fn service_keys_are_converted() {
                 )
             })
             .collect();
-        let expected = serde_json::from_str(&format!("{{{wanted}}}")).expect(keys);
+        let expected = serde_json::from_str(&format!("{{{expected}}}")).expect(keys);
         assert!(
             is_superset(&all, &expected) && warnings.is_empty(),
             "{keys}\n{all}\n{warnings:?}"

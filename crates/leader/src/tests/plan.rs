@@ -104,7 +104,10 @@ fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
         "{reason}"
     );
     let note = plan.notes.join("; ");
-    assert!(note.contains("the update of web would not end"), "{note}");
+    assert!(
+        note.contains("the update of web would not finish"),
+        "{note}"
+    );
 
     // With a deadline, the update would be rolled back.
     let mut bounded = nowhere;

@@ -382,7 +382,7 @@ mod tests {
     fn a_limit_without_a_controller_is_refused() {
         let error = limits(&layout(PURE_V2, "cpu pids"), &resources()).unwrap_err();
         let expected =
-            "a limit of memory was asked for, but this host has no cgroup controller \"memory\"";
+            "a limit on memory was requested, but this host has no cgroup controller \"memory\"";
         assert_eq!(error.to_string(), expected);
     }
 

@@ -368,7 +368,7 @@ mod tests {
         let too_late = r#"{"Hello":{"protocol":8,"newest":9,"pid":7}}"#;
         let refused = check(too_late).await.unwrap_err();
         assert!(
-            refused.contains("it speaks versions 8 to 9, this daemon 1 to 5"),
+            refused.contains("it supports versions 8 to 9, this daemon 1 to 5"),
             "{refused}"
         );
     }

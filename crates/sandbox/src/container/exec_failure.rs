@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn programs() {
         let text = check(&elf(22), libc::ENOEXEC);
-        assert!(text.contains("made for s390x, and this host is"), "{text}");
+        assert!(text.contains("built for s390x, but this host is"), "{text}");
         assert_eq!(check(&elf(OWN_MACHINE), libc::ENOEXEC), "exec format error");
         let mut program = elf(OWN_MACHINE);
         let name = b"/lib/ld-musl.so.1\0";

@@ -102,7 +102,11 @@ fn flags_and_file_are_merged_and_checked() {
         Err("two values"),
     );
     check(&[], r#"{"labels":"a=b"}"#, Err("labels must be a list"));
-    check(&[], r#"{"log-level":"loud"}"#, Err("none of trace, debug"));
+    check(
+        &[],
+        r#"{"log-level":"loud"}"#,
+        Err("not one of trace, debug"),
+    );
     check(&[], "{}", Ok(|c| !c.allow_privileged_services));
     check(
         &["--allow-privileged-services"],

@@ -85,7 +85,7 @@ fn names_are_unique_among_a_kind_without_case() {
     );
     fixture.assert_refused(
         [create("a", SecretOrConfigKind::Config, "x")],
-        "secret a exists",
+        "secret a already exists",
     );
     let by_name = |kind, name| {
         let secret_or_config = fixture.store.secret_or_config_by_name(kind, name);

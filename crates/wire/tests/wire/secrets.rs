@@ -190,7 +190,10 @@ fn every_field_that_may_be_a_secret_is_known() {
                 _ => continue,
             };
             let named = ["token", "secret", "key_pem", "password", "passphrase"];
-            let is_text = kind == "string" && named.iter().any(|part| name.contains(part));
+            // These strings are the IDs of secrets and configs.
+            let is_id = name.contains("secret_or_config") || name == "secrets_and_configs";
+            let is_text =
+                kind == "string" && !is_id && named.iter().any(|part| name.contains(part));
             if kind == "bytes" || is_text {
                 found.insert((package.clone(), format!("{message}.{name}")));
             }

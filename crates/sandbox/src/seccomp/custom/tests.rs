@@ -264,6 +264,6 @@ fn files_saved_on_windows_are_read() {
     }
     for wrong in [&b"\x80"[..], b"\xff\xfe{", b"\xff\xfe\x00\xdc"] {
         let error = profile_text(wrong).unwrap_err();
-        assert!(error.ends_with("UTF-8 or UTF-16"), "{error}");
+        assert!(error.ends_with("UTF-8 or UTF-16 text"), "{error}");
     }
 }
