@@ -66,10 +66,18 @@ fn private_terms(line: &str) -> Vec<(&'static str, &'static str)> {
 
 /// "Guest" is the usual term for a virtual machine, and the gRPC service `Guests` keeps its name for older nodes.
 fn may_say_guest(path: &Path, line: &str) -> bool {
+    let generated = [
+        "pb::guests",
+        "mod guests",
+        "starling.guests",
+        "guests.proto",
+        "GuestsClient",
+        "GuestsServer",
+        "impl Guests",
+    ];
     path.starts_with("scripts")
         || path.ends_with("guests.proto")
-        || line.contains("Guests")
-        || line.contains("guests")
+        || generated.iter().any(|name| line.contains(name))
 }
 
 #[test]
