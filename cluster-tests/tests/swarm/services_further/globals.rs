@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, Watch, ids, running, serving, summary};
+use cluster_tests::hosts::service::{
+    RUN_UNTIL_STOPPED, Watch, ids, running, serving, summary, update_over,
+};
 use cluster_tests::hosts::{Api, Cluster, eventually};
 
 use super::{DEADLINE, create};
@@ -50,6 +52,8 @@ pub(super) fn in_order(cluster: &Cluster) -> Result<()> {
         let update =
             format!("service update -q --force --no-resolve-image --update-order {order} glob");
         host.docker_words(&update, &[])?;
+        // Docker's client counts only the nodes that already have a new task, so it may return between two nodes.
+        ensure!(update_over(&api, "glob", DEADLINE)? == "completed");
         let after = ids(&wait_for_tasks_on(cluster, &api, "glob", &ALL)?);
         let seen = watch.stop()?;
         ensure!(before.is_disjoint(&after), "{}", summary(&api, "glob")?);
