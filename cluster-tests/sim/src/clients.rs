@@ -76,7 +76,11 @@ impl World {
         let request = self.clients.count();
         self.trace(|| format!("request {request}: {}", describe(&write)));
         let id = RequestId(u128::from(self.rng.next()) << 64 | u128::from(self.rng.next()));
-        let write = WriteRequest { id, write };
+        let write = WriteRequest {
+            id,
+            actor: model::Actor::root().into(),
+            write,
+        };
         self.clients.requests.push(Request {
             write,
             attempt: 0,

@@ -6,19 +6,20 @@ use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use model::NodeId;
 use model::cluster::{Cluster, ClusterSpec, LabelledToken};
 use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::node::Availability;
 use model::task::GenericResource;
+use model::{Actor, NodeId};
+use std::sync::Arc;
 use tokio::io::DuplexStream;
 
 /// This host's access to a swarm, whether or not it is a member of one.
 #[async_trait]
 pub trait Swarm: Send + Sync + 'static {
     /// Applies a change on the leader and returns once it is committed.
-    async fn write(&self, write: Write) -> Result<Written, ControlError>;
+    async fn write(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError>;
     /// Reads the current state. Works on any manager.
     async fn query(&self, query: Query) -> Result<Found, ControlError>;
     /// Creates a cluster with this host as its first manager. With [`Init::force_new_cluster`], reuses the host's

@@ -10,6 +10,8 @@ use http::StatusCode;
 pub enum Peer {
     /// A client that was admitted at one of this host's sockets. It may do everything.
     Client,
+    /// A task, through the socket that its service asked for. It has the rights of the monitor role.
+    Monitor,
     /// A manager, through a tunnel. It decides which tasks run and may access them, but not the rest of the host.
     Manager {
         /// Whether this host allows privileged services.

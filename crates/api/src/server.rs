@@ -16,6 +16,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
 use images::Images;
+use model::Actor;
+use model::control::{ControlError, Write, Written};
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
@@ -48,6 +50,15 @@ pub struct Api {
     pub images: Images,
     /// The event hub.
     pub events: EventHub,
+    /// The caller of the request that is being handled. The router sets it when it admits the request.
+    pub actor: Arc<Actor>,
+}
+
+impl Api {
+    /// Applies a change on the leader in the caller's name.
+    pub(crate) async fn write(&self, write: Write) -> Result<Written, ControlError> {
+        self.swarm.write(Arc::clone(&self.actor), write).await
+    }
 }
 
 /// Serves `api` on `listener` until `stop`.

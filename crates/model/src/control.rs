@@ -4,9 +4,9 @@ use crate::change::RequestId;
 use crate::doctor::Diagnosis;
 use crate::plan::WritePlan;
 use crate::{
-    Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId, NodeSpec,
-    Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Service,
-    ServiceId, ServiceSpec, Task, TaskId,
+    Actor, Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId,
+    NodeSpec, Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
+    Service, ServiceId, ServiceSpec, Task, TaskId,
 };
 use std::sync::Arc;
 
@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub struct WriteRequest {
     /// The same for each retry of one request.
     pub id: RequestId,
+    /// Who requests it.
+    pub actor: Arc<Actor>,
     /// The requested change.
     pub write: Write,
 }

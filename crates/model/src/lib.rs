@@ -4,6 +4,7 @@
 //! writer, which its comment names; all other components only read it.
 #![forbid(unsafe_code)]
 
+pub mod actor;
 pub mod assignment;
 pub mod change;
 pub mod claim;
@@ -25,6 +26,7 @@ pub mod task;
 pub mod time;
 pub mod validate;
 
+pub use actor::Actor;
 pub use change::{Change, NewTask, Proposal, Refusal};
 pub use claim::{Claim, ClaimState};
 pub use cluster::{Cluster, ClusterSpec};

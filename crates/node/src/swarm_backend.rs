@@ -61,8 +61,8 @@ impl SwarmBackend {
 
 #[async_trait]
 impl backend::Swarm for SwarmBackend {
-    async fn write(&self, write: Write) -> Result<Written, ControlError> {
-        self.swarm.write(write).await
+    async fn write(&self, actor: Arc<model::Actor>, write: Write) -> Result<Written, ControlError> {
+        self.swarm.write_as(actor, write).await
     }
 
     async fn query(&self, query: Query) -> Result<Found, ControlError> {

@@ -5,6 +5,7 @@ mod query;
 
 use crate::DecodeError;
 use crate::convert::enums::Enumeration;
+use crate::convert::maybe;
 use crate::error::need;
 use crate::pb::control::{self as pb, write_request};
 use model::control::{ControlError, Write, WriteRequest, Written};
@@ -14,6 +15,7 @@ impl From<&WriteRequest> for pb::WriteRequest {
     fn from(request: &WriteRequest) -> Self {
         pb::WriteRequest {
             id: Some(request.id.into()),
+            actor: Some(request.actor.as_ref().into()),
             write: Some(write_write(&request.write)),
         }
     }
@@ -24,6 +26,7 @@ impl TryFrom<pb::WriteRequest> for WriteRequest {
     fn try_from(request: pb::WriteRequest) -> Result<Self, DecodeError> {
         Ok(WriteRequest {
             write: read_write(request.write)?,
+            actor: Arc::new(maybe(request.actor)?.unwrap_or_else(model::Actor::root)),
             id: need("the id of a request", request.id)?.into(),
         })
     }

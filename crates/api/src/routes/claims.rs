@@ -18,7 +18,7 @@ const REMOVED: &str = "removed";
 
 pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let write = Write::ReleaseClaim(volume.into());
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 

@@ -225,7 +225,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         if dry_run {
             return super::services::plan(&call.api, write, Vec::new()).await;
         }
-        match call.api.swarm.write(write).await? {
+        match call.api.write(write).await? {
             Written::Network(id) => id.to_string(),
             _ => {
                 return Err(ApiError::internal(
@@ -256,7 +256,6 @@ async fn delete(call: &Call, network: &Network) -> Result<(), ApiError> {
         return run_to_completion(async move { engine.networks().remove(&id).await }).await;
     }
     call.api
-        .swarm
         .write(Write::RemoveNetwork(NetworkId::from(id)))
         .await?;
     Ok(())

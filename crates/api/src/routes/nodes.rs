@@ -97,7 +97,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     if let Some(diff) = diff {
         return services::plan(&call.api, write, diff).await;
     }
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     Ok(body::empty(StatusCode::OK))
 }
 
@@ -105,7 +105,6 @@ pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     let node = find(&call.api, id).await?;
     let force = call.query.flag("force");
     call.api
-        .swarm
         .write(Write::RemoveNode {
             id: node.node.id.clone(),
             force,

@@ -83,7 +83,7 @@ pub(crate) async fn create(
     if call.query.boolean("dryRun")? {
         return super::services::plan(&call.api, write, Vec::new()).await;
     }
-    match call.api.swarm.write(write).await? {
+    match call.api.write(write).await? {
         Written::SecretOrConfig(id) => Ok(json_with(
             StatusCode::CREATED,
             &IdResponse { id: id.to_string() },
@@ -115,7 +115,7 @@ pub(crate) async fn update(
     if call.query.boolean("dryRun")? {
         return super::services::plan(&call.api, write, Vec::new()).await;
     }
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     Ok(body::empty(StatusCode::OK))
 }
 
@@ -129,6 +129,6 @@ pub(crate) async fn remove(
         id: secret_or_config.id.clone(),
         kind,
     };
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

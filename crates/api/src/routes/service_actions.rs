@@ -31,7 +31,7 @@ pub(crate) async fn restart(call: Call, id: &str) -> Result<Response<Body>, ApiE
         restart_all(api, service).await?;
     } else {
         let tasks = tasks_of(api, &service, &request.tasks).await?;
-        api.swarm.write(Write::RestartTasks(tasks)).await?;
+        api.write(Write::RestartTasks(tasks)).await?;
     }
     Ok(body::empty(StatusCode::OK))
 }
@@ -47,7 +47,7 @@ async fn restart_all(api: &Api, mut service: Arc<Service>) -> Result<(), ApiErro
             version: service.meta.version,
             spec: Arc::new(spec),
         };
-        match api.swarm.write(write).await {
+        match api.write(write).await {
             Ok(_) => return Ok(()),
             Err(ControlError::OutOfSequence) if tries < RESTART_TRIES => tries += 1,
             Err(error) => return Err(error.into()),
@@ -106,7 +106,7 @@ pub(crate) async fn rebalance(call: Call) -> Result<Response<Body>, ApiError> {
     let plan = planned(&call.api, Write::Rebalance(ids.clone())).await?;
     let mut moves = convert::moves(&plan);
     if !call.query.boolean("dryRun")? && !moves.is_empty() {
-        call.api.swarm.write(Write::Rebalance(ids.clone())).await?;
+        call.api.write(Write::Rebalance(ids.clone())).await?;
         let staying = unmoved_tasks(&call.api, ids).await?;
         moves.retain(|one| !staying.contains(one.task_id.as_str()));
     }

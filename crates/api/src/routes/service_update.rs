@@ -110,7 +110,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         plan.notes.extend(warning);
         return Ok(json(&plan));
     }
-    api.swarm.write(write).await?;
+    api.write(write).await?;
     let mut warnings = Vec::from_iter(warning);
     let old = &service.spec;
     if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {

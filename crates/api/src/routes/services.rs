@@ -157,7 +157,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         let diff = convert::differences(None, &convert::service_spec_out(&spec, false));
         return plan(&call.api, write, diff).await;
     }
-    match call.api.swarm.write(write).await? {
+    match call.api.write(write).await? {
         Written::Service(id) => {
             let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
             warnings.extend(warning);
@@ -200,7 +200,6 @@ pub(super) async fn planned(api: &Api, write: Write) -> Result<WritePlan, ApiErr
 pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let service = find(&call.api, id).await?;
     call.api
-        .swarm
         .write(Write::RemoveService(service.id.clone()))
         .await?;
     Ok(body::empty(StatusCode::OK))

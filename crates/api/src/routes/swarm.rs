@@ -77,7 +77,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError>
         role: convert::role(&asked.role)?,
         labels: asked.labels,
     };
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     let cluster = cluster(&call.api).await?;
     let made = cluster.tokens.iter().find(|t| t.name == asked.name);
     let made = made.ok_or_else(|| {
@@ -96,7 +96,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError>
 
 pub(crate) async fn remove_token(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let write = Write::RemoveToken { name: name.into() };
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
@@ -159,7 +159,7 @@ async fn adjust(api: &Api, mut requested: Spec) -> Result<(), ApiError> {
         rotate_worker_token: false,
         rotate_manager_token: false,
     };
-    api.swarm.write(write).await?;
+    api.write(write).await?;
     Ok(())
 }
 
@@ -209,6 +209,6 @@ pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
         rotate_worker_token,
         rotate_manager_token,
     };
-    call.api.swarm.write(write).await?;
+    call.api.write(write).await?;
     Ok(body::empty(StatusCode::OK))
 }

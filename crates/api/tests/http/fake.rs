@@ -61,6 +61,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
     let fake = Fake(Arc::new(Mutex::new(initial_state())));
     let images = images::Images::open(directory, images::Config::default()).expect("images");
     let api = Api {
+        actor: model::Actor::root().into(),
         builds: None,
         swarm: Arc::new(fake.clone()),
         volumes: Arc::new(fake.clone()),
@@ -467,7 +468,7 @@ fn select<T: Clone, Id: PartialEq + ToString>(
 
 #[async_trait]
 impl Swarm for Fake {
-    async fn write(&self, write: Write) -> Result<Written, ControlError> {
+    async fn write(&self, _: Arc<model::Actor>, write: Write) -> Result<Written, ControlError> {
         self.state().write(write)
     }
     async fn query(&self, query: Query) -> Result<Found, ControlError> {

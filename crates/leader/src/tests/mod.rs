@@ -504,6 +504,7 @@ impl Harness {
         let token = RequestToken(number);
         let request = WriteRequest {
             id: RequestId(number.into()),
+            actor: model::Actor::root().into(),
             write,
         };
         self.step(Input::Request { token, request });

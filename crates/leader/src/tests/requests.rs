@@ -174,6 +174,7 @@ fn a_request_retried_on_a_new_leader_is_applied_once() {
             };
             let request = WriteRequest {
                 id: RequestId(99_999),
+                actor: model::Actor::root().into(),
                 write,
             };
             let (first, second) = (RequestToken(10_000), RequestToken(10_001));

@@ -3,11 +3,13 @@
 use super::{Phase, Swarm, SwarmError};
 use manager::LogStream;
 use manager::Manager;
+use model::Actor;
 use model::NodeId;
 use model::change::RequestId;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
 use pki::random;
+use std::sync::Arc;
 use tokio::io::DuplexStream;
 
 const RECOVERY_HINT: &str = "If they are permanently lost, run `docker swarm init --force-new-cluster` on a remaining manager.";
@@ -33,13 +35,21 @@ impl Swarm {
         Err(ControlError::NotManager(text))
     }
 
+    /// As [`Swarm::write_as`], for the daemon itself.
+    pub async fn write(&self, write: Write) -> Result<Written, ControlError> {
+        self.write_as(Arc::new(Actor::root()), write).await
+    }
+
     /// Applies a change under a new request ID. See [`Manager::write`].
     ///
     /// # Errors
     /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
-    pub async fn write(&self, write: Write) -> Result<Written, ControlError> {
+    pub async fn write_as(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError> {
         let id = RequestId(u128::from_ne_bytes(random::bytes()));
-        let written = self.control()?.write(WriteRequest { id, write }).await;
+        let written = self
+            .control()?
+            .write(WriteRequest { id, actor, write })
+            .await;
         written.map_err(with_recovery_hint)
     }
 

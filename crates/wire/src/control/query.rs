@@ -26,6 +26,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
             Query::Plan(write) => Kind::Plan(pb::WriteRequest {
                 id: None,
+                actor: None,
                 write: Some(write_write(write)),
             }),
         };

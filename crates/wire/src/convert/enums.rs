@@ -33,6 +33,9 @@ enumerations! {
     "the state of a claim": model::ClaimState, pb::ClaimState {
         New = New, Adopted = Adopted, Marked = Marked,
     }
+    "the role of a user": model::actor::UserRole, pb::UserRole {
+        Monitor = Monitor, Viewer = Viewer, Deployer = Deployer, Admin = Admin,
+    }
     "the role of a node": model::Role, pb::Role { Worker = Worker, Manager = Manager }
     "the availability of a node": model::Availability, pb::Availability {
         Active = Active, Pause = Pause, Drain = Drain,

@@ -1,5 +1,6 @@
 //! `objects.proto` to and from the model. Conversions follow the order of the model's fields.
 
+mod actor;
 pub(crate) mod claim;
 mod cluster;
 mod container;

@@ -52,7 +52,7 @@ proptest! {
 
     #[test]
     fn write_requests(id in request_id(), write in write()) {
-        let request = WriteRequest { id, write };
+        let request = WriteRequest { id, actor: model::Actor::root().into(), write };
         let message = over_the_wire(&pb::control::WriteRequest::from(&request));
         prop_assert_eq!(WriteRequest::try_from(message).unwrap(), request);
     }

@@ -1,0 +1,86 @@
+//! The caller of a request, and its rights.
+
+use crate::Labels;
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+/// The label that names the stack of a service, secret, config, network or volume.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// The name of a client of a host's own sockets.
+pub const ROOT: &str = "root";
+
+/// The fixed roles of users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UserRole {
+    /// Reads what reverse proxies and monitoring need, without variables.
+    Monitor,
+    /// Also inspects objects and reads logs.
+    Viewer,
+    /// Manages the stacks of its grant.
+    Deployer,
+    /// May do everything, which equals root on all hosts.
+    Admin,
+}
+
+impl UserRole {
+    /// All roles.
+    pub const ALL: [UserRole; 4] = [Self::Monitor, Self::Viewer, Self::Deployer, Self::Admin];
+
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Monitor => "monitor",
+            Self::Viewer => "viewer",
+            Self::Deployer => "deployer",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// The rights of a user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The role.
+    pub role: UserRole,
+    /// The stacks of a deployer. Empty for other roles.
+    pub stacks: BTreeSet<String>,
+    /// The ports that a deployer may publish. Empty for other roles.
+    pub ports: Vec<RangeInclusive<u16>>,
+}
+
+impl Grant {
+    /// A role without stacks and ports.
+    pub fn of(role: UserRole) -> Grant {
+        Grant {
+            role,
+            stacks: BTreeSet::new(),
+            ports: Vec::new(),
+        }
+    }
+
+    /// Whether an object with these labels belongs to one of the stacks.
+    pub fn owns(&self, labels: &Labels) -> bool {
+        let stack = labels.get(STACK_LABEL);
+        stack.is_some_and(|stack| self.stacks.contains(stack))
+    }
+}
+
+/// The caller of a request, as the daemon that admitted the request identified it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Actor {
+    /// The user's name, or [`ROOT`].
+    pub name: String,
+    /// Its rights when the request was admitted.
+    pub grant: Grant,
+}
+
+impl Actor {
+    /// A client of a host's own sockets.
+    pub fn root() -> Actor {
+        Actor {
+            name: ROOT.into(),
+            grant: Grant::of(UserRole::Admin),
+        }
+    }
+}
