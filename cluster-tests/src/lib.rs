@@ -1,4 +1,6 @@
 //! Several hosts on one machine, for tests, benchmarks and the demo.
 #![forbid(unsafe_code)]
 
+pub mod checks;
 pub mod hosts;
+pub mod random;

@@ -57,6 +57,7 @@ have() {
 
 package_of() {
     case $1 in
+    age-keygen) echo age ;;
     busybox) echo busybox-static ;;
     cc) echo build-essential ;;
     dockerd) echo docker.io ;;
