@@ -19,6 +19,7 @@ pub mod logs;
 pub mod network;
 pub mod node;
 pub mod plan;
+pub mod replicas;
 pub mod secret_or_config;
 pub mod service;
 pub mod snapshot;

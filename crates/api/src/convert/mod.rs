@@ -27,7 +27,7 @@ pub(crate) use order::keep_order;
 pub(crate) use plan::{differences, moves, plan};
 pub(crate) use secret_or_config::{config, secret, secret_or_config_spec};
 pub(crate) use service_in::service_spec;
-pub(crate) use service_out::{ServiceCounts, service, service_spec as service_spec_out};
+pub(crate) use service_out::{service, service_spec as service_spec_out};
 
 use crate::ApiError;
 use model::Labels;

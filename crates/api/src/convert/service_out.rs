@@ -14,18 +14,10 @@ use model::service::{
 use model::task::{ResourceRequirements, RestartCondition, RestartPolicy, TaskSpec};
 use std::time::Duration;
 
-/// Counts of a service's tasks for `status=true`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ServiceCounts {
-    pub(crate) running: u64,
-    pub(crate) desired: u64,
-    pub(crate) completed: u64,
-}
-
 /// `defaults` fills in the values that the client omitted, for `insertDefaults=true`.
 pub(crate) fn service(
     service: &Service,
-    counts: Option<ServiceCounts>,
+    counts: Option<model::replicas::Replicas>,
     defaults: bool,
 ) -> json::Service {
     let endpoint_spec = service.spec.endpoint.as_ref().map(endpoint_spec);

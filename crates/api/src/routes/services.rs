@@ -1,7 +1,7 @@
 //! `/services`.
 
 use crate::body::{self, Body, json, json_with, read_json};
-use crate::convert::{self, ServiceCounts};
+use crate::convert;
 use crate::router::Call;
 use crate::{Api, ApiError, auth, filter, names};
 use api_types::service as json_service;
@@ -9,8 +9,9 @@ use api_types::starling::Difference;
 use http::{Response, StatusCode};
 use model::control::{ControlError, Query, Selector, TaskSelector, Write, Written};
 use model::plan::WritePlan;
-use model::{NodeState, Service, ServiceId, ServiceSpec, Task, TaskState};
-use std::collections::{BTreeMap, BTreeSet};
+use model::replicas::Replicas;
+use model::{Service, ServiceId, ServiceSpec, Task};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
@@ -65,24 +66,10 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&answer))
 }
 
-/// Counts tasks like swarmkit's `ListServiceStatuses`. Running: tasks that run on nodes that are not down. Desired: the
-/// requested number, or the existing tasks of a global service. Completed: finished tasks of a job's current run.
 async fn count(
     call: &Call,
     services: &[Arc<Service>],
-) -> Result<BTreeMap<ServiceId, ServiceCounts>, ApiError> {
-    let mut counts: BTreeMap<&ServiceId, (&Service, ServiceCounts)> = BTreeMap::new();
-    for service in services {
-        let desired = match service.spec.completions() {
-            Some((concurrent, _)) => concurrent,
-            None => service.spec.replicas(),
-        };
-        let count = ServiceCounts {
-            desired,
-            ..Default::default()
-        };
-        counts.insert(&service.id, (service, count));
-    }
+) -> Result<BTreeMap<ServiceId, Replicas>, ApiError> {
     let ids = services.iter().map(|s| s.id.clone()).collect();
     let tasks = call
         .api
@@ -90,46 +77,21 @@ async fn count(
         .query(Query::Tasks(TaskSelector::Services(ids)))
         .await?;
     let nodes = call.api.swarm.query(Query::Nodes(Selector::All)).await?;
-    let down = nodes
-        .nodes
-        .into_iter()
-        .filter(|n| n.node.status.state == NodeState::Down);
-    let down: BTreeSet<_> = down.map(|n| n.node.id.clone()).collect();
-    let wanted = tasks.tasks.iter().filter(|found| found.task.is_wanted());
-    let wanted: BTreeSet<_> = wanted.map(|found| &found.task.id).collect();
-    for found in &tasks.tasks {
-        // A task that is prepared while its predecessor runs is not an additional replica.
-        let predecessor = found.task.predecessor.as_ref();
-        if predecessor.is_some_and(|id| wanted.contains(id)) {
-            continue;
-        }
-        if let Some((service, count)) = counts.get_mut(&found.task.service) {
-            let is_down = found.task.node.as_ref().is_some_and(|n| down.contains(n));
-            count_task(service, &found.task, is_down, count);
-        }
+    let nodes = nodes.nodes.iter().map(|found| &found.node);
+    let states: BTreeMap<_, _> = nodes.map(|node| (&node.id, node.status.state)).collect();
+    let mut by_service: BTreeMap<&ServiceId, Vec<Arc<Task>>> = BTreeMap::new();
+    for task in tasks.tasks.iter().map(|found| &found.task) {
+        by_service
+            .entry(&task.service)
+            .or_default()
+            .push(Arc::clone(task));
     }
-    Ok(counts
-        .into_iter()
-        .map(|(id, (_, count))| (id.clone(), count))
-        .collect())
-}
-
-fn count_task(service: &Service, task: &Task, is_down: bool, count: &mut ServiceCounts) {
-    let of_this_run = task.job_iteration == service.job.map(|job| job.iteration);
-    if !of_this_run {
-        return;
-    }
-    if task.status.state == TaskState::Running && task.is_wanted() && !is_down {
-        count.running += 1;
-    }
-    let is_complete = service.spec.mode.is_job() && task.status.state == TaskState::Complete;
-    // Clients add the desired and completed counts to get the total of a global job.
-    if service.spec.mode.is_global() && task.is_wanted() && !is_complete {
-        count.desired += 1;
-    }
-    if is_complete {
-        count.completed += 1;
-    }
+    let count = |service: &Arc<Service>| {
+        let tasks = by_service.get(&service.id).map_or(&[][..], Vec::as_slice);
+        let replicas = Replicas::of(service, tasks, |node| states.get(node).copied());
+        (service.id.clone(), replicas)
+    };
+    Ok(services.iter().map(count).collect())
 }
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
