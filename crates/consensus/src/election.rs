@@ -70,6 +70,7 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
             continue;
         }
         tracing::info!(term = metrics.current_term, "standing for election");
+        metrics::RECORDED.elections.inc();
         inner.leader_contact.note_election(inner.me());
         timeout = inner.draw_election_timeout();
         last = Some(Instant::now());

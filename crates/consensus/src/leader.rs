@@ -91,6 +91,10 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
 
 /// Logs leadership changes for the operator.
 fn announce(old: &Leadership, new: &Leadership) {
+    let id = |it: &Leadership| it.leader.as_ref().map(|leader| leader.raft_id);
+    if id(new).is_some() && id(old) != id(new) {
+        metrics::RECORDED.leader_changes.inc();
+    }
     if old.is_leader != new.is_leader {
         let text = if new.is_leader {
             "this manager is the leader"

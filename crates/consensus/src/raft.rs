@@ -71,7 +71,10 @@ impl Raft {
             config,
             machine,
             connector,
-            Arc::new(|file| file.sync_data()),
+            Arc::new(|file| {
+                let _timer = metrics::Timer::start(&metrics::RECORDED.raft_syncs);
+                file.sync_data()
+            }),
         )
         .await?;
         Ok(Self {
@@ -155,6 +158,7 @@ impl Raft {
         if !now.is_leader {
             return Err(not_serving(inner));
         }
+        let _timer = metrics::Timer::start(&metrics::RECORDED.raft_proposals);
         let written = Written::watched();
         let Ok(reply) = inner
             .raft

@@ -205,6 +205,7 @@ impl Builder {
         let encoder = self.encoder.get_mut().map_or(None, Option::take);
         let encoder = encoder.ok_or_else(|| io::Error::other("this snapshot was built already"))?;
         let (snapshots, meta) = (Arc::clone(&self.snapshots), self.meta.clone());
+        let _timer = metrics::Timer::start(&metrics::RECORDED.raft_snapshots);
         tokio::task::spawn_blocking(move || snapshots.save(meta, &encoder()?))
             .await
             .map_err(io::Error::other)?

@@ -104,6 +104,7 @@ impl Engine {
     /// # Errors
     /// When there is no such container, or its files cannot be read.
     pub async fn changes(&self, reference: &str) -> Result<Vec<Change>, FilesError> {
+        let _timer = metrics::RECORDED.container_actions.time("changes");
         let layers = self.layers(&*self.0.find(reference)?)?;
         blocking(move || Ok(layers.changes()?)).await
     }

@@ -51,6 +51,7 @@ impl Engine {
         mut config: ContainerConfig,
         injected: Injected,
     ) -> Result<String, CreateError> {
+        let _timer = metrics::RECORDED.container_actions.time("create");
         let engine = self.clone();
         config.injects = !injected.is_empty();
         let work = tokio::spawn(async move { engine.make(config, injected).await });

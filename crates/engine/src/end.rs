@@ -89,6 +89,7 @@ impl Engine {
         }
         container.state.send_replace(state);
         if exit.oom_killed {
+            metrics::RECORDED.oom_kills.inc();
             self.0.emit(container, ContainerAction::Oom);
         }
         let exit_code = exit.exit_code;

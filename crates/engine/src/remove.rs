@@ -46,6 +46,7 @@ impl Engine {
         reference: &str,
         options: RemoveOptions,
     ) -> Result<(), RemoveError> {
+        let _timer = metrics::RECORDED.container_actions.time("delete");
         let (engine, container) = (self.clone(), self.0.find(reference)?);
         if std::mem::replace(&mut container.pending().removal, true) {
             return Err(RemoveError::InProgress(reference.into()));

@@ -47,6 +47,7 @@ impl Engine {
             }
             _ => {}
         }
+        let _timer = metrics::RECORDED.container_actions.time("start");
         container.pending().restart_delay = None;
         container.state.send_modify(|state| state.restart_count = 0);
         let result = self.run(container).await;

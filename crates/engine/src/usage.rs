@@ -1,6 +1,7 @@
-//! Resource usage of containers: `stats` and `top`.
+//! Resource usage of containers: `stats`, `top` and metrics.
 
 mod process;
+mod series;
 mod top;
 
 pub use sandbox::meter::{Cpu, DiskCounter, Memory, Usage};

@@ -65,6 +65,7 @@ impl Images {
         mut commit: Commit,
         platform: Option<Wanted>,
     ) -> Result<ImageId, ImportError> {
+        let _timer = metrics::RECORDED.image_actions.time("import");
         let platform = platform.unwrap_or_else(Wanted::host);
         if platform.os() != "linux" {
             return Err(FormatError::Os(platform.os().to_owned()).into());

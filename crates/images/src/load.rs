@@ -46,6 +46,7 @@ impl Images {
         platform: Option<Wanted>,
         progress: Progress,
     ) -> Result<Vec<Loaded>, LoadError> {
+        let _timer = metrics::RECORDED.image_actions.time("load");
         let inner = self.inner.clone();
         let tar = SyncIoBridge::new(tar);
         let work =

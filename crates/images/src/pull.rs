@@ -73,6 +73,7 @@ impl Images {
         platform: Option<&str>,
         progress: Progress,
     ) -> Result<Pulled, PullError> {
+        let _timer = metrics::RECORDED.image_actions.time("pull");
         let reference = parse(reference)?;
         let platform = Wanted::parse_optional(platform)?;
         let request = Request {

@@ -51,6 +51,7 @@ impl Images {
         platform: Option<Wanted>,
         progress: Progress,
     ) -> Result<Vec<Pushed>, PushError> {
+        let _timer = metrics::RECORDED.image_actions.time("push");
         let tags = self.tags_to_push(reference, platform.as_ref())?;
         progress.line(format!(
             "The push refers to repository [{}]",

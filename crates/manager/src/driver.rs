@@ -406,6 +406,7 @@ impl Driver {
         let outcomes = outcomes.filter_map(|(origin, outcome)| origin.settle(outcome));
         let outcomes = outcomes.collect();
         self.send_role_changes(&events.events);
+        record_start_delays(&events.events);
         let began = Instant::now();
         self.step(Input::Committed {
             index,
@@ -501,6 +502,22 @@ fn log_lost_nodes(proposal: &Proposal) {
         {
             let probed = status.presence_port.is_some();
             tracing::warn!(node = %id, reason = %status.message, probed, "a node is down");
+        }
+    }
+}
+
+/// Records for each task that has begun to run how long ago it was created.
+fn record_start_delays(events: &[Event]) {
+    for event in events {
+        if let Event::Task(Changed {
+            old: Some(old),
+            new: Some(new),
+            ..
+        }) = event
+            && let (None, Some(at)) = (old.running_at, new.running_at)
+        {
+            let delay = at.since(new.meta.created_at).as_secs_f64();
+            metrics::RECORDED.scheduling_delays.observe(delay);
         }
     }
 }

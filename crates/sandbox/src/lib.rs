@@ -30,7 +30,7 @@ pub mod systemd;
 pub mod tuning;
 
 pub use cgroup::support::Support;
-pub use cgroup::{change_limits, meter};
+pub use cgroup::{change_limits, cpu_bandwidth, meter, totals};
 pub use client::{
     ClientError, ConnectError, ExecError, ExecHandle, StartError, Started, Supervisor,
     SupervisorConfig,

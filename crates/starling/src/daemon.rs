@@ -7,6 +7,7 @@
 use crate::config::{self, Command, Config};
 use crate::dockerd;
 use crate::ending::{self, Signals};
+use crate::exporter;
 use crate::host::{self, Host};
 use crate::kept_sockets::ApiSockets;
 use crate::lock::{DataLock, PidFile};
@@ -65,7 +66,10 @@ fn report(result: anyhow::Result<()>) -> i32 {
     match result {
         Ok(()) => 0,
         Err(error) => {
-            eprintln!("starling daemon: {}", with_causes(&*error));
+            match log::is_json() {
+                true => tracing::error!(error = with_causes(&*error), "the daemon failed"),
+                false => eprintln!("starling daemon: {}", with_causes(&*error)),
+            }
             FAILURE
         }
     }
@@ -77,6 +81,7 @@ fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
     }
     // The modes of files that containers read must not depend on the inherited umask.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(UMASK));
+    log::set_json(config.json_log);
     let log = log::start(&config.log_level);
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -119,6 +124,10 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         listeners.extend(socket::of_systemd()?);
     }
     let tcp = TcpSockets::listen(&config.tcp).await?;
+    let metrics = match &config.metrics_addr {
+        Some(address) => Some(exporter::listen(address).await?),
+        None => None,
+    };
     let _pidfile = PidFile::write(&config.pidfile)?;
     raise_open_files();
 
@@ -178,6 +187,9 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
     let members = tokio::spawn(membership::follow(parts, stop.clone()));
+    if let Some(listener) = metrics {
+        exporter::start(listener, &host, engine.clone(), swarm.clone());
+    }
     let reloader = Reloader {
         args,
         log,

@@ -1,7 +1,46 @@
 //! The daemon's own log: lines on standard error.
 
+mod json;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use tracing::{Event, Subscriber};
+use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::reload::{Error, Handle};
 use tracing_subscriber::{EnvFilter, fmt};
+
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Selects JSON or text for all further lines.
+pub(crate) fn set_json(is_json: bool) {
+    IS_JSON.store(is_json, Ordering::Relaxed);
+}
+
+pub(crate) fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
+/// Formats each line as JSON or with the given text format.
+struct Selected(Format);
+
+impl<S, N> FormatEvent<S, N> for Selected
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> std::fmt::Result {
+        match is_json() {
+            true => writeln!(writer, "{}", json::line(event)),
+            false => self.0.format_event(context, writer, event),
+        }
+    }
+}
 
 /// A handle for changing the log level.
 pub(crate) struct Log(Box<SetFilter>);
@@ -23,6 +62,7 @@ pub(crate) fn start(level: &str) -> Log {
         .with_env_filter(filter(level))
         .with_writer(std::io::stderr)
         .with_ansi(false)
+        .event_format(Selected(Format::default()))
         .with_filter_reloading();
     let handle: Handle<_, _> = builder.reload_handle();
     builder.init();
@@ -40,6 +80,7 @@ fn filter(level: &str) -> EnvFilter {
         "engine",
         "images",
         "manager",
+        "metrics",
         "network",
         "node",
         "sandbox",

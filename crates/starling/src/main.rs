@@ -6,6 +6,7 @@ mod config;
 mod daemon;
 mod dockerd;
 mod ending;
+mod exporter;
 mod host;
 mod kept_sockets;
 mod lock;

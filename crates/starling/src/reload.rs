@@ -83,6 +83,7 @@ impl Reloader {
             .registries()
             .set_mirrors(new.config.registry_mirrors.clone());
         self.log.set_level(&new.config.log_level);
+        crate::log::set_json(new.config.json_log);
         self.engine.set_defaults(new.config.defaults.clone());
         for warning in &new.config.warnings {
             tracing::warn!("{warning}");

@@ -15,10 +15,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("allocator", &["model", "store"]),
     ("scheduler", &["model", "store"]),
     ("wire", &["model"]),
-    ("consensus", &["disk", "wire"]),
+    ("metrics", &[]),
+    ("consensus", &["disk", "metrics", "wire"]),
     (
         "manager",
         &[
+            "metrics",
             "pki",
             "leader",
             "model",
@@ -36,12 +38,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("registry", &["notation"]),
     ("oci", &[]),
     ("dockerfile", &["notation", "oci"]),
-    ("images", &["disk", "notation", "oci", "registry", "rooted"]),
-    ("network", &["notation", "disk", "model"]),
+    (
+        "images",
+        &["disk", "metrics", "notation", "oci", "registry", "rooted"],
+    ),
+    ("network", &["notation", "disk", "metrics", "model"]),
     (
         "engine",
         &[
-            "disk", "notation", "model", "network", "sandbox", "images", "rooted",
+            "disk", "metrics", "notation", "model", "network", "sandbox", "images", "rooted",
         ],
     ),
     (
@@ -78,6 +83,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "metrics",
             "api-types",
             "notation",
             "model",
@@ -141,6 +147,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "metrics",
             "disk",
             "notation",
             "model",

@@ -98,6 +98,7 @@ impl Default for EventHub {
 impl EventHub {
     /// Sends an event to all subscribers. Events with an index must be published in index order.
     pub fn publish(&self, event: Event) {
+        metrics::RECORDED.events.inc();
         let event = Arc::new(event);
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
         match &event.starling {

@@ -29,6 +29,7 @@ impl Engine {
         mut commit: Commit,
         pause: bool,
     ) -> Result<ImageId, FilesError> {
+        let _timer = metrics::RECORDED.container_actions.time("commit");
         let (engine, container) = (self.clone(), self.0.find(reference)?);
         commit.check()?;
         let record = container.record();

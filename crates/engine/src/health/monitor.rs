@@ -133,6 +133,10 @@ fn record_result(
     probe: &Probe,
     result: ProbeResult,
 ) {
+    metrics::RECORDED.health_checks.inc();
+    if result.exit_code != 0 {
+        metrics::RECORDED.failed_health_checks.inc();
+    }
     let mut change = None;
     container.state.send_if_modified(|state| {
         if !state.is_in(run) {

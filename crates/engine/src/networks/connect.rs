@@ -23,6 +23,7 @@ impl Engine {
         reference: &str,
         endpoint: EndpointConfig,
     ) -> Result<(), NetworkError> {
+        let _timer = metrics::RECORDED.network_actions.time("connect");
         let (engine, container) = (self.clone(), self.0.find(reference)?);
         run_to_completion(async move {
             let _busy = container.busy.lock().await;

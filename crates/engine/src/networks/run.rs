@@ -20,6 +20,7 @@ impl Engine {
         record: &ContainerRecord,
         spec: &mut ContainerSpec,
     ) -> Result<(), NetworkError> {
+        let _timer = metrics::RECORDED.network_actions.time("allocate");
         let config = &record.config;
         let names_host = config
             .extra_hosts
@@ -130,6 +131,7 @@ impl Engine {
 
     /// Disconnects a container. Its addresses, names and ports are free on return.
     pub(crate) async fn leave_networks(&self, container: &str) {
+        let _timer = metrics::RECORDED.network_actions.time("release");
         let Some(place) = self.networks().leave(container).await else {
             return;
         };

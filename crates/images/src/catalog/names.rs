@@ -23,6 +23,7 @@ pub(crate) struct Naming {
 impl Images {
     /// Adds the name `target` to the image `source`, and removes it from any other image. Blocks for a disk sync.
     pub fn tag(&self, source: &str, target: &str) -> Result<ImageId, TagError> {
+        let _timer = metrics::RECORDED.image_actions.time("tag");
         let id = self.inspect(source)?.id.clone();
         let target = Reference::parse_normalized(target)?.or_latest();
         if target.digest().is_some() {

@@ -30,6 +30,7 @@ impl Images {
         force: bool,
         in_use: &dyn Fn(&ImageId) -> Vec<ContainerUse>,
     ) -> Result<Vec<Removed>, RemoveError> {
+        let _timer = metrics::RECORDED.image_actions.time("delete");
         let write = self.inner.lock_writes();
         let by_id = !lookup::is_name(&self.inner.state(), name_or_id);
         let damaged = lookup::damaged_by_name(&self.inner.state(), name_or_id);

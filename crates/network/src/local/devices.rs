@@ -230,8 +230,10 @@ impl LocalNetworks {
         problems
     }
 
-    async fn repair(&self, is_filter_changed: bool) {
+    /// Returns whether a device, address or route was missing.
+    async fn repair(&self, is_filter_changed: bool) -> bool {
         let mut state = self.0.state.lock().await;
+        let made = self.0.links.made();
         if is_filter_changed {
             state.rules = None;
             state.filter.distrust();
@@ -243,6 +245,7 @@ impl LocalNetworks {
             }
         }
         state.faults = faults;
+        self.0.links.made() > made
     }
 }
 
@@ -266,7 +269,9 @@ fn bridge_rules(network: &Network) -> Result<Bridge> {
 fn guard(changes: Changes, shared: Weak<Shared>) -> futures_util::future::BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {
-            let mut is_filter = !matches!(changes.next().await, Ok(Changed::Devices));
+            let first = changes.next().await;
+            let mut is_filter = !matches!(first, Ok(Changed::Devices));
+            let mut is_external = matches!(first, Ok(Changed::Filter));
             if !is_filter {
                 sleep(PAUSE).await;
             }
@@ -275,10 +280,14 @@ fn guard(changes: Changes, shared: Weak<Shared>) -> futures_util::future::BoxFut
                 && let Ok(next) = timeout(Duration::ZERO, changes.next()).await
             {
                 is_filter |= !matches!(next, Ok(Changed::Devices));
+                is_external |= matches!(next, Ok(Changed::Filter));
             }
             match shared.upgrade() {
-                Some(shared) => LocalNetworks(shared).repair(is_filter).await,
+                Some(shared) => is_external |= LocalNetworks(shared).repair(is_filter).await,
                 None => return,
+            }
+            if is_external {
+                metrics::RECORDED.network_repairs.inc();
             }
             if is_filter {
                 sleep(PAUSE).await;

@@ -210,6 +210,7 @@ impl LocalNetworks {
             }
         }
         for container in flushed {
+            metrics::RECORDED.network_repairs.inc();
             note(self.serve_names(&mut state, &container).await);
         }
     }

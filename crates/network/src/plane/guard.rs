@@ -45,6 +45,7 @@ async fn patrol(shared: Weak<Shared>) {
                 "a container flushed its nftables rules: repaired the rules for DNS and services"
             );
             shared.repairs.send_modify(|repairs| *repairs += 1);
+            metrics::RECORDED.network_repairs.inc();
         }
     }
 }
@@ -106,6 +107,7 @@ async fn watch(changes: Changes, shared: Weak<Shared>) {
             if was_whole && (is_filter || shared.links.made() > before) {
                 tracing::warn!("repaired an external change to this host's networks");
                 shared.repairs.send_modify(|repairs| *repairs += 1);
+                metrics::RECORDED.network_repairs.inc();
             }
         }
     }

@@ -14,6 +14,7 @@ mod renew;
 mod requests;
 mod restore;
 mod role;
+mod series;
 mod state;
 
 pub use api::backend::LocalState;

@@ -8,6 +8,7 @@ mod group;
 mod layout;
 pub mod meter;
 pub(crate) mod support;
+pub mod totals;
 mod v1;
 mod v2;
 mod values;
@@ -16,6 +17,7 @@ pub(crate) use devices::{DeviceAccess, Rule as DeviceRule};
 pub(crate) use group::Group;
 pub(crate) use layout::{Layout, V1Controller};
 pub(crate) use v2::prepare;
+pub use values::cpu_bandwidth;
 
 use std::path::{Path, PathBuf};
 

@@ -150,15 +150,21 @@ fn or_word(number: Option<u64>, unlimited: &str) -> String {
     number.map_or_else(|| unlimited.into(), |number| number.to_string())
 }
 
+/// The CPU quota, if there is one, and its period, in microseconds. `nano_cpus` is 0 if it is not set.
+pub fn cpu_bandwidth(nano_cpus: u64, tuning: &crate::tuning::Tuning) -> (Option<u64>, u64) {
+    let quota = (nano_cpus > 0).then(|| cpu_quota(nano_cpus));
+    let quota = quota.or(u64::try_from(tuning.cpu_quota).ok().filter(|n| *n > 0));
+    let period = match tuning.cpu_period {
+        0 => CPU_PERIOD,
+        period => period,
+    };
+    (quota, period)
+}
+
 fn cpu(resources: &Resources) -> Files {
     let (mut files, tuning) = (Files::default(), &resources.tuning);
-    let quota = resources.nano_cpus.filter(|n| *n > 0).map(cpu_quota);
-    let quota = quota.or(u64::try_from(tuning.cpu_quota).ok().filter(|n| *n > 0));
+    let (quota, period) = cpu_bandwidth(resources.nano_cpus.unwrap_or(0), tuning);
     if quota.is_some() || tuning.cpu_period > 0 {
-        let period = match tuning.cpu_period {
-            0 => CPU_PERIOD,
-            period => period,
-        };
         files.v1("cpu.cfs_period_us", period);
         files.v1("cpu.cfs_quota_us", or_word(quota, "-1"));
         files.v2("cpu.max", format!("{} {period}", or_word(quota, "max")));

@@ -56,6 +56,10 @@ pub(crate) struct Config {
     pub(crate) cgroup_parent: String,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) log_level: String,
+    /// Whether the daemon's log is JSON instead of text.
+    pub(crate) json_log: bool,
+    /// The host, which may be empty, and the port on which metrics are served.
+    pub(crate) metrics_addr: Option<(String, u16)>,
     pub(crate) insecure_registries: Vec<String>,
     pub(crate) registry_mirrors: Vec<images::Mirror>,
     pub(crate) unused_images_limit: UnusedLimit,
@@ -91,6 +95,8 @@ struct Raw {
     labels: Vec<String>,
     log_level: Option<String>,
     debug: bool,
+    log_format: String,
+    metrics_addr: String,
     insecure_registries: Vec<String>,
     registry_mirrors: Vec<String>,
     unused_images_limit: String,
@@ -263,6 +269,8 @@ fn understand(given: Given) -> anyhow::Result<Config> {
         } else {
             level
         },
+        json_log: values::is_json_log(&raw.log_format)?,
+        metrics_addr: values::metrics_addr(&raw.metrics_addr)?,
         insecure_registries: raw.insecure_registries,
         registry_mirrors: raw
             .registry_mirrors

@@ -86,6 +86,8 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("labels", "label", List, "NAME=VALUE", "Set a label on the daemon, for placement constraints (may be given several times)"),
         setting("log-level", "log-level", Text, "LEVEL", "Set the logging level: trace, debug, info, warn, error or fatal").short('l').or(LOG_LEVEL),
         setting("debug", "debug", Switch, "BOOL", "Enable debug mode; same as --log-level debug").short('D'),
+        setting("log-format", "log-format", Text, "FORMAT", "Set the logging format: text or json").or("text"),
+        setting("metrics-addr", "metrics-addr", Text, "HOST:PORT", "Serve metrics for Prometheus at this address, without authentication; Docker's usual port is 9323"),
         setting("insecure-registries", "insecure-registry", List, "HOST[:PORT]|CIDR", "Allow plain HTTP or an untrusted certificate for this registry (may be given several times)"),
         setting("registry-mirrors", "registry-mirror", List, "URL", "Preferred registry mirror, tried before Docker Hub (may be given several times)"),
         setting("unused-images-limit", "unused-images-limit", Text, "SIZE|off", "Disk space for pulled images that no container or service needs; above it, the least recently used are removed [default: 10g in a swarm, otherwise off]"),
@@ -246,9 +248,7 @@ pub(super) const FOREIGN: &[Foreign] = {
         foreign("cdi-spec-dirs", "cdi-spec-dir", List, Warning("")),
         ignored("nri-opts", Map),
         // The daemon itself.
-        ignored("log-format", Text).idle(&["", "text"]),
         ignored("raw-logs", Switch).idle(BOTH),
-        ignored("metrics-addr", Text),
         ignored("experimental", Switch).idle(BOTH),
         foreign("features", "feature", Map, Warning("")),
         ignored("min-api-version", Text),

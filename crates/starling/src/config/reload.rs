@@ -26,6 +26,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
     for (name, same) in [
         ("labels", now.labels == next.labels),
         ("log-level", now.log_level == next.log_level),
+        ("log-format", now.json_log == next.json_log),
         (
             "swarm-default-advertise-addr",
             now.advertise_addr == next.advertise_addr,
@@ -70,6 +71,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
             now.networks == next.networks,
         ),
         ("builder", now.build_cache == next.build_cache),
+        ("metrics-addr", now.metrics_addr == next.metrics_addr),
         ("group", now.group == next.group),
         ("absence-limit", now.absence_limit == next.absence_limit),
         ("cgroup-parent", now.cgroup_parent == next.cgroup_parent),
@@ -93,6 +95,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         tcp: now.tcp.clone(),
         networks: now.networks.clone(),
         build_cache: now.build_cache,
+        metrics_addr: now.metrics_addr.clone(),
         group: now.group.clone(),
         absence_limit: now.absence_limit,
         cgroup_parent: now.cgroup_parent.clone(),

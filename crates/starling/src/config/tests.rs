@@ -293,6 +293,38 @@ fn invalid_values_and_typos_are_reported() {
 }
 
 #[test]
+fn metrics_addr_and_log_format_are_checked() {
+    check(&[], "", Ok(|c| c.metrics_addr.is_none() && !c.json_log));
+    let file = r#"{"metrics-addr": ":9323", "log-format": "json"}"#;
+    check(
+        &[],
+        file,
+        Ok(|c| c.metrics_addr == Some((String::new(), 9323)) && c.json_log),
+    );
+    let flag = ["--metrics-addr", "[::1]:1"];
+    check(
+        &flag,
+        "",
+        Ok(|c| c.metrics_addr == Some(("[::1]".into(), 1))),
+    );
+    for wrong in [
+        "9323",
+        "localhost",
+        "http://a:1",
+        "a:1/metrics",
+        "a:0",
+        "::1:9323",
+    ] {
+        check(&["--metrics-addr", wrong], "", Err("is not HOST:PORT"));
+    }
+    check(
+        &["--log-format", "xml"],
+        "",
+        Err("is not one of text, json"),
+    );
+}
+
+#[test]
 fn every_option_of_docker_is_known() {
     // dockerd's flags, version 29, without those that only its help or version need.
     let flags = "add-runtime allow-direct-routing authorization-plugin bip bip6 bridge bridge-accept-fwmark cdi-spec-dir \

@@ -42,6 +42,22 @@ pub(super) fn log_level(text: &str) -> anyhow::Result<String> {
     }
 }
 
+pub(super) fn is_json_log(format: &str) -> anyhow::Result<bool> {
+    match format {
+        "" | "text" => Ok(false),
+        "json" => Ok(true),
+        _ => bail!("log-format '{format}' is not one of text, json"),
+    }
+}
+
+pub(super) fn metrics_addr(text: &str) -> anyhow::Result<Option<(String, u16)>> {
+    match notation::address::host_and_port(text) {
+        Some((host, Some(port))) => Ok(Some((host.to_owned(), port))),
+        _ if text.is_empty() => Ok(None),
+        _ => bail!("metrics-addr '{text}' is not HOST:PORT, such as 127.0.0.1:9323 or [::]:9323"),
+    }
+}
+
 /// The path of a socket that the daemon creates, or `None` for the sockets that systemd passes.
 pub(super) fn socket(host: &str) -> anyhow::Result<Option<PathBuf>> {
     match host.split_once("://") {

@@ -1,0 +1,132 @@
+//! The metrics of the replicated state. Only the leader writes them, so that sums over all nodes are right.
+//!
+//! A reader of the store delays Raft's next entry. So the store is locked only to copy pointers, once for each service.
+
+use manager::Manager;
+use metrics::{Labels, Page};
+use model::replicas::Replicas;
+use model::{Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
+const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+pub(super) fn write(page: &mut Page, manager: &Manager) {
+    let nodes: Vec<Arc<Node>> = manager.local(|view| view.nodes().cloned().collect());
+    write_nodes(page, &nodes);
+    write_services(page, manager, &nodes);
+    let count = |kind| manager.local(|view| view.secrets_and_configs(kind).count());
+    let networks = manager.local(|view| view.networks().len());
+    page.gauge("swarm_manager_networks_total", "Networks", networks);
+    let (secrets, configs) = (SecretOrConfigKind::Secret, SecretOrConfigKind::Config);
+    page.gauge("swarm_manager_secrets_total", "Secrets", count(secrets));
+    page.gauge("swarm_manager_configs_total", "Configs", count(configs));
+}
+
+fn write_nodes(page: &mut Page, nodes: &[Arc<Node>]) {
+    use NodeState::{Disconnected, Down, Ready, Unknown};
+    let mut by_state = page.gauges("swarm_manager_nodes", "Nodes by state");
+    for state in [Disconnected, Down, Ready, Unknown] {
+        let count = nodes.iter().filter(|it| it.status.state == state).count();
+        by_state.add_with(Labels::NONE, Some(("state", state.name())), count);
+    }
+    let help = "Whether a node is in contact with the leader";
+    let mut ready = page.gauges("starling_cluster_node_ready", help);
+    for node in nodes {
+        let labels = Labels::of([
+            ("availability", node.spec.availability.name()),
+            ("node", node.hostname()),
+            ("node_id", node.id.as_str()),
+            ("role", node.role.name()),
+        ]);
+        ready.add(&labels, u8::from(node.status.state == Ready));
+    }
+}
+
+struct Row {
+    service: Arc<Service>,
+    labels: Labels,
+    replicas: Replicas,
+    /// When a task in its history last failed or was rejected, in seconds since 1970.
+    last_failure: Option<i64>,
+}
+
+type Count = fn(&Replicas) -> u64;
+
+#[rustfmt::skip]
+const COUNTS: [(&str, &str, Count); 3] = [
+    ("starling_service_desired_replicas", "Tasks that should run", |it| it.desired),
+    ("starling_service_running_replicas", "Tasks that run on nodes that are not down", |it| it.running),
+    ("starling_service_healthy_replicas", "Running tasks without an error, on nodes that are ready", |it| it.healthy),
+];
+
+fn write_services(page: &mut Page, manager: &Manager, nodes: &[Arc<Node>]) {
+    let states: BTreeMap<&NodeId, NodeState> =
+        nodes.iter().map(|it| (&it.id, it.status.state)).collect();
+    // A removed service keeps its tasks until they have stopped.
+    let mut ids: Vec<ServiceId> = manager.local(|view| {
+        let ids = view.services().map(|service| &service.id);
+        ids.chain(view.services_with_tasks()).cloned().collect()
+    });
+    ids.sort_unstable();
+    ids.dedup();
+    let mut by_state = BTreeMap::from(TaskState::ALL.map(|state| (state, 0)));
+    let mut rows = Vec::new();
+    for id in &ids {
+        let (service, tasks): (_, Vec<_>) = manager.local(|view| {
+            let tasks = view.tasks_of_service(id).cloned().collect();
+            (view.service(id).cloned(), tasks)
+        });
+        for task in &tasks {
+            *by_state.entry(task.status.state).or_default() += 1;
+        }
+        let Some(service) = service else { continue };
+        let statuses = tasks.iter().map(|task| &task.status);
+        let failed =
+            statuses.filter(|it| matches!(it.state, TaskState::Failed | TaskState::Rejected));
+        rows.push(Row {
+            labels: labels(&service),
+            replicas: Replicas::of(&service, &tasks, |node| states.get(node).copied()),
+            last_failure: failed.map(|it| it.applied_at.0 / NANOS_PER_SECOND).max(),
+            service,
+        });
+    }
+    page.gauge("swarm_manager_services_total", "Services", rows.len());
+    let mut tasks = page.gauges("swarm_manager_tasks_total", "Tasks by state");
+    for (state, count) in by_state {
+        tasks.add_with(Labels::NONE, Some(("state", state.name())), count);
+    }
+    write_rows(page, &rows);
+}
+
+fn labels(service: &Service) -> Labels {
+    let spec = &service.spec;
+    let stack = spec
+        .labels
+        .get(STACK_LABEL)
+        .map(|it| ("stack", it.as_str()));
+    let own = [("mode", spec.mode.name()), ("service", spec.name.as_str())];
+    Labels::of(own.into_iter().chain(stack))
+}
+
+fn write_rows(page: &mut Page, rows: &[Row]) {
+    for (name, help, count) in COUNTS {
+        let mut family = page.gauges(name, help);
+        for row in rows {
+            family.add(&row.labels, count(&row.replicas));
+        }
+    }
+    let help = "1 for the state of a service's last update";
+    let mut updates = page.gauges("starling_service_update_state", help);
+    for row in rows {
+        let status = row.service.update_status.as_ref();
+        let state = status.map_or("none", |status| status.state.name());
+        updates.add_with(&row.labels, Some(("state", state)), 1);
+    }
+    let name = "starling_service_last_failure_timestamp_seconds";
+    let mut failures = page.gauges(name, "When a task in a service's history last failed, or 0");
+    for row in rows {
+        failures.add(&row.labels, row.last_failure.unwrap_or(0));
+    }
+}

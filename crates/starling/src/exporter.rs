@@ -1,0 +1,58 @@
+//! The listener of `metrics-addr`, and the components that write to its page.
+
+use crate::host::Host;
+use anyhow::Context;
+use api::backend::Host as _;
+use engine::Engine;
+use metrics::Labels;
+use node::Swarm;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use tokio::net::TcpListener;
+
+/// Listens on a host and a port. An empty host means all addresses.
+pub(crate) async fn listen((host, port): &(String, u16)) -> anyhow::Result<TcpListener> {
+    let address = format!("{host}:{port}");
+    let listener = if host.is_empty() {
+        // The second is for kernels without IPv6.
+        let all: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
+        TcpListener::bind(&all.map(|ip| SocketAddr::new(ip, *port))[..]).await
+    } else {
+        TcpListener::bind(&address).await
+    };
+    let listener = listener.with_context(|| format!("cannot listen on metrics-addr {address}"))?;
+    tracing::info!(address, "serving metrics");
+    Ok(listener)
+}
+
+/// Serves the metrics until the daemon exits.
+pub(crate) fn start(listener: TcpListener, host: &Host, engine: Engine, swarm: Swarm) {
+    let (info, started) = (host.info(), node::unix_nanos() / 1_000_000_000);
+    let about = Labels::of([
+        ("architecture", info.architecture.as_str()),
+        ("daemon_id", &info.id),
+        ("graphdriver", &info.driver),
+        ("kernel", &info.kernel_version),
+        ("os", &info.operating_system),
+        ("os_type", &info.os_type),
+        ("os_version", &info.os_version),
+        ("version", &info.server_version),
+    ]);
+    let (cpus, memory) = (info.ncpu, info.mem_total);
+    tokio::spawn(metrics::serve(listener, move |page| {
+        let mut info = page.gauges("engine_daemon_engine_info", "The daemon and its host");
+        info.add(&about, 1);
+        page.gauge("engine_daemon_engine_cpus_cpus", "The host's CPUs", cpus);
+        page.gauge(
+            "engine_daemon_engine_memory_bytes",
+            "The host's memory",
+            memory,
+        );
+        page.gauge(
+            "process_start_time_seconds",
+            "When the daemon started",
+            started,
+        );
+        swarm.write_metrics(page);
+        engine.write_metrics(page);
+    }));
+}
