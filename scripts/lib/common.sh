@@ -63,6 +63,7 @@ package_of() {
     dockerd) echo docker.io ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
+    promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;
     script) echo bsdutils ;;
     ssh-agent) echo openssh-client ;;
     xz) echo xz-utils ;;

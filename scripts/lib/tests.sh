@@ -20,6 +20,7 @@ run_tests() {
 install_test_tools() {
     need busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser iptables
+    need prometheus promtool
     if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
         run python3 -m venv "$target/python"
         run "$target/python/bin/pip" install -q --disable-pip-version-check docker==7.1.0

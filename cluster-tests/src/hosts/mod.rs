@@ -27,6 +27,7 @@ mod keeper;
 pub mod packets;
 mod process;
 pub mod registries;
+pub mod scrape;
 pub mod service;
 pub mod shell;
 pub mod stored;

@@ -13,6 +13,7 @@ mod joining;
 mod logs_and_limits;
 mod main_path;
 mod manual;
+mod metrics;
 mod networks;
 mod nodes_in_full;
 mod one_replica;

@@ -9,6 +9,7 @@ mod containers;
 mod measure;
 mod programs;
 mod projects;
+mod scrapes;
 mod soak;
 mod transfers;
 
@@ -32,6 +33,8 @@ enum Command {
     Projects(projects::Options),
     /// Print a table of figures of builds, Compose and stacks
     MeasureBuilds(builders::Options),
+    /// Time scrapes of the metrics of many containers
+    MeasureScrapes(scrapes::Options),
 }
 
 fn main() {
@@ -41,6 +44,7 @@ fn main() {
         Command::Measure(options) => measure::measure(&options),
         Command::Projects(options) => projects::try_all(&options),
         Command::MeasureBuilds(options) => builders::measure(&options),
+        Command::MeasureScrapes(options) => scrapes::measure(&options),
     };
     if let Err(error) = done {
         eprintln!("starling-engine: {error:#}");

@@ -1,0 +1,339 @@
+//! Metrics, the files in `docs/monitoring` under Debian's Prometheus, and the daemon's log as JSON.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::registries::{serve, sh};
+use cluster_tests::hosts::scrape::{self, Scrape};
+use cluster_tests::hosts::service::{self, Service, settled};
+use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+use test_support::DEADLINE;
+
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+const PROMETHEUS_PORT: u16 = 9090;
+/// The prefixes of all metric names.
+const PREFIXES: [&str; 5] = ["container_", "engine_", "process_", "starling_", "swarm_"];
+/// What promtool says about Docker's names, which must stay as they are.
+const DOCKERS_FAULTS: &str = r#"swarm_manager_configs_total non-counter metrics should not have "_total" suffix
+swarm_manager_networks_total non-counter metrics should not have "_total" suffix
+swarm_manager_secrets_total non-counter metrics should not have "_total" suffix
+swarm_manager_services_total non-counter metrics should not have "_total" suffix
+swarm_manager_tasks_total non-counter metrics should not have "_total" suffix"#;
+
+fn shows(host: &Host, expected: &[(&str, &str, u32)]) -> Result<Scrape> {
+    eventually("the metrics", DEADLINE, || {
+        let page = Scrape::of(host)?;
+        page.has(expected).map(|()| page)
+    })
+}
+
+fn exceeds(host: &Host, name: &str, labels: &str, least: f64) -> Result<()> {
+    eventually("the metric grows", DEADLINE, || {
+        let value = Scrape::of(host)?.value(name, labels)?;
+        ensure!(value > least, "{name} is {value}");
+        Ok(())
+    })
+}
+
+/// Runs Prometheus with the shipped files. Only the interval is shortened.
+fn start_prometheus(host: &Host) -> Result<Background> {
+    let script = format!(
+        "ln -s $PWD/starling.sock /run/starling.sock
+         cp {DOCS}/monitoring/* .
+         promtool check config prometheus.yml
+         sed -i 's/scrape_interval: .*/scrape_interval: 2s/' prometheus.yml"
+    );
+    sh(host, &script)?;
+    let (dir, address) = (host.dir().display(), format!("127.0.0.1:{PROMETHEUS_PORT}"));
+    let command = [
+        "prometheus",
+        &format!("--config.file={dir}/prometheus.yml"),
+        &format!("--storage.tsdb.path={dir}/samples"),
+        &format!("--web.listen-address={address}"),
+    ];
+    serve(host, "prometheus", &address, &command)
+}
+
+fn prometheus_api(host: &Host, path: &str) -> Result<Value> {
+    let text = scrape::get(host, PROMETHEUS_PORT, &format!("/api/v1/{path}"))?;
+    Ok(serde_json::from_str::<Value>(&text)?["data"].take())
+}
+
+/// Waits until a query returns a number.
+fn returns_data(host: &Host, query: &str) -> Result<()> {
+    let encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+    eventually(query, DEADLINE, || {
+        let data = prometheus_api(host, &format!("query?query={encoded}"))?;
+        let mut series = data["result"].as_array().into_iter().flatten();
+        ensure!(series.any(|it| it["value"][1] != "NaN"), "{data}");
+        Ok(())
+    })
+}
+
+/// The strings under this key, at any depth.
+fn strings<'a>(value: &'a Value, key: &str) -> Vec<&'a str> {
+    let own = value.get(key).and_then(Value::as_str);
+    let fields = value.as_object().into_iter().flat_map(|it| it.values());
+    let below = fields.chain(value.as_array().into_iter().flatten());
+    own.into_iter()
+        .chain(below.flat_map(|it| strings(it, key)))
+        .collect()
+}
+
+fn metric_names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    let words = words.filter(|word| PREFIXES.iter().any(|it| word.starts_with(it)));
+    words
+        .filter(|word| !word.starts_with("container_label_"))
+        .collect()
+}
+
+fn create_services(host: &Host) -> Result<()> {
+    let api = host.api();
+    host.docker_words("network create -d overlay back", &[])?;
+    let check = json!({"Test": ["CMD", "true"], "Interval": 500_000_000});
+    let limits = json!({"Limits": {"MemoryBytes": 64 << 20, "NanoCPUs": 500_000_000}});
+    Service::named("web")
+        .replicas(2)
+        .constraint("node.hostname==w1")
+        .updates("start-first", 2)
+        .with("/Labels", json!({"com.docker.stack.namespace": "shop"}))
+        .with("/TaskTemplate/ContainerSpec/Healthcheck", check)
+        .with("/TaskTemplate/Networks", json!([{"Target": "back"}]))
+        .with("/TaskTemplate/Resources", limits)
+        .create(&api)?;
+    Service::named("broken")
+        .runs("exit 1")
+        .restarts("none")
+        .create(&api)?;
+    settled(&api, "web", 2, DEADLINE)?;
+    service::force_update(&api, "web")
+}
+
+#[test]
+fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
+    let cluster = Cluster::builder()
+        .managers(3)
+        .workers(1)
+        .daemon_args(&scrape::FLAGS)
+        .start()?;
+    let (leader, follower, worker) = (cluster.leader()?, cluster.follower()?, cluster.host("w1"));
+    let _prometheus = start_prometheus(follower)?;
+    create_services(leader)?;
+    let (web, broken) = (r#"service="web",stack="shop""#, r#"service="broken""#);
+    shows(
+        leader,
+        &[
+            (
+                "starling_service_update_state",
+                r#"stack="shop",state="completed""#,
+                1,
+            ),
+            ("starling_service_desired_replicas", web, 2),
+            ("starling_service_running_replicas", web, 2),
+            ("starling_service_healthy_replicas", web, 2),
+            ("starling_service_desired_replicas", broken, 1),
+            ("starling_service_running_replicas", broken, 0),
+            ("swarm_manager_tasks_total", "failed", 1),
+            ("swarm_manager_nodes", "ready", 4),
+            ("starling_raft_quorum", "", 2),
+            ("starling_raft_reachable_voters", "", 3),
+        ],
+    )?;
+    exceeds(
+        leader,
+        "starling_service_last_failure_timestamp_seconds",
+        broken,
+        0.0,
+    )?;
+    exceeds(
+        leader,
+        "swarm_dispatcher_scheduling_delay_seconds_count",
+        "",
+        3.0,
+    )?;
+    exceeds(follower, "starling_raft_sync_seconds_count", "", 0.0)?;
+    shows(
+        worker,
+        &[
+            ("swarm_node_manager", "", 0),
+            ("starling_network_repairs_total", "", 0),
+        ],
+    )?;
+    sh(worker, "nft flush ruleset")?;
+    exceeds(worker, "starling_network_repairs_total", "", 0.0)?;
+
+    let manual = fs::read_to_string(format!("{DOCS}/monitoring.md"))?;
+    for (host, faults) in [(leader, DOCKERS_FAULTS), (worker, "")] {
+        let page = Scrape::of(host)?.0;
+        fs::write(host.dir().join("page"), &page)?;
+        let said = sh(host, "promtool check metrics <page 2>&1 | sort")?;
+        ensure!(said == faults, "{said}");
+        for family in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
+            let name = family.split(' ').next().unwrap_or_default();
+            ensure!(
+                metric_names(&manual).contains(name),
+                "the manual lacks {name}"
+            );
+        }
+    }
+    sh(
+        follower,
+        "promtool check rules alerts.yml; promtool test rules alerts.test.yml",
+    )?;
+
+    for query in [
+        r#"sum(up{job="starling", instance=~"m[123]|w1"}) == 4"#,
+        r#"sum(starling_service_running_replicas{service="web"}) == 2"#,
+        r#"sum(container_health_state{id=~"/docker/.*", container_label_com_docker_swarm_service_name="web"}) == 2"#,
+    ] {
+        returns_data(follower, query)?;
+    }
+    let dashboard = fs::read_to_string(format!("{DOCS}/monitoring/dashboard.json"))?;
+    let dashboard: Value = serde_json::from_str(&dashboard)?;
+    let queries = strings(&dashboard, "expr");
+    ensure!(queries.len() > 20, "{queries:?}");
+    for query in queries {
+        let query = query.replace("$__rate_interval", "1m");
+        returns_data(
+            follower,
+            &query.replace("$node", ".*").replace("$service", ".*"),
+        )?;
+    }
+    let rules = prometheus_api(follower, "rules")?;
+    let expressions = strings(&rules, "query").join(" ");
+    ensure!(metric_names(&expressions).len() > 15, "{rules}");
+    for name in metric_names(&expressions) {
+        returns_data(follower, name)?;
+    }
+    let tested = fs::read_to_string(format!("{DOCS}/monitoring/alerts.test.yml"))?;
+    for alert in strings(&rules, "name")
+        .iter()
+        .filter(|it| it.starts_with("Starling"))
+    {
+        ensure!(tested.contains(alert), "{alert} has no test");
+    }
+
+    // The cluster's series move to the next leader, and end with the quorum.
+    let changes = Scrape::of(follower)?.value("starling_raft_leader_changes_total", "")?;
+    leader.kill_daemon()?;
+    exceeds(follower, "starling_raft_leader_changes_total", "", changes)?;
+    let next = cluster.leader()?;
+    exceeds(next, "starling_raft_elections_total", "", 0.0)?;
+    shows(
+        next,
+        &[
+            ("starling_raft_reachable_voters", "", 2),
+            ("starling_service_running_replicas", web, 2),
+        ],
+    )?;
+    let mut others = cluster
+        .managers()
+        .filter(|it| ![leader.name(), next.name()].contains(&it.name()));
+    others.next().context("a third manager")?.kill_daemon()?;
+    let page = shows(
+        next,
+        &[
+            ("starling_raft_has_leader", "", 0),
+            ("swarm_manager_leader", "", 0),
+        ],
+    )?;
+    ensure!(
+        page.values("starling_service_running_replicas", "")
+            .is_empty()
+    );
+    Ok(())
+}
+
+#[test]
+fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("daemon.json");
+    let configure = |level: &str| {
+        let settings = json!({"metrics-addr": ":9323", "log-format": "json", "log-level": level});
+        fs::write(&file, settings.to_string())
+    };
+    configure("info")?;
+    let flags = ["--config-file", &file.display().to_string()];
+    let cluster = Cluster::builder()
+        .without_swarm()
+        .daemon_args(&flags)
+        .start()?;
+    let host = cluster.host("m1");
+    let script = format!(
+        r#"docker run -d --name busy --cpus 0.05 -m 64m -l password=hidden -l 'com.docker.compose.project=a"b' --tmpfs /t \
+             {IMAGE} sh -c 'head -c 3000000 /dev/zero >/t/file; httpd -p 80 -h /t; while :; do :; done'
+           docker run -d --name sick --network host --health-cmd false --health-interval 200ms {IMAGE} sleep 1000
+           docker run -d --name frozen {IMAGE} sleep 1000
+           docker pause frozen
+           ! docker run -m 8m --memory-swap 8m {IMAGE} dd if=/dev/zero of=/dev/null bs=64M count=1"#
+    );
+    sh(host, &script)?;
+    let (busy, sick) = (r#"name="busy""#, r#"name="sick""#);
+    let page = shows(
+        host,
+        &[
+            ("engine_daemon_container_states_containers", "running", 2),
+            ("engine_daemon_container_states_containers", "paused", 1),
+            ("engine_daemon_container_states_containers", "stopped", 1),
+            ("engine_daemon_container_actions_seconds_count", "start", 4),
+            ("starling_container_oom_kills_total", "", 1),
+            ("starling_network_repairs_total", "", 0),
+            ("starling_node_state", "inactive", 1),
+            (
+                "container_spec_cpu_quota",
+                r#"compose_project="a\"b""#,
+                5000,
+            ),
+            ("container_spec_memory_limit_bytes", busy, 64 << 20),
+            ("container_oom_events_total", busy, 0),
+            ("container_health_state", sick, 0),
+        ],
+    )?;
+    ensure!(!page.0.contains("hidden"), "{}", page.0);
+    ensure!(
+        page.values("container_network_receive_bytes_total", sick)
+            .is_empty()
+    );
+    exceeds(host, "engine_daemon_health_checks_failed_total", "", 0.0)?;
+    exceeds(host, "container_memory_working_set_bytes", busy, 3e6)?;
+    exceeds(host, "container_cpu_usage_seconds_total", busy, 0.01)?;
+    exceeds(host, "container_cpu_cfs_throttled_periods_total", busy, 0.0)?;
+    let fetch = "busybox wget -qO fetched http://$(docker inspect -f '{{.NetworkSettings.IPAddress}}' busy)/file";
+    eventually("the download", DEADLINE, || {
+        sh(
+            host,
+            &format!("unset http_proxy; {fetch}; test $(wc -c <fetched) = 3000000"),
+        )
+    })?;
+    exceeds(host, "container_network_transmit_bytes_total", busy, 3e6)?;
+    ensure!(Scrape::of(host)?.value("container_network_receive_bytes_total", busy)? < 1e6);
+
+    let lines = || -> Result<Vec<Value>> {
+        let log = fs::read_to_string(host.log_file())?;
+        let whole = log
+            .split_inclusive('\n')
+            .filter(|line| line.ends_with('\n'));
+        whole
+            .map(|line| serde_json::from_str(line).context(line.to_owned()))
+            .collect()
+    };
+    let before = lines()?;
+    let is_ready = |line: &Value| line["msg"] == "the daemon is ready" && line["time"].is_string();
+    ensure!(before.iter().any(is_ready), "{before:?}");
+    ensure!(
+        before.iter().all(|line| line["level"] != "debug"),
+        "{before:?}"
+    );
+    configure("debug")?;
+    host.daemon().context("no daemon")?.signal(Signal::SIGHUP)?;
+    eventually("a line of the new level", DEADLINE, || {
+        Scrape::of(host)?;
+        let is_debug = |line: &Value| line["level"] == "debug" && line["bytes"].is_u64();
+        ensure!(lines()?.iter().any(is_debug), "{}", host.logs());
+        Ok(())
+    })
+}

@@ -1,0 +1,196 @@
+# Run with `promtool test rules alerts.test.yml`. Each expectation lists all alerts that fire at its time.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: an election is quiet, a lost quorum is not
+    interval: 1m
+    input_series:
+      - {series: 'starling_raft_has_leader{instance="m1"}', values: 1 0 1 1 0x5}
+      - {series: 'starling_raft_leader_changes_total{instance="m1"}', values: 1 1 2x7}
+      - {series: 'starling_raft_leader_changes_total{instance="m2"}', values: 0x3 1+2x5}
+    promql_expr_test:
+      - expr: &firing count by (alertname, instance, service, node, user) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="StarlingNoLeader", instance="m1"}', value: 1}
+          - {labels: '{alertname="StarlingFrequentElections", instance="m2"}', value: 1}
+  - name: five managers can lose one, but not two
+    interval: 1m
+    input_series:
+      - {series: 'starling_raft_voters{instance="m1"}', values: 5x20}
+      - {series: 'starling_raft_quorum{instance="m1"}', values: 3x20}
+      - {series: 'starling_raft_reachable_voters{instance="m1"}', values: 4x9 3x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="StarlingQuorumAtRisk"}', value: 1}
+  - name: a sole manager is not reported
+    interval: 1m
+    input_series:
+      - {series: 'starling_raft_voters{instance="m1"}', values: 1x10}
+      - {series: 'starling_raft_quorum{instance="m1"}', values: 1x10}
+      - {series: 'starling_raft_reachable_voters{instance="m1"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+  - name: one disk is slow
+    interval: 1m
+    input_series:
+      - {series: 'starling_raft_sync_seconds_bucket{instance="m1", le="0.1"}', values: 0+100x20}
+      - {series: 'starling_raft_sync_seconds_bucket{instance="m1", le="1"}', values: 0+100x20}
+      - {series: 'starling_raft_sync_seconds_bucket{instance="m1", le="+Inf"}', values: 0+100x20}
+      - {series: 'starling_raft_sync_seconds_bucket{instance="m2", le="0.1"}', values: 0+90x20}
+      - {series: 'starling_raft_sync_seconds_bucket{instance="m2", le="1"}', values: 0+100x20}
+      - {series: 'starling_raft_sync_seconds_bucket{instance="m2", le="+Inf"}', values: 0+100x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="StarlingSlowDisk", instance="m2"}', value: 1}
+  - name: backups stop
+    interval: 1m
+    input_series:
+      - {series: 'starling_backup_interval_seconds{instance="m1"}', values: 600x60}
+      - {series: 'starling_backup_last_success_timestamp_seconds{instance="m1"}', values: 0x9 600x50}
+      - {series: 'starling_backup_last_run_failed{instance="m1"}', values: 0x19 1x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="StarlingBackupFailed"}', value: 1}
+      - expr: *firing
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="StarlingBackupFailed"}', value: 1}
+          - {labels: '{alertname="StarlingBackupOverdue"}', value: 1}
+  - name: no backup is overdue without a schedule
+    interval: 1m
+    input_series:
+      - {series: 'starling_backup_interval_seconds{instance="m1"}', values: 0x30}
+      - {series: 'starling_backup_last_success_timestamp_seconds{instance="m1"}', values: 0x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: []
+  - name: nodes fail
+    interval: 1m
+    input_series:
+      - {series: 'up{job="starling", instance="w1"}', values: 1 0x10}
+      - {series: 'starling_cluster_node_ready{instance="m1", node="w1", availability="active"}', values: 1 0x10}
+      - {series: 'starling_cluster_node_ready{instance="m1", node="w2", availability="drain"}', values: 0x10}
+      - {series: 'starling_node_state{instance="m1", state="active"}', values: 1x10}
+      - {series: 'starling_node_state{instance="m2", state="locked"}', values: 1x10}
+      - {series: 'starling_node_state{instance="m3", state="error"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="StarlingScrapeFailed", instance="w1"}', value: 1}
+          - {labels: '{alertname="StarlingNodeDown", node="w1"}', value: 1}
+          - {labels: '{alertname="StarlingNodeLocked", instance="m2"}', value: 1}
+          - {labels: '{alertname="StarlingNodeFailed", instance="m3"}', value: 1}
+  - name: a firewall reload is quiet, repeated repairs and kills are not
+    interval: 1m
+    input_series:
+      - {series: 'starling_network_repairs_total{instance="m1"}', values: 0 2x20}
+      - {series: 'starling_network_repairs_total{instance="w1"}', values: 0x4 1+1x16}
+      - {series: 'starling_container_oom_kills_total{instance="m1"}', values: 3x14 4x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="StarlingNetworkRepairs", instance="w1"}', value: 1}
+          - {labels: '{alertname="StarlingOutOfMemory", instance="m1"}', value: 1}
+  - name: services lose tasks
+    interval: 1m
+    input_series:
+      - {series: 'starling_service_desired_replicas{instance="m1", service="stopped", mode="replicated"}', values: 0x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="stopped", mode="replicated"}', values: 0x20}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="stopped", mode="replicated"}', values: 0x20}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="job", mode="replicated-job"}', values: 1x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="job", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="job", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="db", mode="replicated"}', values: 1x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="db", mode="replicated"}', values: 1 0x19}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="db", mode="replicated"}', values: 1 0x19}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="web", mode="replicated"}', values: 3x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="web", mode="replicated"}', values: 3x20}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="web", mode="replicated"}', values: 3 2x19}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="StarlingServiceDown", service="db"}', value: 1}
+          - {labels: '{alertname="StarlingServiceDegraded", service="web"}', value: 1}
+  - name: an election does not delay an alert
+    interval: 1m
+    input_series:
+      - {series: 'starling_service_desired_replicas{instance="m1", service="web", mode="replicated"}', values: 3x5 stale}
+      - {series: 'starling_service_running_replicas{instance="m1", service="web", mode="replicated"}', values: 2x5 stale}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="web", mode="replicated"}', values: 2x5 stale}
+      - {series: 'starling_service_desired_replicas{instance="m2", service="web", mode="replicated"}', values: _x6 3x9}
+      - {series: 'starling_service_running_replicas{instance="m2", service="web", mode="replicated"}', values: _x6 2x9}
+      - {series: 'starling_service_healthy_replicas{instance="m2", service="web", mode="replicated"}', values: _x6 2x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="StarlingServiceDegraded", service="web"}', value: 1}
+  - name: tasks and updates fail
+    interval: 1m
+    input_series:
+      - {series: 'starling_service_last_failure_timestamp_seconds{instance="m1", service="once"}', values: 0 60x70}
+      - {series: 'starling_service_last_failure_timestamp_seconds{instance="m1", service="often"}', values: 0+60x70}
+      - {series: 'starling_service_update_state{instance="m1", service="a", state="completed"}', values: 1x70}
+      - {series: 'starling_service_update_state{instance="m1", service="b", state="paused"}', values: 1x70}
+      - {series: 'starling_service_update_state{instance="m1", service="c", state="updating"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="StarlingUpdatePaused", service="b"}', value: 1}
+      - expr: *firing
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{alertname="StarlingTasksFailing", service="often"}', value: 1}
+          - {labels: '{alertname="StarlingUpdatePaused", service="b"}', value: 1}
+          - {labels: '{alertname="StarlingUpdateSlow", service="c"}', value: 1}
+  - name: certificates expire
+    interval: 1m
+    input_series:
+      - {series: 'starling_certificate_start_timestamp_seconds{instance="m1", certificate="node"}', values: 0x70}
+      - {series: 'starling_certificate_expiry_timestamp_seconds{instance="m1", certificate="node"}', values: 3600x70}
+      - {series: 'starling_certificate_expiry_timestamp_seconds{instance="m1", certificate="root"}', values: 7779000x70}
+      - {series: 'starling_user_certificate_expiry_timestamp_seconds{instance="m1", user="ci"}', values: 1212600x70}
+      - {series: 'starling_ca_rotation_in_progress{instance="m1"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 49m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{alertname="StarlingCertificateNotRenewed", instance="m1"}', value: 1}
+          - {labels: '{alertname="StarlingRootExpires"}', value: 1}
+          - {labels: '{alertname="StarlingUserCertificateExpires", user="ci"}', value: 1}
+          - {labels: '{alertname="StarlingRotationSlow"}', value: 1}

@@ -1,0 +1,132 @@
+# Alert rules for Starling. Rules on the series of the leader drop `instance`, so that an election does not restart `for`.
+groups:
+  - name: starling-cluster
+    rules:
+      - alert: StarlingNoLeader
+        expr: starling_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Manager {{ $labels.instance }} has no leader. If no manager has one, the cluster has lost its quorum."
+      - alert: StarlingQuorumAtRisk
+        expr: max without (instance) (starling_raft_reachable_voters < starling_raft_voters and starling_raft_reachable_voters <= starling_raft_quorum)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A manager is unreachable, and the loss of one more ends the quorum."
+      - alert: StarlingFrequentElections
+        expr: increase(starling_raft_leader_changes_total[15m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "Manager {{ $labels.instance }} has seen more than 3 leaders in 15 minutes. Check the managers' network, disks and load."
+      - alert: StarlingSlowDisk
+        expr: histogram_quantile(0.99, rate(starling_raft_sync_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Syncs of the Raft log on {{ $labels.instance }} take more than 250 ms."
+      - alert: StarlingBackupOverdue
+        expr: max without (instance) (time() - starling_backup_last_success_timestamp_seconds > 2 * (starling_backup_interval_seconds > 0))
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "No backup has succeeded for two intervals of the schedule."
+      - alert: StarlingBackupFailed
+        expr: max without (instance) (starling_backup_last_run_failed) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last scheduled backup has failed."
+  - name: starling-nodes
+    rules:
+      - alert: StarlingScrapeFailed
+        expr: up{job="starling"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+      - alert: StarlingNodeDown
+        expr: max without (instance) (starling_cluster_node_ready{availability!="drain"}) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} has no contact with the leader."
+      - alert: StarlingNodeLocked
+        expr: starling_node_state{state="locked"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Manager {{ $labels.instance }} is locked. Run `starling swarm unlock` there."
+      - alert: StarlingNodeFailed
+        expr: starling_node_state{state="error"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot take part in its swarm. `starling info` there tells why."
+      - alert: StarlingNetworkRepairs
+        expr: increase(starling_network_repairs_total[1h]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "Another program keeps changing the networks on {{ $labels.instance }}."
+      - alert: StarlingOutOfMemory
+        expr: increase(starling_container_oom_kills_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A container on {{ $labels.instance }} was killed for lack of memory."
+  - name: starling-services
+    rules:
+      - alert: StarlingServiceDown
+        expr: max without (instance) (starling_service_running_replicas{mode!~".*-job"} == 0 and starling_service_desired_replicas > 0)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Service {{ $labels.service }} has no running task."
+      - alert: StarlingServiceDegraded
+        expr: max without (instance) (starling_service_healthy_replicas{mode!~".*-job"} < starling_service_desired_replicas and starling_service_running_replicas > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} has fewer healthy tasks than desired."
+      - alert: StarlingTasksFailing
+        expr: max without (instance) (changes(starling_service_last_failure_timestamp_seconds[15m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks of service {{ $labels.service }} keep failing."
+      - alert: StarlingUpdatePaused
+        expr: max without (instance) (starling_service_update_state{state=~"paused|rollback_paused"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The update of service {{ $labels.service }} has failed and is paused."
+      - alert: StarlingUpdateSlow
+        expr: max without (instance) (starling_service_update_state{state=~"updating|rollback_started"}) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The update of service {{ $labels.service }} has run for an hour."
+  - name: starling-certificates
+    rules:
+      - alert: StarlingCertificateNotRenewed
+        expr: (starling_certificate_expiry_timestamp_seconds{certificate="node"} - time()) / (starling_certificate_expiry_timestamp_seconds - starling_certificate_start_timestamp_seconds) < 0.15
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} should have renewed its certificate."
+      - alert: StarlingRootExpires
+        expr: min without (instance) (starling_certificate_expiry_timestamp_seconds{certificate="root"}) - time() < 90 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The root certificate expires within 90 days. Run `starling swarm ca --rotate`."
+      - alert: StarlingRotationSlow
+        expr: max without (instance) (starling_ca_rotation_in_progress) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The rotation of the CA has waited for nodes for an hour."
+      - alert: StarlingUserCertificateExpires
+        expr: min without (instance) (starling_user_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of user {{ $labels.user }} expires within 14 days."
