@@ -117,7 +117,7 @@ fn a_single_host_swarm_survives_an_address_change() -> Result<()> {
     eventually("the service answers again", DEADLINE, || {
         host.in_network(|| Ok(std::net::TcpStream::connect(port)?))
     })?;
-    let remedy = "--force-new-cluster --advertise-addr";
+    let remedy = "change-address --advertise-addr";
     ensure_contains(
         &host.api().get("/info")?["Swarm"]["Warnings"].to_string(),
         &["192.168.50.1", remedy],
@@ -126,7 +126,7 @@ fn a_single_host_swarm_survives_an_address_change() -> Result<()> {
         &host.cli_refuses("swarm doctor", &[])?,
         &["192.168.50.1 is gone", remedy],
     )?;
-    host.cli_words(&format!("swarm init {remedy} {}", host.address()), &[])?;
+    host.cli_words(&format!("swarm {remedy} {}", host.address()), &[])?;
     eventually("doctor finds no problem", DEADLINE, || {
         host.cli(&["swarm", "doctor"])
     })?;

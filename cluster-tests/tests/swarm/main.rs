@@ -15,6 +15,7 @@ mod main_path;
 mod manual;
 mod metrics;
 mod networks;
+mod new_addresses;
 mod nodes_in_full;
 mod one_replica;
 mod recovery;

@@ -95,15 +95,28 @@ impl Link {
         let mut asked = BTreeSet::new();
         let mut attempts = FuturesUnordered::new();
         let known = self.status.borrow().managers.clone();
-        for addr in hint.into_iter().chain(known) {
+        let mut heard = self.connector.hint();
+        let announced = heard.borrow_and_update().clone();
+        for addr in hint.into_iter().chain(announced).chain(known) {
             self.ask(&mut asked, &mut attempts, facts, addr);
         }
         let mut why = String::from("no manager is known");
         let mut refused = None;
-        while let Some(result) = attempts.next().await {
+        loop {
+            let result = tokio::select! {
+                result = attempts.next() => result,
+                // Attempts at addresses that are gone take seconds to fail.
+                Ok(()) = heard.changed() => {
+                    if let Some(addr) = heard.borrow_and_update().clone() {
+                        self.ask(&mut asked, &mut attempts, facts, addr);
+                    }
+                    continue;
+                }
+            };
             let error = match result {
-                Ok(session) => return Some(session),
-                Err(error) => error,
+                Some(Ok(session)) => return Some(session),
+                Some(Err(error)) => error,
+                None => break,
             };
             tracing::debug!(%error, "no session");
             match &error {

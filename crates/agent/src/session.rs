@@ -41,6 +41,11 @@ pub trait Connector: Send + Sync + 'static {
         self.connect(addr).await
     }
 
+    /// Watches an unconfirmed address of a manager, which is tried along with the known ones.
+    fn hint(&self) -> tokio::sync::watch::Receiver<Option<String>> {
+        tokio::sync::watch::channel(None).1
+    }
+
     /// Opens a tunnel to this node's API for the leader at `addr`. Returns immediately; it outlives the session.
     fn answer_tunnel(&self, addr: &str, ticket: u64);
 }

@@ -242,6 +242,15 @@ go_json! {
         tasks: Vec<String> = "Tasks" omitempty,
     }
 
+    /// Body of `POST /swarm/address`. Empty addresses stay unchanged.
+    pub struct AddressRequest {
+        advertise_addr: String = "AdvertiseAddr" omitempty,
+        listen_addr: String = "ListenAddr" omitempty,
+        data_path_addr: String = "DataPathAddr" omitempty,
+        /// A manager to try, besides the known ones.
+        manager: String = "Manager" omitempty,
+    }
+
     /// Body of `POST /services/rebalance`.
     pub struct RebalanceRequest {
         /// Empty for all.

@@ -1,6 +1,7 @@
 //! The API's backends: the cluster, this host's volumes, and information about this host.
 
 use crate::ApiError;
+use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
 use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
@@ -27,6 +28,8 @@ pub trait Swarm: Send + Sync + 'static {
     async fn init(&self, request: Init) -> Result<NodeId, ControlError>;
     /// Joins a cluster. The token determines the role.
     async fn join(&self, request: Join) -> Result<(), ControlError>;
+    /// Changes this host's addresses in the cluster.
+    async fn change_address(&self, request: AddressRequest) -> Result<(), ControlError>;
     /// Leaves the cluster.
     async fn leave(&self, force: bool) -> Result<(), ControlError>;
     /// This host's swarm membership, from local memory.

@@ -24,5 +24,6 @@ pub use control::forward::{control as control_client, membership as membership_c
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
 pub use manager::{End, Manager, ManagerConfig};
+pub use membership::change_address_at;
 pub use server::{ListenError, listen};
 pub use standalone_containers::StandaloneContainerClient;

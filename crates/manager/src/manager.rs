@@ -116,7 +116,7 @@ impl Manager {
             limits,
             max_entry,
         );
-        let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector);
+        let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector.clone());
         let leader = Arc::new(leader);
         let here = LocalControl {
             machine: Arc::clone(&machine),
@@ -138,6 +138,7 @@ impl Manager {
                 machine: Arc::clone(&machine),
                 raft,
                 leader: Arc::clone(&leader),
+                connector,
             },
             logs: Arc::new(LogBroker::new(machine, Arc::clone(&sessions))),
             leader,
@@ -370,6 +371,28 @@ impl Manager {
         request: &wire::pb::membership::LeaveRequest,
     ) -> Result<(), ControlError> {
         self.inner.membership.leave(request).await
+    }
+
+    /// Changes the address of a manager in the Raft group.
+    ///
+    /// # Errors
+    /// If there is no leader, or it cannot reach the manager at that address.
+    pub async fn change_address(
+        &self,
+        request: &wire::pb::membership::ChangeAddressRequest,
+    ) -> Result<(), ControlError> {
+        self.inner.membership.change_address(request).await
+    }
+
+    /// The nodes that have no session with this manager, with the addresses that their last sessions came from.
+    pub fn hosts_without_session(&self) -> Vec<(NodeId, std::net::IpAddr)> {
+        let connected = self.inner.sessions.all_capabilities();
+        self.local(|view| {
+            let absent = view.nodes().filter(|it| !connected.contains_key(&it.id));
+            absent
+                .filter_map(|it| Some((it.id.clone(), it.status.addr.parse().ok()?)))
+                .collect()
+        })
     }
 
     /// The Raft member.

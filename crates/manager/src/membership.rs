@@ -1,6 +1,7 @@
-//! Adds managers to the Raft group and removes them.
+//! Adds managers to the Raft group, changes their addresses and removes them.
 
 use crate::auth::Authorizer;
+use crate::connector::Connector;
 use crate::control::forward::{self, status};
 use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use crate::machine::Machine;
@@ -9,7 +10,8 @@ use model::control::ControlError;
 use model::{NodeId, Role};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Request, Response, Status};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
 use wire::log::formats;
 use wire::pb::membership as pb;
 use wire::pb::membership::membership_server::Membership;
@@ -27,6 +29,7 @@ pub(crate) struct MembershipService {
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<LeaderChannel>,
+    pub(crate) connector: Connector,
 }
 
 /// Classifies a refused membership change as retryable or final.
@@ -103,6 +106,44 @@ impl MembershipService {
         Err(Failed::Final(ControlError::FailedPrecondition(text)))
     }
 
+    /// Changes the address of a member.
+    pub(crate) async fn change_address(
+        &self,
+        request: &pb::ChangeAddressRequest,
+    ) -> Result<(), ControlError> {
+        let attempt = |route| async move {
+            match route {
+                Route::Local => self.change_address_here(request).await,
+                Route::Remote(_) if request.forwarded => Err(not_leading()),
+                Route::Remote(channel) => {
+                    let mut request = request.clone();
+                    request.forwarded = true;
+                    send_address(channel, request).await
+                }
+            }
+        };
+        self.leader.ask(LEADER_WAIT, attempt).await
+    }
+
+    async fn change_address_here(&self, request: &pb::ChangeAddressRequest) -> Result<(), Failed> {
+        let (members, addr) = (self.raft.members(), request.addr.clone());
+        let is_caller = |it: &&Member| it.raft_id == request.raft_id && it.node_id == request.node;
+        let member = members.iter().find(is_caller).cloned();
+        let mut member =
+            member.ok_or_else(|| member_error(MembershipError::NotFound(request.raft_id)))?;
+        member.addr.clone_from(&addr);
+        // A wrong address could cost the quorum. A sole manager needs none, and its router may forward only for others.
+        if members.len() > 1
+            && let Err(error) = consensus::Connector::channel(&self.connector, &member).await
+        {
+            return Err(Failed::Final(ControlError::FailedPrecondition(format!(
+                "the leader cannot reach this manager at {addr}, so its address is unchanged: {error}"
+            ))));
+        }
+        let changed = self.raft.update_address(member.raft_id, addr).await;
+        changed.map_err(member_error)
+    }
+
     /// Removes a manager from the group.
     pub(crate) async fn leave(&self, request: &pb::LeaveRequest) -> Result<(), ControlError> {
         let attempt = |route| async move {
@@ -123,6 +164,28 @@ impl MembershipService {
             }
         };
         self.leader.ask(LEADER_WAIT, attempt).await
+    }
+}
+
+/// Asks the manager behind `channel` to record a new address.
+///
+/// # Errors
+/// [`ControlError::Unavailable`] if another manager may still succeed.
+pub async fn change_address_at(
+    channel: Channel,
+    request: pb::ChangeAddressRequest,
+) -> Result<(), ControlError> {
+    Ok(send_address(channel, request).await?)
+}
+
+async fn send_address(channel: Channel, request: pb::ChangeAddressRequest) -> Result<(), Failed> {
+    match forward::membership(channel).change_address(request).await {
+        Ok(_) => Ok(()),
+        Err(status) if status.code() == Code::Unimplemented => {
+            let text = "changing the address of a manager needs starling 0.3.0 or later on all managers: upgrade them first";
+            Err(Failed::Final(ControlError::FailedPrecondition(text.into())))
+        }
+        Err(status) => Err(forward::classify_status(&status)),
     }
 }
 
@@ -153,6 +216,19 @@ impl Membership for MembershipService {
         let joined = MembershipService::join(self, &request).await;
         joined
             .map(|()| Response::new(pb::JoinReply {}))
+            .map_err(|e| status(&e))
+    }
+
+    async fn change_address(
+        &self,
+        request: Request<pb::ChangeAddressRequest>,
+    ) -> Result<Response<pb::ChangeAddressReply>, Status> {
+        let caller = self.authorizer.manager(&request)?;
+        let request = request.into_inner();
+        check_caller(&caller, &request.node, request.forwarded)?;
+        let changed = MembershipService::change_address(self, &request).await;
+        changed
+            .map(|()| Response::new(pb::ChangeAddressReply {}))
             .map_err(|e| status(&e))
     }
 

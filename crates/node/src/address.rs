@@ -6,8 +6,7 @@ use network::is_local;
 use std::net::{IpAddr, SocketAddr};
 
 /// The remedy for a node that has lost its advertised address.
-pub(super) const NEW_ADDRESS: &str = "give the host its address back; or, on the only manager, run 'starling swarm init \
-    --force-new-cluster --advertise-addr NEW'; any other node has to leave the swarm and join it again";
+pub(super) const NEW_ADDRESS: &str = "give the host its address back, or run 'starling swarm change-address --advertise-addr NEW' on it";
 
 /// The listen and advertise addresses for `swarm init`.
 pub(super) async fn at_init(
@@ -35,7 +34,7 @@ pub(super) async fn at_join(
     Ok((listen, Some(advertise)))
 }
 
-/// The same for `--force-new-cluster`. Unspecified addresses stay unchanged, so that workers find the manager again.
+/// The same for `--force-new-cluster` and `swarm change-address`. Unspecified addresses stay unchanged, so that workers find the manager again.
 pub(super) async fn at_recovery(
     listen: &str,
     advertise: &str,

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod announce;
 mod claims;
 pub mod events;
 mod executor;

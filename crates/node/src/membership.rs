@@ -1,6 +1,7 @@
 //! Runs the agent while this node is in a swarm, and publishes cluster events while it is a manager.
 
 use crate::Swarm;
+use crate::announce::{self, Hint};
 use crate::events;
 use crate::executor::{EngineExecutor, TableJournal};
 use crate::garbage::Collector;
@@ -64,6 +65,7 @@ pub struct Parts {
 
 struct ManagerConnector {
     connector: manager::Connector,
+    hint: Hint,
     tunnels: mpsc::Sender<DuplexStream>,
 }
 
@@ -75,6 +77,10 @@ impl Connector for ManagerConnector {
 
     async fn connect_for_bulk(&self, addr: &str) -> Result<Channel, ConnectError> {
         Ok(self.connector.bulk_channel(addr).await?)
+    }
+
+    fn hint(&self) -> watch::Receiver<Option<String>> {
+        self.hint.subscribe()
     }
 
     fn answer_tunnel(&self, addr: &str, ticket: u64) {
@@ -252,6 +258,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         managers: membership.managers,
         connector: Arc::new(ManagerConnector {
             connector: membership.connector.clone(),
+            hint: parts.swarm.hint(),
             tunnels: parts.tunnels.clone(),
         }),
         executor: Arc::new(executor),
@@ -265,6 +272,12 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     watchers.push(tokio::spawn(
         Collector::of(parts).in_swarm(managers, agent.status()),
     ));
+    watchers.push(tokio::spawn(announce::receive(
+        membership.cluster.clone(),
+        membership.node.clone(),
+        agent.status(),
+        parts.swarm.hint(),
+    )));
     let link = Link {
         node: membership.node,
         connector: membership.connector,
@@ -275,6 +288,8 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         Arc::clone(&parts.standalone_containers).serve(link),
     ));
     if let Some(manager) = parts.swarm.manager() {
+        let announcing = announce::send(manager.clone(), membership.cluster);
+        watchers.push(tokio::spawn(announcing));
         watchers.push(tokio::spawn(watch_leader(
             manager.clone(),
             parts.events.clone(),

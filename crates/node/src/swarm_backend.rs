@@ -6,6 +6,7 @@ use crate::host::Host;
 use crate::membership::leave_nothing;
 use crate::swarm;
 use api::backend::{self, Init, Join, Local};
+use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -80,7 +81,7 @@ impl backend::Swarm for SwarmBackend {
         } = request;
         if force_new_cluster && let Some(known) = self.swarm.addresses()? {
             if !data_path_addr.is_empty() {
-                let text = "the data path address cannot be changed: omit --data-path-addr";
+                let text = "the data path address is changed with 'starling swarm change-address': omit --data-path-addr";
                 return Err(ControlError::InvalidArgument(text.into()));
             }
             let recover = address::at_recovery(&listen_addr, &advertise_addr, &known).await?;
@@ -128,6 +129,34 @@ impl backend::Swarm for SwarmBackend {
             availability,
         };
         Ok(self.swarm.join(join).await?)
+    }
+
+    async fn change_address(&self, request: AddressRequest) -> Result<(), ControlError> {
+        let AddressRequest {
+            advertise_addr,
+            listen_addr,
+            data_path_addr,
+            manager,
+        } = request;
+        let outside = || ControlError::NotManager("This node is not part of a swarm".into());
+        let known = self.swarm.addresses()?.ok_or_else(outside)?;
+        let data_path = address::data_path(&data_path_addr).await?;
+        let mut new = swarm::Recover::default();
+        if !(advertise_addr.is_empty() && listen_addr.is_empty()) {
+            new = address::at_recovery(&listen_addr, &advertise_addr, &known).await?;
+        }
+        if !listen_addr.is_empty() {
+            // Unlike at a recovery, the default address was asked for.
+            new.listen = Some(address::at_join(&listen_addr, "").await?.0);
+        }
+        if !manager.is_empty() {
+            let manager = network::resolve_remote(&manager);
+            self.swarm.try_manager(manager).await?;
+        }
+        if new.listen.is_some() || new.advertise.is_some() || data_path.is_some() {
+            self.swarm.change_address(new, data_path).await?;
+        }
+        Ok(())
     }
 
     /// Runs in a separate task, so that it completes even if the client disconnects.

@@ -133,6 +133,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/swarm"               "swarm.inspect"      Read  Swarm Client |call| swarm::inspect(call).await;
     POST   "/swarm/init"          "swarm.init"         Write Swarm Client |call| swarm::init(call).await;
     POST   "/swarm/join"          "swarm.join"         Write Swarm Client |call| swarm::join(call).await;
+    POST   "/swarm/address"       "swarm.change_address" Write Swarm Client |call| swarm::change_address(call).await;
     POST   "/swarm/leave"         "swarm.leave"        Write Swarm Client |call| swarm::leave(call).await;
     POST   "/swarm/update"        "swarm.update"       Write Swarm Client |call| swarm::update(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;

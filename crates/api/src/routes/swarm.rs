@@ -4,7 +4,7 @@ use crate::backend::{Init, Join};
 use crate::body::{self, Body, json, json_with, malformed, read_json};
 use crate::router::Call;
 use crate::{Api, ApiError, convert};
-use api_types::starling::Token;
+use api_types::starling::{AddressRequest, Token};
 use api_types::swarm::{InitRequest, JoinRequest, Spec, UnlockKey};
 use http::{Response, StatusCode};
 use model::cluster::LabelledToken;
@@ -179,6 +179,17 @@ pub(crate) async fn join(call: Call) -> Result<Response<Body>, ApiError> {
         token: request.join_token,
     };
     call.api.swarm.join(join).await?;
+    Ok(body::empty(StatusCode::OK))
+}
+
+pub(crate) async fn change_address(call: Call) -> Result<Response<Body>, ApiError> {
+    let request: AddressRequest = read_json(&call.headers, call.body).await?;
+    if request == AddressRequest::default() {
+        return Err(ApiError::bad_request(
+            "give AdvertiseAddr, ListenAddr, DataPathAddr or Manager",
+        ));
+    }
+    call.api.swarm.change_address(request).await?;
     Ok(body::empty(StatusCode::OK))
 }
 

@@ -480,6 +480,12 @@ impl Swarm for Fake {
     async fn join(&self, _: Join) -> Result<(), ControlError> {
         Ok(())
     }
+    async fn change_address(
+        &self,
+        _: api_types::starling::AddressRequest,
+    ) -> Result<(), ControlError> {
+        Ok(())
+    }
     async fn leave(&self, _: bool) -> Result<(), ControlError> {
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! `swarm`: manages the swarm.
 
+mod address;
 mod doctor;
 mod token;
 
@@ -56,6 +57,9 @@ pub enum SwarmCommand {
     Doctor(doctor::DoctorArgs),
     /// Update the swarm
     Update(UpdateArgs),
+    /// Change the address of this node, or tell it where its managers are
+    #[command(after_help = address::HELP)]
+    ChangeAddress(address::AddressArgs),
     /// Leave the swarm
     Leave(LeaveArgs),
 }
@@ -311,6 +315,7 @@ pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
         SwarmCommand::Token { command } => token::run(session, command).await,
         SwarmCommand::Doctor(args) => doctor::run(session, args).await,
         SwarmCommand::Update(args) => update(session, args).await,
+        SwarmCommand::ChangeAddress(args) => address::run(session, args).await,
         SwarmCommand::Leave(args) => {
             let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
             let leave = session.client.post("/swarm/leave", query, None::<&()>);

@@ -1,6 +1,7 @@
 //! This node's swarm membership: creating a swarm, joining, leaving, and restoring it after a restart.
 
 mod addr;
+mod change_address;
 mod enter;
 mod error;
 mod info;
@@ -24,6 +25,7 @@ pub use init::Init;
 pub use join::Join;
 pub use recover::{Addresses, Recover};
 
+use crate::announce::Hint;
 use local_node::LocalNode;
 use manager::Connector;
 use manager::{End, Manager};
@@ -46,6 +48,8 @@ pub struct SwarmConfig {
     pub raft: RaftTiming,
     /// The leader's limits.
     pub limits: leader::Limits,
+    /// Where a manager may be found, besides the known addresses.
+    pub hint: Hint,
 }
 
 /// The Raft timeouts, which must be the same on all managers.
@@ -76,6 +80,7 @@ impl SwarmConfig {
             dir: dir.into(),
             raft: RaftTiming::default(),
             limits: leader::Limits::default(),
+            hint: Hint::default(),
         }
     }
 
@@ -255,6 +260,10 @@ impl Swarm {
     pub fn introduce_again(&self) {
         let membership = &self.inner.membership;
         membership.send_if_modified(|membership| membership.is_some());
+    }
+
+    pub(crate) fn hint(&self) -> Hint {
+        self.inner.config.hint.clone()
     }
 
     /// The manager that runs on this node, if it is one.

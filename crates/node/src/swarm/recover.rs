@@ -29,7 +29,7 @@ const QUERY_RETRY_DELAY: Duration = Duration::from_millis(250);
 const WORKER: &str =
     "this node is a worker: the data of the swarm is on its managers. Run this on one of them";
 
-/// The options of `swarm init --force-new-cluster`. Unset options keep their current value.
+/// The new addresses of a node that is in a swarm. Those that are unset keep their current value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Recover {
     /// Where the node server listens.
@@ -153,10 +153,7 @@ impl Swarm {
         let mut state = next.clone();
         state.listen_addr = listen.to_string();
         if let Some(advertise) = request.advertise {
-            if state.data_path.is_some() && state.data_path == state.advertised() {
-                state.data_path = Some(advertise.ip()).filter(|new| manager::is_local(*new));
-            }
-            state.advertise_addr = with_port(advertise, listen).to_string();
+            state.advertise(with_port(advertise, listen));
         }
         state.managers = vec![state.advertise_addr.clone()];
         state.alone = true;

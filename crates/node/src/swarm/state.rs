@@ -130,6 +130,14 @@ impl State {
         Some(self.advertise_addr.parse::<SocketAddr>().ok()?.ip())
     }
 
+    /// Changes the advertised address. Overlay traffic follows if it used the old one.
+    pub(super) fn advertise(&mut self, new: SocketAddr) {
+        if self.data_path.is_some() && self.data_path == self.advertised() {
+            self.data_path = Some(new.ip()).filter(|new| manager::is_local(*new));
+        }
+        self.advertise_addr = new.to_string();
+    }
+
     /// Creates a connector to the managers, including this node's own.
     pub(super) fn connector(&self, credentials: &Arc<Credentials>) -> Connector {
         let connector = Connector::new(Arc::clone(credentials));

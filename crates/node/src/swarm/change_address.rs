@@ -1,0 +1,171 @@
+//! `swarm change-address`: a node keeps its identity and its tasks, and gets new addresses.
+
+use super::init::with_port;
+use super::local_node::LocalNode;
+use super::restore::Found;
+use super::{Phase, Recover, Swarm, SwarmError};
+use model::control::ControlError;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use wire::pb::membership::ChangeAddressRequest;
+
+/// The timeout for a manager's response. It may have to wait for a leader, which then connects to the new address.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
+
+impl Swarm {
+    /// Changes this node's addresses. Those that are not given stay, but an address that equals the old advertised one
+    /// follows it.
+    ///
+    /// # Errors
+    /// Fails if the node is outside a swarm, or a manager has no leader that can reach it at the new address. Only a
+    /// new listen address is in force then.
+    pub async fn change_address(
+        &self,
+        request: Recover,
+        data_path: Option<IpAddr>,
+    ) -> Result<(), SwarmError> {
+        let swarm = self.clone();
+        Self::uninterrupted(async move { swarm.readdress(request, data_path).await }).await
+    }
+
+    async fn readdress(
+        &self,
+        request: Recover,
+        data_path: Option<IpAddr>,
+    ) -> Result<(), SwarmError> {
+        let _turn = self.inner.changing.lock().await;
+        let local_node = self.listen_at(request).await?;
+        let mut state = local_node.state().clone();
+        if let Some(advertise) = request.advertise {
+            let listen = state.listen_addr.parse().unwrap_or(advertise);
+            state.advertise(with_port(advertise, listen));
+            local_node.record_address(&state.advertise_addr).await?;
+        }
+        {
+            // The list of managers has changed meanwhile.
+            let mut current = local_node.state();
+            state.data_path = data_path.or(state.data_path);
+            let mut next = current.clone();
+            (next.advertise_addr, next.data_path) = (state.advertise_addr, state.data_path);
+            if next.raft.is_some() && !next.managers.contains(&next.advertise_addr) {
+                next.managers.push(next.advertise_addr.clone());
+            }
+            next.store(&local_node.paths).map_err(SwarmError::refused)?;
+            *current = next.clone();
+            state = next;
+        }
+        tracing::info!(
+            address = state.advertise_addr,
+            "this node has a new address"
+        );
+        // The agent starts again, and with it the tunnels and the presence port.
+        self.publish(local_node.credentials(), &state);
+        Ok(())
+    }
+
+    /// Returns the running node, after restarting it if it must listen elsewhere or has failed to start.
+    async fn listen_at(&self, request: Recover) -> Result<Arc<LocalNode>, SwarmError> {
+        let outside = || SwarmError::Refused(SwarmError::NOT_PART.into());
+        let phase = self.inner.phase.borrow().clone();
+        let (old, runs) = match phase {
+            Phase::Outside | Phase::Pending => return Err(outside()),
+            Phase::Inside(local_node) => (Some(local_node), true),
+            Phase::Failed {
+                error, again: None, ..
+            } => return Err(SwarmError::Refused(error)),
+            Phase::Failed { local_node, .. } => (local_node, false),
+        };
+        let found = match &old {
+            Some(old) => Found::of(old),
+            None => self.find()?.ok_or_else(outside)?,
+        };
+        let mut state = found.state.clone();
+        let before: Option<SocketAddr> = state.listen_addr.parse().ok();
+        let follows = before.filter(|before| Some(before.ip()) == state.advertised());
+        let follows = follows.zip(request.advertise);
+        let follows = follows.map(|(before, new)| SocketAddr::new(new.ip(), before.port()));
+        if let Some(listen) = request.listen.or(follows) {
+            state.listen_addr = listen.to_string();
+        }
+        if let Some(old) = &old {
+            if runs && state == found.state {
+                return Ok(Arc::clone(old));
+            }
+            old.stop().await;
+        }
+        let (config, credentials) = (&self.inner.config, Arc::clone(&found.credentials));
+        match LocalNode::take(config, credentials, state.clone(), None).await {
+            Ok(local_node) => {
+                self.enter(Arc::clone(&local_node));
+                state.store(&config.paths()).map_err(SwarmError::refused)?;
+                Ok(local_node)
+            }
+            Err(error) => {
+                self.try_later(error.to_string(), None, Some(found));
+                Err(error)
+            }
+        }
+    }
+
+    /// Makes the agent try the manager at `addr`, and checks that it is one of this swarm.
+    ///
+    /// # Errors
+    /// Fails if the node is outside a swarm, or no manager of its swarm responds there.
+    pub async fn try_manager(&self, addr: String) -> Result<(), SwarmError> {
+        let membership = self.inner.membership.borrow().clone();
+        let outside = || SwarmError::Refused(SwarmError::NOT_PART.into());
+        let connector = membership.ok_or_else(outside)?.connector;
+        self.inner.config.hint.send_replace(Some(addr.clone()));
+        connector.channel(&addr).await.map(drop).map_err(|error| {
+            SwarmError::Refused(format!(
+                "no manager of this swarm responds at {addr}: {error}"
+            ))
+        })
+    }
+}
+
+impl LocalNode {
+    /// Has the Raft group record a manager's new address. Does nothing on a worker.
+    async fn record_address(&self, addr: &str) -> Result<(), SwarmError> {
+        let Some(manager) = &self.manager else {
+            return Ok(());
+        };
+        let request = ChangeAddressRequest {
+            node: self.node().to_string(),
+            raft_id: manager.raft_id(),
+            addr: addr.into(),
+            forwarded: false,
+        };
+        let others = self.other_managers();
+        if others.is_empty() || manager.leadership().borrow().leader.is_some() {
+            return manager.change_address(&request).await.map_err(refusal);
+        }
+        // The leader's heartbeats go to the old address, so only the others know who leads.
+        let connector = self.state().connector(self.credentials());
+        let mut failure = ControlError::Unavailable(ControlError::NO_LEADER.into());
+        for other in others {
+            let Ok(channel) = connector.channel(&other).await else {
+                continue;
+            };
+            let asked = manager::change_address_at(channel, request.clone());
+            match tokio::time::timeout(ANSWER_TIMEOUT, asked).await {
+                Ok(Ok(())) => return Ok(()),
+                Ok(Err(error @ ControlError::Unavailable(_))) => failure = error,
+                Ok(Err(error)) => return Err(refusal(error)),
+                Err(_) => {}
+            }
+        }
+        Err(refusal(failure))
+    }
+}
+
+fn refusal(error: ControlError) -> SwarmError {
+    SwarmError::Refused(match error {
+        ControlError::Unavailable(text) => format!(
+            "{text} If most managers have new addresses, run 'starling swarm init --force-new-cluster \
+             --advertise-addr NEW' on one of them."
+        ),
+        error => error.to_string(),
+    })
+}
