@@ -73,6 +73,7 @@ impl From<ControlError> for ApiError {
                 rpc(StatusCode::BAD_REQUEST, "FailedPrecondition")
             }
             ControlError::Unimplemented(_) => rpc(StatusCode::NOT_IMPLEMENTED, "Unimplemented"),
+            ControlError::PermissionDenied(_) => ApiError::new(StatusCode::FORBIDDEN, text),
             ControlError::OutOfSequence | ControlError::Unavailable(_) => {
                 rpc(StatusCode::INTERNAL_SERVER_ERROR, "Unknown")
             }

@@ -24,6 +24,7 @@ mod query;
 mod refusal;
 mod router;
 mod routes;
+mod scope;
 mod server;
 mod version;
 

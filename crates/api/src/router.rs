@@ -61,7 +61,7 @@ pub(crate) async fn route(
         Err(error) => return Err(error),
     };
     let (route, parameter) = resolve(peer, parts.method.as_str(), &parts.uri);
-    let call = Call {
+    let mut call = Call {
         api,
         version,
         query: Query::parse(parts.uri.query().unwrap_or_default()),
@@ -74,6 +74,7 @@ pub(crate) async fn route(
         peer,
     };
     peer::admit(&call, route, &parameter)?;
+    crate::scope::confine(&mut call.api);
     (route.handler)(call, parameter).await
 }
 

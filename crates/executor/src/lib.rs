@@ -10,6 +10,7 @@ mod image;
 mod mounts;
 pub mod outcome;
 mod secrets_and_configs;
+mod stack_volumes;
 mod tasks;
 mod template;
 

@@ -127,12 +127,15 @@ impl Tasks {
         secrets_and_configs: &SecretsAndConfigs,
         say: &ProgressFn,
     ) -> Result<(), ExecError> {
-        let config = container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
+        let mut config =
+            container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
+        let volumes = crate::stack_volumes::label(&task.spec, &mut config);
+        let check_volumes = || crate::stack_volumes::check(&self.engine, &task.spec, &volumes);
         let injected = secrets_and_configs::injected(task, node, secrets_and_configs, &config.env)
             .map_err(not_created)?;
         if let Some(view) = self.find(&task.id) {
             self.engine.inject(&view.record.id, injected);
-            return Ok(());
+            return check_volumes();
         }
         let request = ImageRequest {
             reference: &config.image,
@@ -143,6 +146,8 @@ impl Tasks {
             .get(&self.engine, request, say)
             .await
             .map_err(|error| failure(true, &error))?;
+        // Checked before anything is written to the volumes, and again once the container keeps them from being replaced.
+        check_volumes()?;
         crate::claims::secure(&self.engine, &config, &task.claims).await?;
         let guard = self.locks.lock(&task.id).await;
         let (tasks, id) = (self.clone(), task.id.clone());
@@ -156,8 +161,8 @@ impl Tasks {
         };
         let made = tokio::spawn(work).await;
         match made.unwrap_or_else(|error| Err(CreateError::Record(error.to_string()))) {
-            Ok(()) => Ok(()),
-            Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => Ok(()),
+            Ok(()) => check_volumes(),
+            Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => check_volumes(),
             Err(error) => Err(not_created(error)),
         }
     }

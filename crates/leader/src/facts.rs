@@ -469,7 +469,10 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
     let is_ingress = view.network(network).is_some_and(|n| n.spec.ingress);
     let mut attachments = service.serving_spec().task.networks.iter();
     let attachment = attachments.find(|attachment| attachment.target == network.as_str());
+    let resolves =
+        |on: &Arc<Network>| model::stack::has_aliases_on(&on.spec.labels, &service.spec.labels);
     let aliases = attachment
+        .filter(|_| view.network(network).is_none_or(resolves))
         .map(|attachment| attachment.aliases.clone())
         .unwrap_or_default();
     let virtual_addresses = service.endpoint.addresses.iter();

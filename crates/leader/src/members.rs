@@ -16,8 +16,10 @@ pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> 
             .filter(|on| on.target == network.id.as_str())
             .flat_map(|on| &on.aliases);
         let mut of_service = aliases.map(String::as_str).chain([&*task.service_name]);
+        let resolves = model::stack::has_aliases_on(&network.spec.labels, &task.service_labels);
         names.extend(
             hostname(task, node)
+                .filter(|_| resolves)
                 .filter(|own| !of_service.any(|name| name.eq_ignore_ascii_case(own))),
         );
         names.retain(|name| !name.is_empty());

@@ -158,7 +158,7 @@ pub enum Query {
     /// A dry run of a write; answers [`Found::plan`]. Only [`Write::CreateService`],
     /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be
     /// planned.
-    Plan(Box<Write>),
+    Plan(Arc<Actor>, Box<Write>),
     /// Diagnoses problems between hosts, which takes a few seconds; answers [`Found::diagnosis`].
     Diagnosis,
 }
@@ -247,6 +247,9 @@ pub enum ControlError {
     /// The state does not allow it.
     #[error("{0}")]
     FailedPrecondition(String),
+    /// The caller's rights do not allow it.
+    #[error("{0}")]
+    PermissionDenied(String),
     /// The feature is not implemented.
     #[error("{0}")]
     Unimplemented(String),

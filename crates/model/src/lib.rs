@@ -23,6 +23,7 @@ pub mod replicas;
 pub mod secret_or_config;
 pub mod service;
 pub mod snapshot;
+pub mod stack;
 pub mod task;
 pub mod time;
 pub mod validate;

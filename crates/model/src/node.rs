@@ -123,6 +123,8 @@ pub struct NodeDescription {
     pub generic: Vec<GenericResource>,
     /// Whether the daemon allows services to request devices and privileged mode.
     pub allows_privileged: bool,
+    /// Whether it enforces [`crate::TaskSpec::volumes_of`]. Nodes up to 0.2.0 mount any volume.
+    pub confines_volumes: bool,
     /// Whether it can attach tasks to networks. Nodes up to 0.1.0 cannot.
     pub has_networks: bool,
     /// The node's public key; `None` if it cannot join encrypted networks.

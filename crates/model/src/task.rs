@@ -26,6 +26,9 @@ pub struct TaskSpec {
     pub force_update: u64,
     /// Runtime as sent: empty or `container`.
     pub runtime: String,
+    /// The stack whose volumes alone the task may mount, which its node checks. Written by the leader when a deployer
+    /// changes a template that has named volumes.
+    pub volumes_of: Option<String>,
 }
 
 /// A network that tasks are attached to.

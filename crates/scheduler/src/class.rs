@@ -62,6 +62,10 @@ pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
         true => "p",
         false => "",
     });
+    add(match description.is_some_and(|d| d.confines_volumes) {
+        true => "v",
+        false => "",
+    });
     add(match description.is_some_and(|d| d.has_networks) {
         true => "n",
         false => "",

@@ -47,6 +47,8 @@ pub(crate) struct Demand<'a> {
     needs_privileges: bool,
     /// Whether it cannot run on 0.1.0 nodes.
     pub(crate) needs_newer_node: bool,
+    /// Whether its node must check which stack its volumes belong to.
+    confines_volumes: bool,
     /// The host-mode ports, which it needs exclusively on its node.
     pub(crate) ports: Vec<HostPort>,
     /// 0 means no limit.
@@ -146,6 +148,7 @@ impl<'a> Demand<'a> {
             platforms: placement.map_or(&[], |p| &p.platforms),
             needs_privileges: needs_privileges(spec),
             needs_newer_node: needs_newer_node(spec, endpoint),
+            confines_volumes: spec.volumes_of.is_some(),
             ports: ports::wanted(endpoint).collect(),
             max_replicas: placement.map_or(0, |p| p.max_replicas),
         }
@@ -332,10 +335,11 @@ impl<'a> Demand<'a> {
         self.platforms.is_empty() || self.platforms.iter().any(suits)
     }
 
-    /// Nodes running 0.1.0 do not support networks.
+    /// Nodes running 0.1.0 do not support networks, and those up to 0.2.0 do not check a deployer's volumes.
     fn is_new_enough(&self, node: &Node) -> bool {
         let description = node.description.as_ref();
-        !self.needs_newer_node || description.is_some_and(|d| d.has_networks)
+        (!self.needs_newer_node || description.is_some_and(|d| d.has_networks))
+            && (!self.confines_volumes || description.is_some_and(|d| d.confines_volumes))
     }
 
     fn is_allowed_on(&self, node: &Node) -> bool {

@@ -91,6 +91,7 @@ impl node::Host for Host {
             engine_labels: config.labels.clone(),
             generic: config.generic_resources.clone(),
             allows_privileged: config.allow_privileged_services,
+            confines_volumes: true,
             has_networks: true,
             has_claims: true,
             // These depend on the node's cluster, if any.

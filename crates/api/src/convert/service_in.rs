@@ -148,6 +148,7 @@ fn task_spec(spec: json_task::TaskSpec) -> Result<TaskSpec, ApiError> {
             .transpose()?,
         force_update: spec.force_update,
         runtime: spec.runtime,
+        volumes_of: None,
     })
 }
 

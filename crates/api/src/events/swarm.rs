@@ -4,8 +4,9 @@ use super::{TASK, event};
 use api_types::StringMap;
 use api_types::events::Event;
 use api_types::starling::StarlingEvent;
+use model::actor::STACK_LABEL;
 use model::service::Service;
-use model::{Network, Node, SecretOrConfig, SecretOrConfigKind, Task};
+use model::{Labels, Network, Node, SecretOrConfig, SecretOrConfigKind, Task};
 
 fn indexed(
     kind: &str,
@@ -18,6 +19,11 @@ fn indexed(
     let mut event = event(kind, action, id, attributes, "swarm", at);
     event.starling = Some(StarlingEvent { index });
     event
+}
+
+/// The attribute that names the stack of an object with these labels. Deployers see only the events of their stacks.
+fn stack(labels: &Labels) -> Option<(String, String)> {
+    model::stack::of(labels).map(|stack| (STACK_LABEL.into(), stack.into()))
 }
 
 fn action<T>(old: Option<&T>, new: Option<&T>) -> &'static str {
@@ -63,6 +69,7 @@ pub fn of_service(
     } else if let Some(new) = new {
         at = new.meta.created_at.0;
     }
+    attributes.extend(stack(&subject.spec.labels));
     let id = subject.id.as_str();
     Some(indexed(
         "service",
@@ -137,7 +144,8 @@ pub fn of_secret_or_config(
         SecretOrConfigKind::Secret => "secret",
         SecretOrConfigKind::Config => "config",
     };
-    let attributes = StringMap::from([("name".into(), subject.spec.name.clone())]);
+    let mut attributes = StringMap::from([("name".into(), subject.spec.name.clone())]);
+    attributes.extend(stack(&subject.spec.labels));
     let id = subject.id.as_str();
     Some(indexed(kind, action(old, new), id, attributes, index, now))
 }
@@ -153,10 +161,11 @@ pub fn of_network(
         return None;
     }
     let subject = new.or(old)?;
-    let attributes = StringMap::from([
+    let mut attributes = StringMap::from([
         ("name".into(), subject.spec.name.clone()),
         ("type".into(), subject.spec.driver.name.clone()),
     ]);
+    attributes.extend(stack(&subject.spec.labels));
     let id = subject.id.as_str();
     Some(indexed(
         "network",
@@ -176,6 +185,7 @@ pub fn of_task(old: Option<&Task>, new: Option<&Task>, index: u64, now: i64) -> 
         ("service.id".into(), subject.service.to_string()),
         ("service.name".into(), subject.service_name.to_string()),
     ]);
+    attributes.extend(stack(&subject.service_labels));
     if let Some(node) = &subject.node {
         attributes.insert("node.id".into(), node.to_string());
     }

@@ -65,10 +65,12 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     let wait = until.map(|until| until - call.api.host.now());
     // The deadline applies only to new events. Past events are always sent, even if it has already passed.
     let events = stream::iter(past).chain(end_at(coming, wait));
+    let actor = call.api.actor;
     let events = events.filter(move |e| {
         future::ready(
             until.is_none_or(|u| e.time_nano <= u)
                 && (wants_tasks || e.kind != TASK)
+                && crate::scope::shows(&actor, e)
                 && passes(&filters, e),
         )
     });

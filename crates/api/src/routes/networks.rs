@@ -205,6 +205,12 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         let text = format!("operation is not permitted on predefined {name} network ");
         return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
+    if asked.driver != OVERLAY {
+        crate::scope::admins_only(
+            &call.api.actor,
+            "create a local network: use --driver overlay",
+        )?;
+    }
     // Managers check cluster names themselves. A leaderless cluster must not prevent creating local networks.
     let others = match asked.driver.as_str() {
         OVERLAY => local(&call.api),

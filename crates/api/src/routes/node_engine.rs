@@ -1,17 +1,18 @@
 //! `/nodes/{id}/engine/...`: a manager forwards a request to the API of a node, which decides whether to allow it.
 
 use super::nodes;
-use crate::body::{self, Body};
+use crate::body::{self, Body, RequestBody};
 use crate::hijack::{LINGER, PROBE_INTERVAL, send};
 use crate::router::Call;
-use crate::{ApiError, query, version};
+use crate::{Api, ApiError, query, scope, version};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::Frame;
+use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use model::NodeId;
 use model::control::ControlError;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
@@ -49,37 +50,49 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let target = Target::of(&call.uri).ok_or_else(|| ApiError::not_found("page not found"))?;
     let (api, client) = (&call.api, call.upgrade);
     let node = nodes::find(api, &target.node).await?.node;
-    let tunnel = api
-        .swarm
-        .tunnel(&node.id)
-        .await
-        .map_err(|error| match error {
-            ControlError::FailedPrecondition(why) => {
-                ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
-            }
-            error => error.into(),
-        })?;
+    let mut headers = call.headers;
+    let body = scope::exec::admit(api, &node.id, &target.uri, &mut headers, call.body).await?;
+    let mut request = Request::new(body);
+    *request.method_mut() = call.method;
+    *request.uri_mut() = target.uri;
+    *request.headers_mut() = headers;
+    let mut response = exchange(api, &node.id, request).await?;
+    refuse_redirect(&target.node, response.status())?;
+    if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
+    }
+    Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
+}
+
+/// A request's body, to be passed on as it arrives.
+pub(crate) fn streamed(sent: RequestBody) -> Body {
+    match sent.is_empty() {
+        true => body::full(""),
+        false => StreamBody::new(body::incoming(sent).map_ok(Frame::data)).boxed_unsync(),
+    }
+}
+
+/// Sends one request to a node's API.
+pub(crate) async fn exchange(
+    api: &Api,
+    node: &NodeId,
+    request: Request<Body>,
+) -> Result<Response<Incoming>, ApiError> {
+    let tunnel = api.swarm.tunnel(node).await.map_err(|error| match error {
+        ControlError::FailedPrecondition(why) => {
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
+        }
+        error => error.into(),
+    })?;
     let broken = |error: hyper::Error| {
-        let text = format!("the connection to node {} broke: {error}", target.node);
+        let text = format!("the connection to node {node} broke: {error}");
         ApiError::new(StatusCode::BAD_GATEWAY, text)
     };
     let (mut sender, connection) = http1::handshake(TokioIo::new(tunnel))
         .await
         .map_err(broken)?;
     tokio::spawn(connection.with_upgrades());
-    let mut request = Request::new(match call.body.is_empty() {
-        true => body::full(""),
-        false => StreamBody::new(body::incoming(call.body).map_ok(Frame::data)).boxed_unsync(),
-    });
-    *request.method_mut() = call.method;
-    *request.uri_mut() = target.uri;
-    *request.headers_mut() = call.headers;
-    let mut response = sender.send_request(request).await.map_err(broken)?;
-    refuse_redirect(&target.node, response.status())?;
-    if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
-        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
-    }
-    Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
+    sender.send_request(request).await.map_err(broken)
 }
 
 /// A client that followed a redirect would send a request of the node's choice to this manager, with full rights.

@@ -137,6 +137,12 @@ fn new_spec(
     convert::settle_additions(&mut spec, additions, Some(&service.spec))?;
     let container = &mut Arc::make_mut(&mut spec.task).container;
     convert::keep_order(container, &service.spec.task.container);
+    // The volumes that a deployer chose stay subject to the node's check, whoever updates the rest.
+    if container.mounts == service.spec.task.container.mounts {
+        Arc::make_mut(&mut spec.task)
+            .volumes_of
+            .clone_from(&service.spec.task.volumes_of);
+    }
     spec.registry_auth = registry_auth(service, params)?;
     validate(&spec)?;
     Ok((spec, warning))

@@ -153,7 +153,8 @@ pub(super) async fn plan(
 
 /// The predicted effects of a write.
 pub(super) async fn planned(api: &Api, write: Write) -> Result<WritePlan, ApiError> {
-    let found = api.swarm.query(Query::Plan(Box::new(write))).await?;
+    let query = Query::Plan(Arc::clone(&api.actor), Box::new(write));
+    let found = api.swarm.query(query).await?;
     found
         .plan
         .ok_or_else(|| ApiError::internal("the managers returned no plan: try again"))

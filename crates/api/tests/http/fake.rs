@@ -414,7 +414,7 @@ impl FakeState {
                 );
             }
             Query::Claims => {}
-            Query::Plan(_) => found.plan = Some(plan()),
+            Query::Plan(..) => found.plan = Some(plan()),
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }
         Ok(found)

@@ -1,6 +1,7 @@
 //! The API over its socket, on backends in memory.
 
 mod client;
+mod deployers;
 mod docker;
 mod doctor;
 mod events;

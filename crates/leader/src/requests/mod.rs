@@ -120,6 +120,14 @@ impl Leader {
             reply(step, token, Err(ControlError::Unavailable(text)));
             return;
         }
+        let mut request = request;
+        // A retry gets its original result, even if the request would no longer be allowed.
+        if applied_result(step.view, request.id).is_none() {
+            match access::admit(step.view, &request.actor, request.write) {
+                Ok(write) => request.write = write,
+                Err(error) => return reply(step, token, Err(error)),
+            }
+        }
         self.decide_request(step, token, request.id, request.write, 1);
     }
 

@@ -2,6 +2,7 @@
 
 mod assign;
 mod claims;
+mod deployers;
 mod facts;
 mod liveness;
 mod plan;

@@ -315,6 +315,7 @@ pub(crate) fn status(error: &ControlError) -> Status {
         }
         ControlError::Unimplemented(_) => Code::Unimplemented,
         ControlError::OutOfSequence => Code::Aborted,
+        ControlError::PermissionDenied(_) => Code::PermissionDenied,
         ControlError::Unavailable(_) => Code::Unavailable,
     };
     Status::new(code, error.to_string())

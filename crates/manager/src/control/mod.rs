@@ -51,6 +51,8 @@ impl LocalControl {
     }
 
     async fn decide(&self, request: WriteRequest) -> Result<Written, ControlError> {
+        // The leader's state machine checks the rights too, but the steps below come before it.
+        access::admit_kind(&request.actor, &request.write)?;
         if let Write::RemoveNode { id, force: true } = &request.write {
             self.remove_down_manager(id).await?;
         }
@@ -87,8 +89,9 @@ impl LocalControl {
     /// Runs a linearizable query: the result includes every write that was acknowledged before it.
     pub(crate) async fn query(&self, query: &Query) -> Result<Found, ControlError> {
         self.raft.read_barrier().await.map_err(unavailable)?;
-        if let Query::Plan(write) = query {
-            return self.plan(write).await;
+        if let Query::Plan(actor, write) = query {
+            let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
+            return self.plan(&write).await;
         }
         if let Query::Diagnosis = query {
             let diagnosis = self.doctor.examine().await;

@@ -53,7 +53,7 @@ pub(super) async fn answer(
     query: &Query,
 ) -> Result<Option<Found>, Failed> {
     match query {
-        Query::Plan(write) => admit(here, leader, write).await.map(|()| None),
+        Query::Plan(_, write) => admit(here, leader, write).await.map(|()| None),
         // Such a cluster has no networks, so the local view cannot be stale.
         Query::Networks(_) if reads(here, leader).await? < formats::WITH_NETWORKS => {
             let found = query::answer(

@@ -57,7 +57,7 @@ pub(crate) fn answer(
             let nodes = ids.into_iter().filter_map(|id| view.node(id).cloned());
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
-        Query::Plan(_) | Query::Diagnosis => {
+        Query::Plan(..) | Query::Diagnosis => {
             let text = "only the leader can answer this query";
             return Err(ControlError::FailedPrecondition(text.into()));
         }

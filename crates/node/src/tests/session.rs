@@ -79,7 +79,9 @@ async fn any_manager_hides_secret_data_and_serves_plans_and_events() {
         assert_eq!(found.await.unwrap().secrets_and_configs[0].spec.name, "key");
 
         let create = Write::CreateService(Arc::new(service("planned", 2)));
-        let plan = node.swarm.query(Query::Plan(Box::new(create)));
+        let plan = node
+            .swarm
+            .query(Query::Plan(model::Actor::root().into(), Box::new(create)));
         let plan = plan.await.unwrap().plan.unwrap();
         assert_eq!(
             (plan.unplaced.len(), plan.start.len()),

@@ -3,6 +3,7 @@
 use super::{ids, read_ids, read_write, write_write};
 use crate::DecodeError;
 use crate::convert::enums::Enumeration;
+use crate::convert::maybe;
 use crate::error::need;
 use crate::pb::control::{self as pb, query_request, task_selector};
 use model::control::{Query, Selector, TaskSelector};
@@ -24,9 +25,9 @@ impl From<&Query> for pb::QueryRequest {
             Query::Networks(selector) => Kind::Networks(selector.into()),
             Query::Claims => Kind::Claims(pb::All {}),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
-            Query::Plan(write) => Kind::Plan(pb::WriteRequest {
+            Query::Plan(actor, write) => Kind::Plan(pb::WriteRequest {
                 id: None,
-                actor: None,
+                actor: Some(actor.as_ref().into()),
                 write: Some(write_write(write)),
             }),
         };
@@ -50,7 +51,10 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Networks(selector) => Query::Networks(selector.try_into()?),
             Kind::Claims(pb::All {}) => Query::Claims,
             Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
-            Kind::Plan(request) => Query::Plan(Box::new(read_write(request.write)?)),
+            Kind::Plan(request) => {
+                let actor = maybe(request.actor)?.unwrap_or_else(model::Actor::root);
+                Query::Plan(actor.into(), Box::new(read_write(request.write)?))
+            }
         })
     }
 }

@@ -87,6 +87,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
             engine_labels: description.engine_labels.clone(),
             generic: description.generic.iter().map(Into::into).collect(),
             allows_privileged: description.allows_privileged,
+            confines_volumes: description.confines_volumes,
             has_networks: description.has_networks,
             tunnel_key: write_tunnel_key(description.tunnel_key),
             data_path: description
@@ -109,6 +110,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             engine_labels: description.engine_labels,
             generic: each(description.generic)?,
             allows_privileged: description.allows_privileged,
+            confines_volumes: description.confines_volumes,
             has_networks: description.has_networks,
             tunnel_key: read_tunnel_key(&description.tunnel_key)?,
             data_path: match description.data_path.as_str() {

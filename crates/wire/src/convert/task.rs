@@ -22,6 +22,7 @@ impl From<&TaskSpec> for pb::TaskSpec {
             log_driver: spec.log_driver.as_ref().map(Into::into),
             force_update: spec.force_update,
             runtime: spec.runtime.clone(),
+            volumes_of: spec.volumes_of.clone(),
         }
     }
 }
@@ -38,6 +39,7 @@ impl TryFrom<pb::TaskSpec> for TaskSpec {
             log_driver: spec.log_driver.map(Into::into),
             force_update: spec.force_update,
             runtime: spec.runtime,
+            volumes_of: spec.volumes_of,
         })
     }
 }

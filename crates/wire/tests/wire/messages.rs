@@ -304,6 +304,7 @@ pub(crate) fn control_error() -> impl Strategy<Value = ControlError> {
         Just(ControlError::OutOfSequence),
         text().prop_map(ControlError::Unavailable),
         text().prop_map(ControlError::NotManager),
+        text().prop_map(ControlError::PermissionDenied),
     ]
 }
 
@@ -334,7 +335,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         (secret_or_config_kind(), selector())
             .prop_map(|(kind, which)| Query::SecretsAndConfigs(kind, which)),
         selector().prop_map(Query::Networks),
-        write().prop_map(|write| Query::Plan(Box::new(write))),
+        write().prop_map(|write| Query::Plan(model::Actor::root().into(), Box::new(write))),
     ]
     .boxed()
 }

@@ -152,6 +152,7 @@ pub fn task_spec() -> BoxedStrategy<TaskSpec> {
                     networks,
                     log_driver,
                     force_update,
+                    volumes_of: (force_update % 2 == 1).then(|| runtime.clone()),
                     runtime,
                 }
             },
@@ -489,6 +490,7 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             engine_labels: d.4,
             generic: d.5,
             allows_privileged: d.6,
+            confines_volumes: d.6 != d.7.0,
             has_networks: d.7.0,
             tunnel_key: d.7.1,
             data_path: d.7.2,

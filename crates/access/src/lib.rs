@@ -1,0 +1,183 @@
+//! Decides what a user may write, and confines a deployer to its stacks. Pure.
+//!
+//! The rules are allow-lists on the decoded model. Specs are destructured without `..`, so a new field does not compile
+//! until it has a rule here. A write that has no rule is for admins only.
+#![forbid(unsafe_code)]
+
+mod container;
+mod names;
+mod objects;
+mod references;
+mod service;
+#[cfg(test)]
+mod tests;
+mod volumes;
+
+use model::actor::{Grant, STACK_LABEL, UserRole};
+use model::control::{ControlError, Found, Write};
+use model::{Actor, Labels, Service, ServiceId, Task, stack};
+use store::Store;
+
+const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";
+
+/// What is refused, and what to do about it.
+type Verdict<T = ()> = Result<T, String>;
+
+/// Checks a write against the rights of its actor, and returns it as it must be applied. An object that does not exist
+/// is left for the leader to report.
+///
+/// # Errors
+/// Fails with [`ControlError::PermissionDenied`], which names the field that is not allowed.
+pub fn admit(view: &Store, actor: &Actor, write: Write) -> Result<Write, ControlError> {
+    admit_kind(actor, &write)?;
+    match actor.grant.role {
+        UserRole::Admin => Ok(write),
+        _ => of_deployer(view, &actor.grant, write).map_err(|why| denied(actor, &why)),
+    }
+}
+
+/// The part of [`admit`] that needs no state: whether the role may make this kind of write at all.
+///
+/// # Errors
+/// Fails with [`ControlError::PermissionDenied`].
+pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
+    match (actor.grant.role, write) {
+        (UserRole::Admin, _)
+        | (
+            UserRole::Deployer,
+            Write::CreateService(_)
+            | Write::UpdateService { .. }
+            | Write::RollbackService { .. }
+            | Write::RemoveService(_)
+            | Write::RestartTasks(_)
+            | Write::Rebalance(_)
+            | Write::CreateSecretOrConfig { .. }
+            | Write::UpdateSecretOrConfig { .. }
+            | Write::RemoveSecretOrConfig { .. }
+            | Write::CreateNetwork(_)
+            | Write::RemoveNetwork(_),
+        ) => Ok(()),
+        (UserRole::Deployer, _) => Err(denied(actor, ONLY_STACKS)),
+        (UserRole::Monitor | UserRole::Viewer, _) => {
+            Err(denied(actor, "this role changes nothing: ask an admin"))
+        }
+    }
+}
+
+/// Checks that a deployer may run commands in a task's container and access its files. `found` has the networks,
+/// secrets and configs that the deployer can see.
+///
+/// # Errors
+/// Fails with [`ControlError::PermissionDenied`] unless the deployer could have created the task.
+pub fn admit_exec(actor: &Actor, task: &Task, found: &Found) -> Result<(), ControlError> {
+    let check = || -> Verdict {
+        let stack = own_stack(&actor.grant, &task.service_labels)?;
+        service::template(stack, &task.service_name, &task.spec)?;
+        references::check(found, &actor.grant, stack, &task.spec)?;
+        volumes::were_checked(stack, &task.spec)
+    };
+    check().map_err(|why| denied(actor, &format!("task {}: {why}", task.name())))
+}
+
+/// Whether a deployer can see a network, secret or config with these labels.
+pub fn sees(grant: &Grant, labels: &Labels) -> bool {
+    let mut stacks = grant.stacks.iter();
+    grant.owns(labels) || stacks.any(|own| stack::is_shared_with(labels, own))
+}
+
+/// The error that tells `actor` why its request is refused.
+pub fn denied(actor: &Actor, why: &str) -> ControlError {
+    let (name, role) = (&actor.name, actor.grant.role.name());
+    ControlError::PermissionDenied(format!("permission denied for {role} {name}: {why}"))
+}
+
+fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> {
+    let existing = |id: &ServiceId, check: &dyn Fn(&Service) -> Verdict| {
+        view.service(id).map_or(Ok(()), |service| check(service))
+    };
+    let manageable = |old: &Service| service::existing(view, grant, old);
+    match &mut write {
+        Write::CreateService(spec) => service::create(view, grant, spec)?,
+        Write::UpdateService { id, spec, .. } => {
+            if let Some(old) = view.service(id) {
+                service::update(view, grant, old, spec)?;
+            }
+        }
+        Write::RollbackService { id, to, .. } => {
+            let to = *to;
+            existing(id, &|old| service::rollback(view, grant, old, to))?;
+        }
+        // A removal gives no access, so the spec does not matter.
+        Write::RemoveService(id) => existing(id, &|old| owned(grant, "service", &old.spec.labels))?,
+        Write::RestartTasks(tasks) => {
+            for task in tasks.iter().filter_map(|id| view.task(id)) {
+                existing(&task.service, &manageable)?;
+            }
+        }
+        Write::Rebalance(services) if services.is_empty() => {
+            return Err("only an admin may rebalance all services: name yours".into());
+        }
+        Write::Rebalance(services) => {
+            for id in services.iter() {
+                existing(id, &manageable)?;
+            }
+        }
+        Write::CreateSecretOrConfig { spec, .. } => {
+            objects::create_secret_or_config(view, grant, spec)?
+        }
+        Write::UpdateSecretOrConfig { id, spec, .. } => {
+            if let Some(old) = view.secret_or_config(id) {
+                objects::relabel(grant, old, &spec.labels)?;
+            }
+        }
+        Write::RemoveSecretOrConfig { id, .. } => {
+            if let Some(old) = view.secret_or_config(id) {
+                owned(grant, old.kind.name(), &old.spec.labels)?;
+            }
+        }
+        Write::CreateNetwork(spec) => objects::create_network(view, grant, spec)?,
+        Write::RemoveNetwork(id) => {
+            if let Some(old) = view.network(id) {
+                owned(grant, "network", &old.spec.labels)?;
+            }
+        }
+        _ => return Err(ONLY_STACKS.into()),
+    }
+    Ok(write)
+}
+
+/// The stack that the labels of a new spec name, which must be one of the grant.
+fn own_stack<'a>(grant: &'a Grant, labels: &Labels) -> Verdict<&'a str> {
+    let own = stack::of(labels).and_then(|stack| grant.stacks.get(stack));
+    own.map(String::as_str).ok_or_else(|| {
+        format!(
+            "the label {STACK_LABEL} must name one of your stacks ({}): use 'stack deploy', or add it with --label",
+            stacks(grant)
+        )
+    })
+}
+
+/// Checks that an existing object belongs to a stack of the grant.
+fn owned(grant: &Grant, kind: &str, labels: &Labels) -> Verdict {
+    require(grant.owns(labels), || {
+        format!(
+            "this {kind} is not in one of your stacks ({}): ask an admin",
+            stacks(grant)
+        )
+    })
+}
+
+fn stacks(grant: &Grant) -> String {
+    Vec::from_iter(grant.stacks.iter().map(String::as_str)).join(", ")
+}
+
+fn require(holds: bool, why: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { Err(why()) }
+}
+
+/// Refuses `what` unless `is_allowed`.
+fn only_if(is_allowed: bool, what: impl std::fmt::Display) -> Verdict {
+    require(is_allowed, || {
+        format!("{what} is not allowed: remove it, or ask an admin to do this")
+    })
+}

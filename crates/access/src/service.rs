@@ -1,0 +1,198 @@
+//! Services: the spec that a deployer sends, and the one that it replaces.
+
+use crate::{Verdict, container, names, only_if, own_stack, owned, references, require, volumes};
+use model::actor::Grant;
+use model::network::{FREE_PORTS, Port};
+use model::service::EndpointSpec;
+use model::{Service, ServiceSpec, TaskSpec};
+use notation::reference::split_domain;
+use std::sync::Arc;
+use store::Store;
+
+pub(crate) fn create(view: &Store, grant: &Grant, spec: &mut Arc<ServiceSpec>) -> Verdict {
+    let stack = check(view, grant, spec)?;
+    names::new(view, grant, stack, &spec.name)?;
+    settle(view, grant, stack, None, spec)
+}
+
+pub(crate) fn update(
+    view: &Store,
+    grant: &Grant,
+    old: &Service,
+    spec: &mut Arc<ServiceSpec>,
+) -> Verdict {
+    existing(view, grant, old)?;
+    let stack = check(view, grant, spec)?;
+    let stays = stack == own_stack(grant, &old.spec.labels)?;
+    only_if(stays, "moving a service to another stack")?;
+    credentials(old, spec)?;
+    settle(view, grant, stack, Some(&old.spec.task), spec)
+}
+
+pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u64>) -> Verdict {
+    existing(view, grant, old)?;
+    let target = match to {
+        None => old.previous_spec.clone(),
+        Some(number) => {
+            let revision = old.history.iter().find(|it| it.number == number);
+            revision.map(|it| Arc::new(old.spec.back_to(&it.spec)))
+        }
+    };
+    let Some(target) = target else { return Ok(()) };
+    check(view, grant, &target).map_err(|why| format!("in the spec to roll back to, {why}"))?;
+    credentials(old, &target)
+}
+
+/// Checks a service that is to be changed. A failed update returns to its spec, so that must be allowed too.
+pub(crate) fn existing(view: &Store, grant: &Grant, service: &Service) -> Verdict {
+    owned(grant, "service", &service.spec.labels)?;
+    for spec in service.specs_in_use() {
+        check(view, grant, spec).map_err(|why| {
+            format!(
+                "only an admin may change service {}, because in its current spec {why}",
+                spec.name
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks a whole spec and returns its stack.
+fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a str> {
+    let ServiceSpec {
+        name,
+        labels,
+        task,
+        endpoint,
+        depends_on,
+        // `credentials` checks it.
+        registry_auth: _,
+        // These decide only how many tasks run, and when.
+        mode: _,
+        update: _,
+        rollback: _,
+        progress_deadline: _,
+        stopped: _,
+        auto_rebalance: _,
+        host_wait: _,
+    } = spec;
+    let stack = own_stack(grant, labels)?;
+    names::labels(stack, labels)?;
+    template(stack, name, task)?;
+    references::check(view, grant, stack, task)?;
+    if let Some(EndpointSpec { ports, mode: _ }) = endpoint {
+        ports.iter().try_for_each(|one| port(grant, one))?;
+    }
+    for name in depends_on.iter().map(|on| &on.service) {
+        let is_own = match view.service_by_name(name) {
+            Some(other) => grant.owns(&other.spec.labels),
+            None => grant.stacks.iter().any(|own| names::is_under(own, name)),
+        };
+        only_if(
+            is_own,
+            format_args!("a dependency on {name}, outside of your stacks,"),
+        )?;
+    }
+    Ok(stack)
+}
+
+/// Checks the parts of a task template that do not depend on other objects.
+pub(crate) fn template(stack: &str, service: &str, task: &TaskSpec) -> Verdict {
+    let TaskSpec {
+        container,
+        log_driver,
+        runtime,
+        // `references` checks these.
+        networks: _,
+        // `settle` writes it.
+        volumes_of: _,
+        resources: _,
+        restart: _,
+        placement: _,
+        force_update: _,
+    } = task;
+    only_if(
+        matches!(runtime.as_str(), "" | "container"),
+        format_args!("the runtime {runtime}"),
+    )?;
+    log_driver.iter().try_for_each(container::log_driver)?;
+    container::check(stack, service, container)
+}
+
+fn port(grant: &Grant, port: &Port) -> Verdict {
+    let Port {
+        published,
+        name: _,
+        protocol: _,
+        target: _,
+        mode: _,
+        address: _,
+    } = port;
+    let (mut possible, what) = match *published {
+        0 => (FREE_PORTS, "an automatically chosen port".to_owned()),
+        port => (port..=port, format!("port {port}")),
+    };
+    let is_granted = possible.all(|port| grant.ports.iter().any(|range| range.contains(&port)));
+    require(is_granted, || {
+        let ranges = grant
+            .ports
+            .iter()
+            .map(|it| format!("{}-{}", it.start(), it.end()));
+        let ranges = ranges.reduce(|all, next| format!("{all}, {next}"));
+        format!(
+            "publishing {what} (--publish, ports) is not allowed: choose one of your ports ({}), or ask an admin for more",
+            ranges.as_deref().unwrap_or("none")
+        )
+    })
+}
+
+/// Keeps stored credentials, which may be an admin's, from being sent to a registry of the deployer's choice.
+fn credentials(old: &Service, spec: &ServiceSpec) -> Verdict {
+    let registry = |spec: &ServiceSpec| split_domain(&spec.task.container.image).0;
+    let stored = [&old.spec].into_iter().chain(&old.previous_spec);
+    let mut stored = stored
+        .filter(|it| spec.registry_auth.is_some() && it.registry_auth == spec.registry_auth)
+        .peekable();
+    let is_new = stored.peek().is_none();
+    require(
+        is_new || stored.any(|it| registry(it) == registry(spec)),
+        || {
+            "the service's stored credentials are for another registry: update it with --with-registry-auth".into()
+        },
+    )
+}
+
+/// Checks the names that a spec starts to use, and marks its template so that nodes check the volumes. An unchanged
+/// template keeps its mark, so that scaling an admin's service does not replace its tasks.
+fn settle(
+    view: &Store,
+    grant: &Grant,
+    stack: &str,
+    old: Option<&TaskSpec>,
+    spec: &mut Arc<ServiceSpec>,
+) -> Verdict {
+    let mut task = TaskSpec::clone(&spec.task);
+    let is_new = |source: &&str| old.is_none_or(|old| volumes::named(old).all(|it| it != *source));
+    for source in volumes::named(&task).filter(is_new) {
+        volumes::new(view, grant, stack, &spec.name, source)?;
+    }
+    let aliases = task.networks.iter().flat_map(|it| &it.aliases);
+    for alias in aliases.chain([&task.container.hostname]) {
+        names::alias(view, grant, alias)?;
+    }
+    // The request may be decided again later, when the name could refer to another network.
+    for network in &mut task.networks {
+        if model::task::predefined_network(&network.target).is_none()
+            && let Ok(found) = view.find_network(&network.target)
+        {
+            network.target = found.id.to_string();
+        }
+    }
+    task.volumes_of = old.and_then(|old| old.volumes_of.clone());
+    if old != Some(&task) {
+        let has_volumes = volumes::named(&task).next().is_some();
+        task.volumes_of = has_volumes.then(|| stack.to_owned());
+    }
+    Arc::make_mut(spec).task = Arc::new(task);
+    Ok(())
+}

@@ -1,0 +1,334 @@
+//! One test for each way to the host or to another stack's data, as `docs/deployers.md` lists them.
+
+use super::*;
+use model::container::{
+    AppArmorMode, Device, Privileges, SeccompOption, SelinuxContext, TmpfsOptions, Ulimit,
+};
+use model::dependency::{Condition, Dependency};
+use model::network::SubnetSpec;
+use model::secret_or_config::{ConfigRef, SecretEnv};
+use model::service::RegistryAuth;
+
+/// Each setting is refused in a new service and in an update. If an admin has set it, the deployer can neither change
+/// that service nor roll back to it.
+macro_rules! settings {
+    ($($name:ident: $reason:literal, |$spec:ident| $edit:expr;)*) => {$(
+        #[test]
+        fn $name() {
+            let (plain, bad) = (web(|_| {}), web(|$spec| $edit));
+            refused(World::new().create(bad.clone()), $reason);
+            refused(World::with([plain.clone()]).update(bad.clone()), $reason);
+            refused(World::with([bad.clone()]).update(plain.clone()), $reason);
+            refused(World::with([bad, plain]).roll_back(None), $reason);
+        }
+    )*};
+}
+
+fn options(spec: &mut ServiceSpec, options: &[(&str, &str)]) {
+    volume_with(spec, Some(driver("local", options)), Labels::new());
+}
+
+fn privileges(spec: &mut ServiceSpec) -> &mut Privileges {
+    container(spec).privileges.get_or_insert_default()
+}
+
+fn privileged() -> Arc<ServiceSpec> {
+    web(|s| container(s).privileged = true)
+}
+
+settings! {
+    read_only_bind: "bind mount of /run", |s| mount(s, MountKind::Bind(None), "/run");
+    volume_option_bind: "volume-opt", |s| options(s, &[("o", "bind"), ("device", "/")]);
+    volume_option_device: "volume-opt", |s| options(s, &[("type", "ext4"), ("device", "/dev/sda")]);
+    volume_option_overlay: "volume-opt", |s| options(s, &[("type", "overlay"), ("o", "lowerdir=/etc")]);
+    volume_option_nfs: "volume-opt", |s| options(s, &[("type", "nfs"), ("device", ":/export")]);
+    volume_driver: "volume driver", |s| volume_with(s, Some(driver("other", &[])), Labels::new());
+    foreign_volume: "start it with shop_", |s| volume(s, "bank_data");
+    volume_template_with_a_label: "template", |s| volume(s, "shop_{{.Service.Labels.x}}");
+    volume_template_without_the_prefix: "start it with shop_", |s| volume(s, "{{.Node.Hostname}}");
+    volume_label_of_another_stack: "the label", |s| volume_with(s, None, of_stack("bank"));
+    volume_that_shares_itself: "the label", |s| volume_with(s, None, labels(&[(SHARED_LABEL, "*")]));
+    tmpfs_with_devices: "tmpfs option dev", |s| {
+        let options = TmpfsOptions { options: vec![vec!["dev".into()]], ..TmpfsOptions::default() };
+        mount(s, MountKind::Tmpfs(Some(options)), "");
+    };
+    privileged_mode: "--privileged", |s| container(s).privileged = true;
+    devices: "--device", |s| container(s).devices.push(Device {
+        host_path: "/dev/sda".into(),
+        container_path: String::new(),
+        permissions: "r".into(),
+    });
+    added_capability: "--cap-add SYS_ADMIN", |s| container(s).cap_add.push("cap_sys_admin".into());
+    all_capabilities: "--cap-add ALL", |s| container(s).cap_add.push("ALL".into());
+    seccomp_unconfined: "seccomp", |s| privileges(s).seccomp = Some(SeccompOption::Unconfined);
+    seccomp_custom: "seccomp", |s| privileges(s).seccomp = Some(SeccompOption::Custom(b"{}".into()));
+    apparmor_disabled: "AppArmor", |s| privileges(s).apparmor = Some(AppArmorMode::Disabled);
+    selinux_disabled: "SELinux", |s| privileges(s).selinux = Some(SelinuxContext { disable: true, ..SelinuxContext::default() });
+    sysctls: "--sysctl net.ipv4.ip_forward", |s| container(s).sysctls = labels(&[("net.ipv4.ip_forward", "1")]);
+    real_time_priority: "--ulimit rtprio", |s| container(s).ulimits.push(Ulimit { name: "rtprio".into(), soft: 99, hard: 99 });
+    negative_oom_score: "--oom-score-adj", |s| container(s).oom_score_adj = -1;
+    runtime: "runtime plugin", |s| task(s).runtime = "plugin".into();
+    host_network_by_name: "network host", |s| join(s, "host", &[]);
+    host_network_by_id: "network host", |s| join(s, model::task::HOST_NETWORK_ID, &[]);
+    log_driver_with_a_receiver: "--log-driver syslog", |s| task(s).log_driver = Some(driver("syslog", &[]));
+    log_address_for_the_default_driver: "--log-opt syslog-address",
+        |s| task(s).log_driver = Some(driver("", &[("syslog-address", "unix:///run/x")]));
+    published_port_22: "port 22", |s| publish(s, 22, PublishMode::Host);
+    published_port_2377: "your ports (8000-8099)", |s| publish(s, 2377, PublishMode::Ingress);
+    automatic_port: "automatically chosen", |s| publish(s, 0, PublishMode::Ingress);
+    foreign_secret_by_id: "secret shop_key", |s| secret(s, "id-bank_own");
+    secret_without_a_stack: "secret shop_key", |s| secret(s, "id-plain");
+    secret_shared_with_others: "secret shop_key", |s| secret(s, "id-vault");
+    foreign_secret_as_a_variable: "secret bank_own", |s| container(s).secret_env.push(SecretEnv {
+        id: "id-bank_own".into(),
+        name: "bank_own".into(),
+        variable: "KEY".into(),
+    });
+    foreign_config_by_id: "config bank_own", |s| container(s).configs.push(ConfigRef {
+        id: "config-bank_own".into(),
+        name: "bank_own".into(),
+        file: None,
+    });
+    foreign_network_by_id: "network id-bank_own", |s| join(s, "id-bank_own", &[]);
+    container_label_of_another_stack: "the label", |s| container(s).labels = of_stack("bank");
+    container_label_of_a_compose_project: "the label", |s| container(s).labels = labels(&[("com.docker.compose.project", "x")]);
+    foreign_dependency: "dependency on bank_db",
+        |s| s.depends_on.push(Dependency { service: "bank_db".into(), condition: Condition::Started });
+}
+
+#[test]
+fn foreign_network_by_name_or_id_prefix() {
+    for target in ["bank_own", "id-bank", "plain"] {
+        refused(
+            World::new().create(web(|s| join(s, target, &[]))),
+            "does not exist in your stacks",
+        );
+    }
+}
+
+#[test]
+fn macvlan_and_other_network_settings() {
+    let refuses = |reason, edit: fn(&mut NetworkSpec)| {
+        let mut spec = network("shop_net", of_stack("shop"));
+        edit(&mut spec);
+        refused(
+            World::new().write(Write::CreateNetwork(Arc::new(spec))),
+            reason,
+        );
+    };
+    refuses("driver macvlan", |n| n.driver = driver("macvlan", &[]));
+    refuses("--ingress", |n| n.ingress = true);
+    refuses("--opt parent", |n| {
+        n.driver = driver(OVERLAY, &[("parent", "eth0")])
+    });
+    refuses("the label", |n| {
+        drop(n.labels.insert(SHARED_LABEL.into(), "*".into()))
+    });
+    refuses("--subnet", |n| {
+        let net = "10.0.0.0/8".parse().unwrap();
+        n.subnets.push(SubnetSpec {
+            net,
+            range: None,
+            gateway: None,
+        });
+    });
+}
+
+#[test]
+fn new_image_or_restart_of_a_privileged_spec() {
+    let world = World::with([privileged()]);
+    let mut spec = privileged();
+    container(Arc::make_mut(&mut spec)).image = "other".into();
+    refused(
+        world.update(spec),
+        "only an admin may change service shop_web",
+    );
+    refused(
+        world.write(Write::RestartTasks(vec!["task-shop_web".into()])),
+        "--privileged",
+    );
+    refused(
+        world.write(Write::Rebalance(vec!["id-shop_web".into()])),
+        "--privileged",
+    );
+}
+
+#[test]
+fn rollback_to_a_privileged_revision() {
+    let world = World::with([privileged(), web(|_| {}), web(|s| task(s).force_update = 1)]);
+    refused(world.roll_back(Some(1)), "to roll back to, --privileged");
+    world.roll_back(Some(2)).unwrap();
+    world.roll_back(None).unwrap();
+}
+
+#[test]
+fn exec_into_a_privileged_or_foreign_container() {
+    refused(World::new().exec("bank_db"), "one of your stacks");
+    let exec = |spec| World::with([spec]).exec("shop_web");
+    refused(exec(privileged()), "--privileged");
+    refused(
+        exec(web(|s| mount(s, MountKind::Bind(None), "/"))),
+        "bind mount",
+    );
+    refused(exec(web(|s| join(s, "host", &[]))), "network host");
+    refused(
+        exec(web(|s| join(s, "id-bank_own", &[]))),
+        "network id-bank_own",
+    );
+    refused(exec(web(|s| secret(s, "id-bank_own"))), "secret shop_key");
+    refused(exec(web(|s| volume(s, "shop_data"))), "has not checked");
+    // The task counts, not the service's newer spec.
+    refused(
+        World::with([privileged(), web(|_| {})]).exec("shop_web"),
+        "--privileged",
+    );
+}
+
+#[test]
+fn stack_label_that_is_missing_foreign_or_changed() {
+    let world = World::with([web(|_| {})]);
+    refused(world.create(web(|s| s.labels.clear())), STACK_LABEL);
+    refused(world.create(service("bank", "web", |_| {})), STACK_LABEL);
+    refused(
+        world.update(web(|s| s.labels = of_stack("bank"))),
+        STACK_LABEL,
+    );
+    refused(
+        world.update(service("bank", "db", |s| s.labels = of_stack("shop"))),
+        "not in one of your stacks",
+    );
+    let relabel = |id: &str, labels| {
+        let (kind, spec) = (SecretOrConfigKind::Secret, secret_spec("", labels));
+        world.write(Write::UpdateSecretOrConfig {
+            id: id.into(),
+            kind,
+            version: 0,
+            spec,
+        })
+    };
+    refused(
+        relabel("id-bank_own", of_stack("shop")),
+        "not in one of your stacks",
+    );
+    refused(
+        relabel("id-proxy", of_stack("shop")),
+        "not in one of your stacks",
+    );
+    refused(relabel("id-shop_own", of_stack("bank")), STACK_LABEL);
+    refused(
+        relabel(
+            "id-shop_own",
+            labels(&[(STACK_LABEL, "shop"), (SHARED_LABEL, "*")]),
+        ),
+        SHARED_LABEL,
+    );
+    relabel(
+        "id-shop_own",
+        labels(&[(STACK_LABEL, "shop"), ("tier", "1")]),
+    )
+    .unwrap();
+}
+
+#[test]
+fn name_of_another_stack() {
+    let world = World::new();
+    for (name, reason) in [
+        ("bank_web", "start it with shop_"),
+        ("shopping", "start it with shop_"),
+        ("shop_EU_web", "stack shop_eu"),
+    ] {
+        refused(world.create(web(|s| s.name = name.into())), reason);
+        refused(world.create(web(|s| volume(s, name))), reason);
+        refused(
+            world.write(Write::CreateNetwork(Arc::new(network(
+                name,
+                of_stack("shop"),
+            )))),
+            reason,
+        );
+        let (kind, spec) = (
+            SecretOrConfigKind::Config,
+            secret_spec(name, of_stack("shop")),
+        );
+        refused(
+            world.write(Write::CreateSecretOrConfig { kind, spec }),
+            reason,
+        );
+    }
+}
+
+#[test]
+fn volume_name_that_a_shorter_stack_uses() {
+    let world = World::with([web(|s| volume(s, "shop_eu_data-{{.Task.Slot}}"))]);
+    let mut actor = deployer();
+    actor.grant.stacks = ["shop_eu".to_owned()].into();
+    let create = |name| {
+        admit(
+            &world.0,
+            &actor,
+            Write::CreateService(service("shop_eu", "db", |s| volume(s, name))),
+        )
+    };
+    refused(create("shop_eu_data-1"), "another stack has a volume");
+    create("shop_eu_cache").unwrap();
+}
+
+#[test]
+fn alias_that_shadows_another_stack() {
+    let world = World::new();
+    refused(
+        world.create(web(|s| join(s, "shop_own", &["BANK_db"]))),
+        "service of another stack",
+    );
+    refused(
+        world.create(web(|s| container(s).hostname = "bank_db".into())),
+        "service of another stack",
+    );
+}
+
+#[test]
+fn stored_credentials_for_another_registry() {
+    let from = |image: &str, auth: &str| {
+        web(|s| {
+            container(s).image = image.into();
+            s.registry_auth = Some(RegistryAuth(auth.into()));
+        })
+    };
+    let world = World::with([
+        from("mine.example/app", "mine"),
+        from("registry.example/app:1", "admin's"),
+    ]);
+    refused(
+        world.update(from("mine.example/app", "admin's")),
+        "another registry",
+    );
+    refused(world.roll_back(Some(1)), "another registry");
+    world
+        .update(from("registry.example/app:2", "admin's"))
+        .unwrap();
+    world.update(from("mine.example/app", "mine")).unwrap();
+}
+
+#[test]
+fn removal_of_foreign_objects_and_writes_to_the_swarm() {
+    let (world, kind) = (World::new(), SecretOrConfigKind::Secret);
+    for write in [
+        Write::RemoveService("id-bank_db".into()),
+        Write::RestartTasks(vec!["task-bank_db".into()]),
+        Write::RemoveNetwork("id-bank_own".into()),
+        Write::RemoveNetwork("id-proxy".into()),
+        Write::RemoveSecretOrConfig {
+            id: "id-proxy".into(),
+            kind,
+        },
+        Write::Rebalance(Vec::new()),
+        Write::ReleaseClaim("shop_data".into()),
+        Write::RemoveNode {
+            id: "n1".into(),
+            force: true,
+        },
+        Write::RemoveToken { name: "t".into() },
+    ] {
+        refused(world.write(write), "admin");
+    }
+}

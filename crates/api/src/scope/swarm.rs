@@ -1,0 +1,126 @@
+//! The swarm, as a deployer sees it. An object of another stack looks like one that does not exist.
+
+use crate::backend::{Init, Join, Local, Swarm};
+use api_types::swarm::TlsInfo;
+use async_trait::async_trait;
+use futures_util::stream::BoxStream;
+use model::cluster::{Cluster, LabelledToken};
+use model::control::{ControlError, Found, Query, Selector, Write, Written};
+use model::logs::{LogMessage, LogOptions, LogSelector};
+use model::{Actor, NodeId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::io::DuplexStream;
+
+pub(super) struct Scoped {
+    pub(super) all: Arc<dyn Swarm>,
+    pub(super) actor: Arc<Actor>,
+}
+
+impl Scoped {
+    fn refuse<T>(&self) -> Result<T, ControlError> {
+        Err(access::denied(
+            &self.actor,
+            "this concerns the whole swarm: ask an admin",
+        ))
+    }
+
+    /// Claims and plans name services, but have no labels.
+    async fn service_names(&self) -> Result<BTreeSet<String>, ControlError> {
+        let found = self.query(Query::Services(Selector::All)).await?;
+        Ok(found
+            .services
+            .iter()
+            .map(|it| it.spec.name.clone())
+            .collect())
+    }
+}
+
+#[async_trait]
+impl Swarm for Scoped {
+    /// The leader checks writes.
+    async fn write(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError> {
+        self.all.write(actor, write).await
+    }
+
+    async fn query(&self, query: Query) -> Result<Found, ControlError> {
+        let mut names = BTreeSet::new();
+        match &query {
+            Query::Cluster
+            | Query::Nodes(_)
+            | Query::Services(_)
+            | Query::Tasks(_)
+            | Query::SecretsAndConfigs(..)
+            | Query::Networks(_) => {}
+            Query::Claims => names = self.service_names().await?,
+            Query::Plan(_, write) => {
+                names = self.service_names().await?;
+                if let Write::CreateService(spec) = &**write {
+                    names.insert(spec.name.clone());
+                }
+            }
+            _ => return self.refuse(),
+        }
+        let grant = &self.actor.grant;
+        let mut found = self.all.query(query).await?;
+        found.services.retain(|it| grant.owns(&it.spec.labels));
+        found.tasks.retain(|it| grant.owns(&it.task.service_labels));
+        found
+            .networks
+            .retain(|it| access::sees(grant, &it.spec.labels));
+        found
+            .secrets_and_configs
+            .retain(|it| access::sees(grant, &it.spec.labels));
+        found.claims.retain(|it| names.contains(&it.service));
+        if let Some(plan) = &mut found.plan {
+            plan.start.retain(|it| names.contains(&it.service_name));
+            plan.stop.retain(|it| names.contains(&it.service_name));
+            plan.replace
+                .retain(|it| names.contains(&it.old.service_name));
+            plan.unplaced.retain(|it| names.contains(&it.service_name));
+        }
+        Ok(found)
+    }
+
+    async fn init(&self, _: Init) -> Result<NodeId, ControlError> {
+        self.refuse()
+    }
+
+    async fn join(&self, _: Join) -> Result<(), ControlError> {
+        self.refuse()
+    }
+
+    async fn leave(&self, _: bool) -> Result<(), ControlError> {
+        self.refuse()
+    }
+
+    fn local(&self) -> Local {
+        self.all.local()
+    }
+
+    /// The selector has IDs that `query` returned.
+    async fn logs(
+        &self,
+        selector: LogSelector,
+        options: LogOptions,
+    ) -> Result<BoxStream<'static, Result<LogMessage, String>>, ControlError> {
+        self.all.logs(selector, options).await
+    }
+
+    /// [`super::exec::admit`] checks each request that is sent through it.
+    async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
+        self.all.tunnel(node).await
+    }
+
+    fn join_tokens(&self, _: &Cluster) -> (String, String) {
+        Default::default()
+    }
+
+    fn labelled_token(&self, _: &Cluster, _: &LabelledToken) -> String {
+        String::new()
+    }
+
+    fn tls_info(&self, cluster: &Cluster) -> TlsInfo {
+        self.all.tls_info(cluster)
+    }
+}

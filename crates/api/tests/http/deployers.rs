@@ -1,0 +1,150 @@
+//! What a deployer sees and reaches.
+
+use crate::client::Server;
+use crate::fake::{self, Fake, NOW};
+use api::events::{EventHub, event, of_service};
+use model::actor::{Actor, Grant, STACK_LABEL, UserRole};
+use model::task::ContainerStatus;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// A server for a deployer of `shop`. The stacks `shop` and `bank` each have one object of each kind, named
+/// `STACK_x`, and a task `STACK` with the container `STACK`.
+async fn start() -> (Server, Fake, EventHub) {
+    let directory = || tempfile::tempdir().expect("a directory");
+    let own = directory();
+    let (mut api, fake) = fake::api(own.path());
+    let admin = Server::start(api.clone(), directory());
+    for stack in ["shop", "bank"] {
+        let named = |mut body: Value| {
+            body["Name"] = json!(format!("{stack}_x"));
+            body["Labels"] = json!({STACK_LABEL: stack});
+            body
+        };
+        for (kind, body) in [
+            ("services", crate::spec("", json!({}))),
+            ("secrets", json!({"Data": "aGk="})),
+            ("configs", json!({"Data": "aGk="})),
+            ("networks", json!({"Driver": "overlay"})),
+            ("volumes", json!({})),
+        ] {
+            admin
+                .post(&format!("/{kind}/create"), named(body))
+                .await
+                .expect(201);
+        }
+        fake.run_task(stack, &format!("{stack}_x"));
+        let mut state = fake.state();
+        let task = Arc::make_mut(&mut state.tasks.last_mut().expect("a task").task);
+        task.status.container = Some(ContainerStatus {
+            id: stack.into(),
+            ..ContainerStatus::default()
+        });
+    }
+    let mut grant = Grant::of(UserRole::Deployer);
+    grant.stacks.insert("shop".into());
+    api.actor = Arc::new(Actor {
+        name: "ci".into(),
+        grant,
+    });
+    let events = api.events.clone();
+    (Server::start(api, own), fake, events)
+}
+
+#[tokio::test]
+async fn other_stacks_are_neither_listed_nor_found() {
+    let (server, ..) = start().await;
+    for kind in [
+        "services", "secrets", "configs", "networks", "volumes", "tasks",
+    ] {
+        let list = server.get(&format!("/{kind}")).await.expect(200).text();
+        assert!(
+            list.contains("shop") && !list.contains("bank"),
+            "{kind}: {list}"
+        );
+    }
+    for path in [
+        "/services/STACK_x",
+        "/services/STACK_x/history",
+        "/services/STACK_x/logs?stdout=1",
+        "/tasks/STACK",
+        "/tasks/STACK/logs?stdout=1",
+        "/secrets/STACK_x",
+        "/configs/STACK_x",
+        "/networks/STACK_x",
+        "/volumes/STACK_x",
+    ] {
+        server.get(&path.replace("STACK", "shop")).await.expect(200);
+        server.get(&path.replace("STACK", "bank")).await.expect(404);
+    }
+}
+
+#[tokio::test]
+async fn only_the_swarm_events_of_its_stacks_are_shown() {
+    let (server, fake, hub) = start().await;
+    hub.begin_after(0);
+    for (index, name) in [(1, "shop_x"), (2, "bank_x")] {
+        hub.publish(of_service(None, Some(&fake.service(name)), index, NOW).expect("an event"));
+    }
+    let of_shop = [(STACK_LABEL.into(), "shop".into())].into();
+    hub.publish(event(
+        "container",
+        "exec_create: password",
+        "c",
+        of_shop,
+        "local",
+        NOW,
+    ));
+    let events = server
+        .get(&format!("/events?until={}", NOW / 1_000_000_000))
+        .await;
+    assert_eq!(
+        events.expect(200).json()["Actor"]["Attributes"]["name"],
+        "shop_x"
+    );
+}
+
+#[tokio::test]
+async fn local_networks_and_volumes_are_not_created() {
+    let (server, ..) = start().await;
+    let macvlan = json!({"Name": "shop_lan", "Driver": "macvlan", "Labels": {STACK_LABEL: "shop"}});
+    server.post("/networks/create", macvlan).await.expect(403);
+    server
+        .post("/volumes/create", json!({"Name": "shop_y"}))
+        .await
+        .expect(403);
+}
+
+#[tokio::test]
+async fn exec_reaches_only_its_own_allowed_tasks_and_is_never_privileged() {
+    let (server, fake, _) = start().await;
+    let exec = async |node: &str, container: &str, body: Value| {
+        server
+            .post(
+                &format!("/nodes/{node}/engine/containers/{container}/exec"),
+                body,
+            )
+            .await
+    };
+    // The fake node is down, so this status means that the request was admitted.
+    exec("n1", "shop", json!({})).await.expect(503);
+    exec("n1", "bank", json!({})).await.expect(404);
+    exec("n2", "shop", json!({})).await.expect(404);
+    exec("n1", "shop", json!({"privileged": true}))
+        .await
+        .expect(403);
+    server
+        .get("/nodes/n1/engine/containers/bank/archive?path=/")
+        .await
+        .expect(404);
+    server
+        .get("/nodes/n1/engine/containers/json")
+        .await
+        .expect(403);
+    let mut task = fake.state().tasks[0].task.clone();
+    Arc::make_mut(&mut Arc::make_mut(&mut task).spec)
+        .container
+        .privileged = true;
+    fake.state().tasks[0].task = task;
+    exec("n1", "shop", json!({})).await.expect(403);
+}

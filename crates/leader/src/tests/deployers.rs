@@ -1,0 +1,103 @@
+//! The requests and tasks of deployers. `access` tests the rules themselves.
+
+use super::*;
+use model::actor::{Actor, Grant, STACK_LABEL, UserRole};
+use model::container::{Mount, MountKind};
+use model::network::OVERLAY;
+use model::stack::SHARED_LABEL;
+use model::task::NetworkAttachment;
+use model::{Driver, NetworkSpec};
+
+/// Creates the service `shop_web` as a deployer of `shop`.
+fn deploy(
+    harness: &mut Harness,
+    change: impl FnOnce(&mut TaskSpec),
+) -> Result<Written, ControlError> {
+    let mut spec = changed(&replicated("shop_web", 1), change);
+    spec.labels.insert(STACK_LABEL.into(), "shop".into());
+    let mut grant = Grant::of(UserRole::Deployer);
+    grant.stacks.insert("shop".into());
+    harness.last_request += 1;
+    let token = RequestToken(harness.last_request);
+    let request = WriteRequest {
+        id: RequestId(harness.last_request.into()),
+        actor: Arc::new(Actor {
+            name: "ci".into(),
+            grant,
+        }),
+        write: Write::CreateService(Arc::new(spec)),
+    };
+    harness.step(Input::Request { token, request });
+    harness.settle();
+    harness.replies.remove(&token).expect("a reply")
+}
+
+#[test]
+fn a_refused_request_changes_nothing() {
+    let mut harness = Harness::new(&["a"]);
+    let index = harness.store.index();
+    let refusal = deploy(&mut harness, |task| task.container.privileged = true);
+    assert!(
+        matches!(refusal, Err(ControlError::PermissionDenied(_))),
+        "{refusal:?}"
+    );
+    assert_eq!(harness.store.index(), index);
+}
+
+#[test]
+fn a_task_with_volumes_waits_for_a_node_that_checks_them() {
+    let mut harness = Harness::new(&["a"]);
+    let mount = Mount {
+        kind: MountKind::Volume(None),
+        source: "shop_data".into(),
+        target: "/data".into(),
+        read_only: false,
+        consistency: String::new(),
+    };
+    deploy(&mut harness, |task| task.container.mounts.push(mount)).unwrap();
+    let task = harness.store.tasks().next().unwrap();
+    assert_eq!(task.status.state, TaskState::Pending);
+    assert!(
+        task.status.error.contains("needs an upgrade on 1 node"),
+        "{task:?}"
+    );
+}
+
+#[test]
+fn aliases_and_host_names_do_not_resolve_on_a_shared_network() {
+    let mut harness = Harness::new(&["a"]);
+    let networks = [("shop_net", STACK_LABEL), ("proxy", SHARED_LABEL)].map(|(name, label)| {
+        let spec = NetworkSpec {
+            name: name.into(),
+            labels: [(label.into(), "shop".into())].into(),
+            driver: Driver {
+                name: OVERLAY.into(),
+                ..Driver::default()
+            },
+            ..NetworkSpec::default()
+        };
+        match harness.execute(Write::CreateNetwork(Arc::new(spec))) {
+            Ok(Written::Network(id)) => id,
+            other => panic!("{other:?}"),
+        }
+    });
+    let on = |id: &model::NetworkId| NetworkAttachment {
+        target: id.to_string(),
+        aliases: vec!["db".into()],
+    };
+    let joined = deploy(&mut harness, |task| {
+        task.networks = networks.iter().map(on).collect();
+        task.container.hostname = "cache".into();
+    });
+    joined.unwrap();
+    let resolves = |network: &model::NetworkId, name: &str| {
+        let mut facts = harness.agents[&NodeId::from("a")].facts.values();
+        facts.any(|fact| match fact {
+            Fact::Service(it) => it.network == *network && it.names.iter().any(|n| n == name),
+            Fact::Member(it) => it.network == *network && it.names.iter().any(|n| n == name),
+            Fact::Network(_) => false,
+        })
+    };
+    let names = networks.map(|id| ["shop_web", "db", "cache"].map(|name| resolves(&id, name)));
+    assert_eq!(names, [[true, true, true], [true, false, false]]);
+}

@@ -1,0 +1,28 @@
+//! The labels that assign an object to a stack, or share it with stacks.
+
+use crate::Labels;
+use crate::actor::STACK_LABEL;
+
+/// An admin's label for a network, secret, config or volume. It lists the stacks whose deployers may use the object,
+/// separated by commas, or is `*` for all.
+pub const SHARED_LABEL: &str = "starling.shared-with";
+
+/// The stack of an object with these labels.
+pub fn of(labels: &Labels) -> Option<&str> {
+    labels.get(STACK_LABEL).map(String::as_str)
+}
+
+/// Whether an admin has shared the object with `stack`.
+pub fn is_shared_with(labels: &Labels, stack: &str) -> bool {
+    let mut stacks = labels
+        .get(SHARED_LABEL)
+        .into_iter()
+        .flat_map(|list| list.split(','));
+    stacks.any(|named| ["*", stack].contains(&named.trim()))
+}
+
+/// Whether a service's aliases and host names resolve on a network. They do not on one that is shared with its stack,
+/// where an alias such as `db` would attract the connections of other stacks.
+pub fn has_aliases_on(network: &Labels, service: &Labels) -> bool {
+    of(service).is_none_or(|stack| of(network) == Some(stack) || !is_shared_with(network, stack))
+}
