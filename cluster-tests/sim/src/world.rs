@@ -143,6 +143,7 @@ impl World {
                 cert_pem: String::new(),
                 key_pem: String::new(),
             },
+            users: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),
             tokens: Vec::new(),

@@ -25,4 +25,5 @@ mod services_further;
 mod services_in_full;
 mod stacks;
 mod upgrade;
+mod users;
 mod volume_claims;

@@ -407,6 +407,7 @@ fn subnets_come_from_the_pools_of_the_cluster() {
             cert_pem: String::new(),
             key_pem: String::new(),
         },
+        users: Default::default(),
         worker_token: secret(),
         manager_token: secret(),
         tokens: vec![],

@@ -29,6 +29,7 @@ pub mod system;
 pub mod task;
 pub mod time;
 pub mod usage;
+pub mod user;
 pub mod volume;
 
 pub use decode::{DecodeError, from_json, from_value};

@@ -154,6 +154,8 @@ go_json! {
 
     /// Part of the cluster's spec.
     pub struct StarlingSwarmSpec {
+        /// The port on which managers serve users over TLS; 0 for none.
+        api_port: Change<u16> = "APIPort" omitempty,
         /// Whether tasks stay on the node that has their local volumes.
         volume_claims: Change<bool> = "VolumeClaims" omitempty,
     }

@@ -44,6 +44,14 @@ pub trait Swarm: Send + Sync + 'static {
     async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError>;
     /// The join tokens of workers and of managers.
     fn join_tokens(&self, cluster: &Cluster) -> (String, String);
+    /// Signs the certificate of the user with this ID. Without `ca`, it creates one. Nothing is stored.
+    fn certify_user(
+        &self,
+        ca: Option<&model::cluster::RootCa>,
+        csr: &str,
+        user: &str,
+        validity: std::time::Duration,
+    ) -> Result<SignedUser, ControlError>;
     /// The text of a labelled join token, as a joining host presents it.
     fn labelled_token(&self, cluster: &Cluster, token: &LabelledToken) -> String;
     /// The cluster's root of trust as clients see it.
@@ -65,6 +73,17 @@ pub struct Init {
     pub spec: ClusterSpec,
     /// This node's availability.
     pub availability: Availability,
+}
+
+/// A user's new certificate.
+#[derive(Clone, Debug)]
+pub struct SignedUser {
+    /// The CA that signed it.
+    pub ca: model::cluster::RootCa,
+    /// The certificate.
+    pub pem: String,
+    /// Its fingerprint.
+    pub fingerprint: model::user::Fingerprint,
 }
 
 /// The options of `swarm join`.

@@ -16,6 +16,8 @@ pub mod events;
 mod filter;
 mod frame;
 mod hijack;
+mod login;
+mod monitor;
 mod names;
 mod origin;
 mod pattern;
@@ -31,7 +33,7 @@ mod version;
 pub use build::Builds;
 pub use error::ApiError;
 pub use peer::Peer;
-pub use server::{Api, serve, serve_connections};
+pub use server::{Api, serve, serve_connections, serve_users};
 
 /// Starling's own version: that of the engine component in `/version`, and of the `Server` header.
 pub const ENGINE_VERSION: &str = env!("CARGO_PKG_VERSION");

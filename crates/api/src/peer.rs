@@ -1,15 +1,20 @@
 //! The peer of a connection, and the requests that it may make.
 
-use crate::ApiError;
-use crate::router::Call;
+use crate::login::Login;
 use crate::router::route::{Access, Resource, Route};
+use crate::router::{Call, roles};
+use crate::{Api, ApiError};
 use http::StatusCode;
+use model::actor::{Actor, Grant, UserRole};
+use std::sync::Arc;
 
 /// The remote end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
     /// A client that was admitted at one of this host's sockets. It may do everything.
     Client,
+    /// A user, at a manager's API port. It has the rights of its role.
+    User,
     /// A task, through the socket that its service asked for. It has the rights of the monitor role.
     Monitor,
     /// A manager, through a tunnel. It decides which tasks run and may access them, but not the rest of the host.
@@ -19,13 +24,30 @@ pub enum Peer {
     },
 }
 
-/// Identifies the caller and refuses a request that it may not make. Every request passes through here before it is
+/// The caller of a request.
+pub(crate) async fn identify(
+    api: &Api,
+    peer: Peer,
+    login: Option<&Login>,
+) -> Result<Arc<Actor>, ApiError> {
+    match (peer, login) {
+        (Peer::Client | Peer::Manager { .. }, _) => Ok(Arc::clone(&api.actor)),
+        (Peer::User, Some(login)) => login.actor(api).await.map(Arc::new),
+        (Peer::User, None) => Err(forbidden("the connection has no certificate")),
+        (Peer::Monitor, _) => Ok(Arc::new(Actor {
+            name: "this socket".into(),
+            grant: Grant::of(UserRole::Monitor),
+        })),
+    }
+}
+
+/// Refuses a request that the caller may not make. Every request passes through here before it is
 /// handled, forwarded or upgraded. `id` is the route's path parameter.
 pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError> {
     let caller = call.peer;
     tracing::trace!(?caller, route = route.name, action = ?route.action, "admitting a request");
-    if caller == Peer::Client {
-        return Ok(());
+    if !matches!(caller, Peer::Manager { .. }) {
+        return roles::admit(&call.api.actor, route, call.method.as_str(), &call.uri);
     }
     let id = match (route.access, route.resource) {
         (Access::Tunnel, Resource::System) => return Ok(()),

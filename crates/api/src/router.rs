@@ -1,5 +1,6 @@
 //! Finds the route of a request, admits the request and calls its handler.
 
+pub(crate) mod roles;
 pub(crate) mod route;
 mod table;
 #[cfg(test)]
@@ -7,6 +8,7 @@ mod tests;
 
 use crate::body::{Body, RequestBody};
 use crate::hijack::Connection;
+use crate::login::Login;
 use crate::peer::{self, Peer};
 use crate::query::{self, Query};
 use crate::routes::node_engine::Target;
@@ -16,6 +18,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use route::{Action, Route};
+use std::sync::Arc;
 
 /// A request as handlers see it.
 pub(crate) struct Call {
@@ -31,6 +34,8 @@ pub(crate) struct Call {
     /// The connection, for a client that requests no upgrade. `None` if other requests share it.
     pub(crate) connection: Option<Connection>,
     pub(crate) peer: Peer,
+    /// The state of the connection, if the peer is a user.
+    pub(crate) login: Option<Arc<Login>>,
 }
 
 impl Call {
@@ -71,10 +76,15 @@ pub(crate) async fn route(
         body,
         upgrade: parts.extensions.remove::<OnUpgrade>(),
         connection: parts.extensions.remove(),
+        login: parts.extensions.remove(),
         peer,
     };
+    call.api.actor = peer::identify(&call.api, peer, call.login.as_deref()).await?;
     peer::admit(&call, route, &parameter)?;
     crate::scope::confine(&mut call.api);
+    if call.api.actor.grant.role == model::actor::UserRole::Monitor {
+        return crate::monitor::trim(route.name, (route.handler)(call, parameter).await?).await;
+    }
     (route.handler)(call, parameter).await
 }
 
@@ -84,7 +94,11 @@ fn resolve(peer: Peer, method: &str, uri: &Uri) -> (&'static Route, String) {
     let matches = |route: &'static Route| {
         let parameter = match route.action {
             // The path is passed on as it was sent, so it is matched undecoded. A tunnel never leads to a third node.
-            Action::Forward => Target::of(uri).filter(|_| peer == Peer::Client)?.node,
+            Action::Forward => {
+                Target::of(uri)
+                    .filter(|_| matches!(peer, Peer::Client | Peer::User))?
+                    .node
+            }
             _ => route.matches(method, &segments)?,
         };
         Some((route, parameter))

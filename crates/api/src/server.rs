@@ -5,10 +5,11 @@ use crate::backend::{Host, Swarm, Volumes};
 use crate::body::Body;
 use crate::events::EventHub;
 use crate::hijack::Connection;
+use crate::login::Login;
 use crate::peer::Peer;
 use crate::refusal::RejectionRewriter;
 use crate::{router, version};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -18,6 +19,7 @@ use hyper_util::server::graceful::GracefulShutdown;
 use images::Images;
 use model::Actor;
 use model::control::{ControlError, Write, Written};
+use model::user::Fingerprint;
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
@@ -26,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The grace period for requests in progress at shutdown. It is needed because following streams never end.
@@ -81,11 +84,39 @@ pub async fn serve_connections<C>(
 ) where
     C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    serve_peers(api, connections.map_ok(|stream| (stream, None)), peer, stop).await;
+}
+
+/// Serves users until `stop`. Each connection comes with the client certificate that TLS has verified. `changes`
+/// announces that a user may have changed.
+pub async fn serve_users<C, T: Send + Sync + 'static>(
+    api: Api,
+    connections: impl Stream<Item = io::Result<(C, Fingerprint)>>,
+    changes: watch::Receiver<T>,
+    stop: CancellationToken,
+) where
+    C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    let logins = connections.map_ok(|accepted| {
+        let (stream, login) = Login::start(api.clone(), accepted, changes.clone(), stop.clone());
+        (stream, Some(login))
+    });
+    serve_peers(api.clone(), logins, Peer::User, stop.clone()).await;
+}
+
+async fn serve_peers<C>(
+    api: Api,
+    connections: impl Stream<Item = io::Result<(C, Option<Arc<Login>>)>>,
+    peer: Peer,
+    stop: CancellationToken,
+) where
+    C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let server = auto::Builder::new(TokioExecutor::new());
     let graceful = GracefulShutdown::new();
     let mut connections = pin!(connections);
     loop {
-        let stream = tokio::select! {
+        let (stream, login) = tokio::select! {
             () = stop.cancelled() => break,
             Some(accepted) = connections.next() => match accepted {
                 Ok(stream) => stream,
@@ -106,6 +137,9 @@ pub async fn serve_connections<C>(
         let service = service_fn(move |mut request: Request<Incoming>| {
             if request.version() <= http::Version::HTTP_11 {
                 request.extensions_mut().insert(connection.clone());
+            }
+            if let Some(login) = &login {
+                request.extensions_mut().insert(Arc::clone(login));
             }
             served.store(true, Ordering::Release);
             let api = api.clone();

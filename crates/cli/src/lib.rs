@@ -15,6 +15,7 @@ pub mod node;
 pub mod swarm;
 pub mod system;
 mod usage;
+pub mod user;
 pub mod volume;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -46,6 +47,7 @@ Swarm:
   stack       Manage swarm stacks
   secret      Manage swarm secrets
   config      Manage swarm configs
+  user        Manage users and their roles
 
 Containers:
   run         Create and run a new container from an image
@@ -140,6 +142,12 @@ pub enum TopCommand {
         /// The subcommand
         #[command(subcommand)]
         command: secret_or_config::ConfigCommand,
+    },
+    /// Manage users and their roles
+    User {
+        /// The subcommand
+        #[command(subcommand)]
+        command: user::UserCommand,
     },
     /// Manage images
     Image {
@@ -432,6 +440,7 @@ async fn execute(
         TopCommand::Stack { command } => stack::run(session, command).await,
         TopCommand::Secret { command } => secret_or_config::secret(session, command).await,
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
+        TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Volume { command } => volume::run(session, command).await,
         TopCommand::Image { command } => image::run(session, command).await,
         TopCommand::Container { command } => container::run(session, command).await,

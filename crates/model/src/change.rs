@@ -59,6 +59,13 @@ pub enum Change {
         /// The complete new list.
         tokens: Vec<LabelledToken>,
     },
+    /// Replaces the users.
+    SetUsers {
+        /// Refused unless the cluster has this version.
+        if_version: u64,
+        /// The complete new list, with its CA.
+        users: Box<crate::user::Users>,
+    },
     /// Replaces a service's spec. The old spec becomes the previous one, and stays in the history if a new revision
     /// starts. A job starts a new run.
     UpdateService {

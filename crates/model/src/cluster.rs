@@ -20,6 +20,8 @@ pub struct Cluster {
     pub spec: ClusterSpec,
     /// Certificate authority. Written at `swarm init`.
     pub ca: RootCa,
+    /// The users and their CA. Written by the API. A Starling extension.
+    pub users: crate::user::Users,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.
     pub worker_token: JoinSecret,
     /// Secret part of the join token of managers. Written at `swarm init` and on rotation.
@@ -65,6 +67,8 @@ pub struct ClusterSpec {
     pub heartbeat_tick: u64,
     /// Log driver of tasks whose service names none.
     pub log_driver: Option<Driver>,
+    /// The TCP port on which every manager serves users over TLS; 0 for none.
+    pub api_port: u16,
     /// Stored and returned, but not used: the leader sets an agent's heartbeat period.
     pub heartbeat_period: Duration,
     /// Validity of node certificates.
@@ -131,6 +135,7 @@ impl Default for ClusterSpec {
             election_tick: 10,
             heartbeat_tick: 1,
             log_driver: None,
+            api_port: 0,
             heartbeat_period: Duration::from_secs(5),
             node_cert_expiry: Duration::from_secs(2160 * 3600),
             networks: NetworkDefaults::default(),

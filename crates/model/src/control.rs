@@ -116,6 +116,8 @@ pub enum Write {
         /// The labels that those nodes get.
         labels: Labels,
     },
+    /// Creates, changes or removes a user. Answers [`Written::Done`].
+    User(Box<crate::user::UserWrite>),
     /// Removes a labelled join token. Nodes that joined with it stay. Answers [`Written::Done`].
     RemoveToken {
         /// Its name.

@@ -26,6 +26,7 @@ pub mod snapshot;
 pub mod stack;
 pub mod task;
 pub mod time;
+pub mod user;
 pub mod validate;
 
 pub use actor::Actor;

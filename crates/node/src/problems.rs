@@ -13,6 +13,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     let (mut problems, address) =
         tokio::join!(engine.network_problems(), lost_address(swarm, &info));
     problems.extend(address);
+    problems.extend(swarm.user_port_problem());
     if let Some(obstacle) = sandbox::overlay_obstacle(&host.settings().data_root) {
         problems.push(Problem::severe(
             "host",

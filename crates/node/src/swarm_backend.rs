@@ -182,11 +182,14 @@ impl backend::Swarm for SwarmBackend {
 
     fn local(&self) -> Local {
         let info = self.swarm.info();
+        let mut warnings = address::warnings(&info.addr);
+        let user_port = self.swarm.user_port_problem();
+        warnings.extend(user_port.map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)));
         Local {
             state: info.state,
             error: info.error,
             node_id: info.node.map(|id| id.to_string()).unwrap_or_default(),
-            warnings: address::warnings(&info.addr),
+            warnings,
             node_addr: info.addr,
             control_available: info.control_available,
             managers: info.managers,
@@ -207,6 +210,26 @@ impl backend::Swarm for SwarmBackend {
 
     fn join_tokens(&self, cluster: &Cluster) -> (String, String) {
         swarm::join_tokens(cluster)
+    }
+
+    fn certify_user(
+        &self,
+        ca: Option<&model::cluster::RootCa>,
+        csr: &str,
+        user: &str,
+        validity: Duration,
+    ) -> Result<backend::SignedUser, ControlError> {
+        let failed = |error: pki::CaError| ControlError::InvalidArgument(error.to_string());
+        let ca = ca
+            .cloned()
+            .map_or_else(pki::users::create_ca, Ok)
+            .map_err(failed)?;
+        let (pem, fingerprint) = pki::users::issue(&ca, csr, user, validity).map_err(failed)?;
+        Ok(backend::SignedUser {
+            ca,
+            pem,
+            fingerprint,
+        })
     }
 
     fn labelled_token(&self, cluster: &Cluster, token: &LabelledToken) -> String {

@@ -10,6 +10,7 @@ pub mod random;
 mod root;
 pub mod tls;
 mod token;
+pub mod users;
 mod x509;
 
 pub use credentials::{Credentials, Current};

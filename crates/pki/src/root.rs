@@ -138,7 +138,7 @@ fn params(validity: Duration) -> CertificateParams {
     params
 }
 
-fn set_validity(params: &mut CertificateParams, validity: Duration) {
+pub(crate) fn set_validity(params: &mut CertificateParams, validity: Duration) {
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let now = epoch + since_epoch.unwrap_or_default();

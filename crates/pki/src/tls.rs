@@ -26,15 +26,15 @@ pub enum TlsError {
     Config(String),
 }
 
-fn failed(error: impl std::fmt::Display) -> TlsError {
+pub(crate) fn failed(error: impl std::fmt::Display) -> TlsError {
     TlsError::Config(error.to_string())
 }
 
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn roots(root_pem: &str) -> Result<Arc<RootCertStore>, TlsError> {
+pub(crate) fn roots(root_pem: &str) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(root_pem.as_bytes()).map_err(failed)?;
     roots.add(root).map_err(failed)?;

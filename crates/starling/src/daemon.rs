@@ -219,6 +219,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         .map(|l| tokio::spawn(api::serve(api.clone(), l, stop.clone())))
         .collect();
     servers.extend(tcp.serve(&api, &stop));
+    let users = crate::user_port::serve(api.clone(), swarm.clone(), stop.clone());
+    servers.push(tokio::spawn(users));
     let manager = Peer::Manager {
         allows_privileged: config.allow_privileged_services,
     };

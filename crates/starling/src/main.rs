@@ -15,6 +15,7 @@ mod notify;
 mod reload;
 mod socket;
 mod tcp;
+mod user_port;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -61,7 +61,7 @@ impl TcpSockets {
             match self.tls.clone() {
                 Some(tls) => tokio::spawn(serve_connections(
                     api,
-                    tls_connections(plain, tls),
+                    handshakes(plain, move |tcp| accept(tcp, tls.clone())),
                     Peer::Client,
                     stop,
                 )),
@@ -73,20 +73,28 @@ impl TcpSockets {
 }
 
 /// Sets socket options. They can only fail on a closed connection, so errors are ignored.
-fn set_socket_options(tcp: &TcpStream) {
+pub(crate) fn set_socket_options(tcp: &TcpStream) {
     let _ = tcp.set_nodelay(true);
     let _ = SockRef::from(tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE));
 }
 
-/// The connections that completed the TLS handshake.
-fn tls_connections(
+/// The result of a TLS handshake. A failure returns the connection if it is still open.
+pub(crate) type Handshake<S> = Result<S, (io::Error, Option<TcpStream>)>;
+
+async fn accept(tcp: TcpStream, tls: TlsAcceptor) -> Handshake<TlsStream<TcpStream>> {
+    let accepted = tls.accept(tcp).into_fallible().await;
+    accepted.map_err(|(error, tcp)| (error, Some(tcp)))
+}
+
+/// The connections that completed the TLS handshake that `accept` runs.
+pub(crate) fn handshakes<S, F: Future<Output = Handshake<S>>>(
     plain: impl Stream<Item = io::Result<TcpStream>>,
-    tls: TlsAcceptor,
-) -> impl Stream<Item = io::Result<TlsStream<TcpStream>>> {
+    accept: impl Fn(TcpStream) -> F + Clone,
+) -> impl Stream<Item = io::Result<S>> {
     let handshakes = plain.map(move |accepted| {
-        let tls = tls.clone();
+        let accept = accept.clone();
         async move {
-            let result = timeout(HANDSHAKE_TIMEOUT, handshake(accepted?, tls)).await;
+            let result = timeout(HANDSHAKE_TIMEOUT, handshake(accepted?, accept)).await;
             Ok(result.ok().flatten())
         }
     });
@@ -94,16 +102,19 @@ fn tls_connections(
     completed.filter_map(|result: io::Result<_>| ready(result.transpose()))
 }
 
-async fn handshake(mut tcp: TcpStream, tls: TlsAcceptor) -> Option<TlsStream<TcpStream>> {
+async fn handshake<S, F: Future<Output = Handshake<S>>>(
+    mut tcp: TcpStream,
+    accept: impl Fn(TcpStream) -> F,
+) -> Option<S> {
     let client = tcp.peer_addr().ok()?;
     let mut first = [0];
     tcp.peek(&mut first).await.ok()?;
     if first == [HANDSHAKE_RECORD] {
-        match tls.accept(tcp).into_fallible().await {
+        match accept(tcp).await {
             Ok(tls_stream) => return Some(tls_stream),
             Err((error, stream)) => {
                 tracing::info!(%client, %error, "a client of the API was refused");
-                tcp = stream;
+                tcp = stream?;
             }
         }
     } else {

@@ -144,6 +144,7 @@ impl Run<'_> {
             Change::CreateCluster(_) | Change::UpdateCluster { .. } | Change::SetTokens { .. } => {
                 self.change_cluster(change)
             }
+            Change::SetUsers { .. } => self.change_cluster(change),
             Change::CreateService { .. }
             | Change::UpdateService { .. }
             | Change::SetUpdateStatus { .. }

@@ -224,6 +224,7 @@ pub(crate) fn cluster() -> Change {
             cert_pem: String::new(),
             key_pem: String::new(),
         },
+        users: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
         tokens: vec![],

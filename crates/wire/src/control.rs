@@ -110,6 +110,7 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             role: role.to_wire(),
             labels: labels.clone(),
         }),
+        Write::User(write) => Kind::User(write.as_ref().into()),
         Write::RemoveToken { name } => Kind::RemoveToken(name.clone()),
         Write::ReleaseClaim(volume) => Kind::ReleaseClaim(volume.clone()),
     }
@@ -168,6 +169,7 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             role: Enumeration::from_wire(create.role)?,
             labels: create.labels,
         },
+        Kind::User(write) => Write::User(Box::new(write.try_into()?)),
         Kind::RemoveToken(name) => Write::RemoveToken { name },
         Kind::ReleaseClaim(volume) => Write::ReleaseClaim(volume),
     })

@@ -80,9 +80,17 @@ fn spec_out(spec: &ClusterSpec) -> json::Spec {
             }),
         },
         encryption_config: json::EncryptionConfig::default(),
-        starling: spec.volume_claims.then_some(StarlingSwarmSpec {
-            volume_claims: Change::Set(true),
-        }),
+        starling: Some(StarlingSwarmSpec {
+            api_port: match spec.api_port {
+                0 => Change::Keep,
+                port => Change::Set(port),
+            },
+            volume_claims: match spec.volume_claims {
+                false => Change::Keep,
+                true => Change::Set(true),
+            },
+        })
+        .filter(|ours| *ours != StarlingSwarmSpec::default()),
     }
 }
 
@@ -165,6 +173,11 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
             .map(|d| log_driver(d, "TaskDefaults.LogDriver"))
             .transpose()?,
         networks: base.networks.clone(),
+        api_port: match spec.starling.as_ref().map(|ours| &ours.api_port) {
+            None | Some(Change::Keep) => base.api_port,
+            Some(Change::Clear) => 0,
+            Some(Change::Set(port)) => *port,
+        },
         heartbeat_period: time(heartbeat, base.heartbeat_period),
         node_cert_expiry: time(expiry, base.node_cert_expiry),
         volume_claims: match spec.starling.unwrap_or_default().volume_claims {

@@ -54,13 +54,14 @@ pub(crate) enum Resource {
     Swarm,
     System,
     Task,
+    User,
     Volume,
 }
 
 /// The callers that may use a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// Only clients of this host's sockets.
+    /// Only clients of this host's sockets, and the users that `roles` admits.
     Client,
     /// Also a manager through its tunnel. A container or exec must then belong to a task.
     Tunnel,

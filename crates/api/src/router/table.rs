@@ -1,6 +1,7 @@
 //! Every route of the API. The first route that matches a request handles it.
 
 use super::route::{Access, Action, Resource, Route};
+use crate::routes::users;
 use crate::routes::{
     attach, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
@@ -146,6 +147,13 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/nodes/{id}"        "node.inspect" Read  Node Client |call, id| nodes::inspect(call, id).await;
     POST   "/nodes/{id}/update" "node.update"  Write Node Client |call, id| nodes::update(call, id).await;
     DELETE "/nodes/{id}"        "node.remove"  Write Node Client |call, id| nodes::remove(call, id).await;
+
+    GET    "/users"               "user.list"    Read  User Client |call| users::list(call).await;
+    POST   "/users/create"        "user.create"  Write User Client |call| users::create(call).await;
+    GET    "/users/{name}"        "user.inspect" Read  User Client |call, name| users::inspect(call, name).await;
+    POST   "/users/{name}/update" "user.update"  Write User Client |call, name| users::update(call, name).await;
+    POST   "/users/{name}/renew"  "user.renew"   Write User Client |call, name| users::renew(call, name).await;
+    DELETE "/users/{name}"        "user.remove"  Write User Client |call, name| users::remove(call, name).await;
 
     GET    "/services"              "service.list"      Read  Service Client |call| services::list(call).await;
     POST   "/services/create"       "service.create"    Write Service Client |call| services::create(call).await;

@@ -66,6 +66,12 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     // The deadline applies only to new events. Past events are always sent, even if it has already passed.
     let events = stream::iter(past).chain(end_at(coming, wait));
     let actor = call.api.actor;
+    // Trim before filtering, so that a filter cannot test for hidden text.
+    let is_monitor = actor.grant.role == model::actor::UserRole::Monitor;
+    let events = events.map(move |event| match is_monitor {
+        true => crate::monitor::event(event),
+        false => event,
+    });
     let events = events.filter(move |e| {
         future::ready(
             until.is_none_or(|u| e.time_nano <= u)

@@ -28,4 +28,5 @@ pub(crate) mod services;
 pub(crate) mod swarm;
 pub(crate) mod system;
 pub(crate) mod tasks;
+pub(crate) mod users;
 pub(crate) mod volumes;

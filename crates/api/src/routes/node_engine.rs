@@ -25,7 +25,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) node: String,
-    uri: Uri,
+    pub(crate) uri: Uri,
 }
 
 impl Target {

@@ -14,7 +14,7 @@ use model::{Cluster, ClusterSpec};
 use serde_json::Value;
 use std::sync::Arc;
 
-async fn cluster(api: &Api) -> Result<Arc<Cluster>, ApiError> {
+pub(super) async fn cluster(api: &Api) -> Result<Arc<Cluster>, ApiError> {
     let found = api.swarm.query(Query::Cluster).await?;
     found
         .cluster

@@ -60,9 +60,17 @@ impl TestResponse {
 
 impl Server {
     pub(crate) fn start(api: Api, directory: tempfile::TempDir) -> Server {
+        Server::with(directory, |listener, stop| serve(api, listener, stop))
+    }
+
+    /// Runs `serve` on a socket in `directory`.
+    pub(crate) fn with<F: Future<Output = ()> + Send + 'static>(
+        directory: tempfile::TempDir,
+        serve: impl FnOnce(UnixListener, CancellationToken) -> F,
+    ) -> Server {
         let listener = UnixListener::bind(directory.path().join("api.sock")).expect("a socket");
         let stop = CancellationToken::new();
-        tokio::spawn(serve(api, listener, stop.clone()));
+        tokio::spawn(serve(listener, stop.clone()));
         Server { directory, stop }
     }
 

@@ -83,6 +83,7 @@ fn initial_state() -> FakeState {
             cert_pem: "PEM".into(),
             key_pem: "the CA's key".into(),
         },
+        users: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),
         tokens: Vec::new(),
@@ -522,6 +523,15 @@ impl Swarm for Fake {
     }
     fn join_tokens(&self, _: &Cluster) -> (String, String) {
         ("SWMTKN-w".into(), "SWMTKN-m".into())
+    }
+    fn certify_user(
+        &self,
+        _: Option<&RootCa>,
+        _: &str,
+        _: &str,
+        _: std::time::Duration,
+    ) -> Result<api::backend::SignedUser, ControlError> {
+        Err(ControlError::Unimplemented("certificates".into()))
     }
     fn labelled_token(&self, _: &Cluster, token: &LabelledToken) -> String {
         format!("SWMTKN-{}", token.secret.0)

@@ -15,6 +15,7 @@ mod registries;
 mod requests;
 mod services;
 mod updates;
+mod users;
 
 use client::Server;
 use fake::Fake;

@@ -1,5 +1,6 @@
 //! `context`: named daemon endpoints, shared with Docker's client. None of these commands contacts a daemon.
 
+pub(crate) mod archive;
 mod store;
 
 pub(crate) use store::{ContextOwner, Store};
@@ -37,6 +38,15 @@ pub enum ContextCommand {
         /// Copy the endpoint from this context (default: the current context)
         #[arg(long, value_name = "CONTEXT", conflicts_with = "docker")]
         from: Option<String>,
+    },
+    /// Import a context from the file of 'user create' or 'docker context export'
+    Import {
+        /// Name of the new context
+        #[arg(value_name = "CONTEXT")]
+        name: String,
+        /// The tar archive, or '-' for STDIN
+        #[arg(value_name = "FILE")]
+        source: String,
     },
     /// Update a context
     Update(Settings),
@@ -101,6 +111,14 @@ pub(crate) async fn run(
             contexts.create(settings, from.as_deref())?;
             (&settings.name, "Successfully created context")
         }
+        ContextCommand::Import { name, source } => {
+            contexts.check_new(name)?;
+            let (mut context, files) = archive::unpack(source)?;
+            context.name.clone_from(name);
+            context.host()?;
+            contexts.store.write_with(&context, &files)?;
+            (name, "Successfully imported context")
+        }
         ContextCommand::Update(settings) => {
             check_name(&settings.name)?;
             contexts.save(contexts.store.read(&settings.name)?, settings)?;
@@ -160,12 +178,17 @@ impl Contexts<'_> {
         Ok(context)
     }
 
-    fn create(&self, settings: &Settings, from: Option<&str>) -> Result<()> {
-        let name = &settings.name;
+    fn check_new(&self, name: &str) -> Result<()> {
         check_name(name)?;
         if self.store.has(name) {
             return Err(Error::Failed(format!("context {name:?} already exists")));
         }
+        Ok(())
+    }
+
+    fn create(&self, settings: &Settings, from: Option<&str>) -> Result<()> {
+        let name = &settings.name;
+        self.check_new(name)?;
         let mut context = Context::named(name);
         if settings.docker.is_empty() {
             context.set_endpoint(&self.find(from.unwrap_or(&self.choice.context()))?.host()?);

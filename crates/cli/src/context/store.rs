@@ -10,7 +10,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-const META: &str = "meta.json";
+pub(super) const META: &str = "meta.json";
 /// The key of the daemon's endpoint. Other tools store their endpoints next to it.
 const ENDPOINT: &str = "docker";
 
@@ -204,6 +204,11 @@ impl Store<'_> {
             .files()
             .map(|(name, path)| Ok((name, read_text(path)?)));
         let files: Vec<(&str, String)> = files.collect::<Result<_>>()?;
+        self.write_with(context, &files)
+    }
+
+    /// Writes a context with these TLS files, each a name and a text.
+    pub(super) fn write_with(&self, context: &Context, files: &[(&str, String)]) -> Result<()> {
         let tls = self.directory("tls", &context.name).join(ENDPOINT);
         let written = Tls::FILES.into_iter().try_for_each(|name| {
             match files.iter().find(|(file, _)| *file == name) {

@@ -138,6 +138,9 @@ pub struct SpecFlags {
     /// Task history retention limit per slot (default 5), negative for unlimited
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub task_history_limit: Option<i64>,
+    /// TCP port on which all managers serve users over TLS, such as 2376; 0 closes it
+    #[arg(long, value_name = "PORT")]
+    pub api_port: Option<u16>,
     /// Validity period for node certificates (default 2160h)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub cert_expiry: Option<i64>,
@@ -173,6 +176,9 @@ impl SpecFlags {
             .unwrap_or(spec.dispatcher.heartbeat_period);
         spec.ca_config.node_cert_expiry =
             self.cert_expiry.unwrap_or(spec.ca_config.node_cert_expiry);
+        if let Some(port) = self.api_port {
+            spec.starling.get_or_insert_default().api_port = Change::Set(port);
+        }
         if let Some(on) = self.volume_claims {
             spec.starling.get_or_insert_default().volume_claims = Change::Set(on);
         }

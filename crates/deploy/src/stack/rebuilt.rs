@@ -38,7 +38,11 @@ pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Fou
         .add("label", label(&args.stack)?)
         .to_json();
     let query = [("all", "1"), ("filters", &filters)];
-    let containers: Vec<Summary> = session.client.get("/containers/json", &query).await?;
+    let containers: Vec<Summary> = match session.client.get("/containers/json", &query).await {
+        // A deployer sees neither the containers nor the images of a host, and cannot rebuild one.
+        Err(client::Error::Api { status: 403, .. }) => return Ok(()),
+        listed => listed?,
+    };
     for (name, mut services) in users {
         let image: Image = match session
             .client

@@ -97,6 +97,7 @@ impl Subject {
             | Write::RemoveNode { .. }
             | Write::UpdateCluster { .. }
             | Write::CreateToken { .. }
+            | Write::User(_)
             | Write::RemoveToken { .. } => Err(ControlError::InvalidArgument(
                 "a dry run is only supported for creating, updating and rolling back services, for updating nodes, for rebalancing, and for creating networks, secrets and configs".into(),
             )),

@@ -21,6 +21,7 @@ pub(super) fn update(
         return not_found("cluster", CLUSTER_NAME);
     };
     validate::cluster(&spec)?;
+    super::users::check_port(context.view, cluster.spec.api_port, spec.api_port)?;
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
         true => claims::adopt(context.view)?,

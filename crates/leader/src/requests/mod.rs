@@ -8,6 +8,7 @@ mod secrets_and_configs;
 mod services;
 mod tasks;
 mod tokens;
+mod users;
 
 use super::io::{Output, ProposalToken, RequestToken};
 use super::{Leader, Step};
@@ -207,6 +208,7 @@ fn names_no_version(write: &Write) -> bool {
         Write::CreateNetwork(_)
             | Write::CreateService(_)
             | Write::CreateToken { .. }
+            | Write::User(_)
             | Write::RemoveToken { .. }
             | Write::RestartTasks(_)
             | Write::Rebalance(_)
@@ -249,6 +251,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             rotate_manager_token,
         ),
         Write::CreateToken { name, role, labels } => tokens::create(context, name, role, labels),
+        Write::User(write) => users::write(context, *write),
         Write::RemoveToken { name } => tokens::remove(context, &name),
         Write::ReleaseClaim(volume) => claims::release(context, volume),
     }

@@ -11,6 +11,7 @@ mod refusals;
 mod requests;
 mod slow;
 mod successors;
+mod users;
 
 use super::{Input, Leader, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, digest};
@@ -192,6 +193,7 @@ fn cluster() -> Cluster {
             cert_pem: String::new(),
             key_pem: String::new(),
         },
+        users: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
         tokens: Vec::new(),

@@ -16,6 +16,7 @@ mod service;
 mod syslog;
 mod task;
 mod template;
+mod user;
 
 pub use cluster::{MIN_CERT_EXPIRY, cluster, node, token};
 pub use limits::CAPABILITIES;
@@ -26,6 +27,7 @@ pub use secret_or_config::secret_or_config;
 pub use service::{MAX_REPLICAS, service};
 pub use syslog::{LogAddress, LogFormat, SyslogFormat};
 pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
+pub use user::user;
 
 /// An invalid request, with a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

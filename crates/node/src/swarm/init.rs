@@ -168,6 +168,7 @@ impl InitialCredentials {
             meta: Meta::default(),
             spec,
             ca: self.ca,
+            users: Default::default(),
             worker_token: secret(),
             manager_token: secret(),
             tokens: Vec::new(),

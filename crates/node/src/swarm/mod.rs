@@ -17,6 +17,7 @@ mod restore;
 mod role;
 mod series;
 mod state;
+mod user_port;
 
 pub use api::backend::LocalState;
 pub use error::SwarmError;
@@ -24,6 +25,7 @@ pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;
 pub use recover::{Addresses, Recover};
+pub use user_port::{UserPort, fingerprint};
 
 use crate::announce::Hint;
 use local_node::LocalNode;
@@ -122,6 +124,8 @@ struct Inner {
     role: watch::Sender<Option<Role>>,
     /// The reason the node has not yet taken its assigned role, if any.
     held_back: Lock<Option<String>>,
+    /// The reason this manager cannot listen for users, if any.
+    user_port_error: Lock<Option<String>>,
     /// The delay before the next attempt to start a node that failed to start or whose manager stopped.
     pause: Lock<Duration>,
 }

@@ -83,6 +83,7 @@ impl Swarm {
                 membership: watch::Sender::default(),
                 role: watch::Sender::default(),
                 held_back: Lock::default(),
+                user_port_error: Lock::default(),
                 pause: Lock::new(RETRY),
             }),
         };

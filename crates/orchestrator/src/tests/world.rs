@@ -103,6 +103,7 @@ impl World {
                 cert_pem: String::new(),
                 key_pem: String::new(),
             },
+            users: Default::default(),
             worker_token: cluster::JoinSecret(String::new()),
             manager_token: cluster::JoinSecret(String::new()),
             tokens: Vec::new(),

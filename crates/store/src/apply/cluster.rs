@@ -37,6 +37,14 @@ impl Run<'_> {
                     self.remove_all_claims();
                 }
             }
+            Change::SetUsers { if_version, users } => {
+                let old = self.tables.known_cluster()?;
+                version(old.meta.version, *if_version)?;
+                let mut new = Cluster::clone(&old);
+                new.users.clone_from(users);
+                self.write_spec(&mut new.meta);
+                self.put(new);
+            }
             Change::SetTokens { if_version, tokens } => {
                 let old = self.tables.known_cluster()?;
                 version(old.meta.version, *if_version)?;

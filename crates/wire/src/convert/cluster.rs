@@ -16,6 +16,7 @@ impl From<&Cluster> for pb::Cluster {
             meta: Some(cluster.meta.into()),
             spec: Some((&cluster.spec).into()),
             ca: Some((&cluster.ca).into()),
+            users: (cluster.users != Default::default()).then(|| (&cluster.users).into()),
             worker_token: cluster.worker_token.0.clone(),
             manager_token: cluster.manager_token.0.clone(),
             tokens: cluster.tokens.iter().map(Into::into).collect(),
@@ -31,6 +32,7 @@ impl TryFrom<pb::Cluster> for Cluster {
             meta: need("the metadata of the cluster", cluster.meta)?.into(),
             spec: need("the spec of the cluster", cluster.spec)?.try_into()?,
             ca: need("the CA of the cluster", cluster.ca)?.into(),
+            users: cluster.users.unwrap_or_default().try_into()?,
             worker_token: JoinSecret(cluster.worker_token),
             manager_token: JoinSecret(cluster.manager_token),
             tokens: each(cluster.tokens)?,
@@ -73,6 +75,7 @@ impl From<&ClusterSpec> for pb::ClusterSpec {
             election_tick: spec.election_tick,
             heartbeat_tick: spec.heartbeat_tick,
             log_driver: spec.log_driver.as_ref().map(Into::into),
+            api_port: spec.api_port.into(),
             heartbeat_period: Some(spec.heartbeat_period.into()),
             node_cert_expiry: Some(spec.node_cert_expiry.into()),
             address_pools: spec
@@ -114,6 +117,7 @@ impl TryFrom<pb::ClusterSpec> for ClusterSpec {
             election_tick: spec.election_tick,
             heartbeat_tick: spec.heartbeat_tick,
             log_driver: spec.log_driver.map(Into::into),
+            api_port: port_number(spec.api_port)?,
             heartbeat_period: need("the heartbeat period", spec.heartbeat_period)?.try_into()?,
             node_cert_expiry: need("the validity of certificates", spec.node_cert_expiry)?
                 .try_into()?,

@@ -11,6 +11,7 @@ mod node;
 mod secret_or_config;
 mod service;
 mod task;
+mod user;
 
 use crate::DecodeError;
 use crate::pb::objects as pb;

@@ -36,6 +36,10 @@ fn write(change: &Change) -> Kind {
             if_version: *if_version,
             tokens: tokens.iter().map(Into::into).collect(),
         }),
+        Change::SetUsers { if_version, users } => Kind::Users(pb::SetUsers {
+            if_version: *if_version,
+            users: Some(users.as_ref().into()),
+        }),
         Change::CreateService { id, spec } => Kind::CreateService(pb::CreateService {
             id: id.as_str().into(),
             spec: Some(spec.as_ref().into()),
@@ -205,6 +209,10 @@ impl TryFrom<pb::Change> for Change {
             Kind::SetTokens(set) => Ok(Change::SetTokens {
                 if_version: set.if_version,
                 tokens: each(set.tokens)?,
+            }),
+            Kind::Users(set) => Ok(Change::SetUsers {
+                if_version: set.if_version,
+                users: Box::new(need("the users", set.users)?.try_into()?),
             }),
             Kind::CreateService(create) => Ok(Change::CreateService {
                 id: create.id.into(),

@@ -84,6 +84,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("networks".into(), true);
             return Some(News { what, is_vital });
         }
+        Request::User(_) if format < model::user::FORMAT_WITH_USERS => {
+            let (what, is_vital) = ("users".into(), true);
+            return Some(News { what, is_vital });
+        }
         Request::ReleaseClaim(_) if format < FORMAT_WITH_CLAIMS => {
             let (what, is_vital) = ("volume claims".into(), true);
             return Some(News { what, is_vital });
@@ -96,6 +100,7 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         | Request::RemoveNode(_)
         | Request::RemoveSecretOrConfig(_)
         | Request::CreateToken(_)
+        | Request::User(_)
         | Request::RemoveToken(_)
         | Request::ReleaseClaim(_)
         | Request::RemoveNetwork(_) => return None,

@@ -37,6 +37,8 @@ fn change() -> BoxedStrategy<Change> {
     let objects = prop_oneof![
         (any::<u64>(), tokens())
             .prop_map(|(if_version, tokens)| Change::SetTokens { if_version, tokens }),
+        (any::<u64>(), users().prop_map(Box::new))
+            .prop_map(|(if_version, users)| Change::SetUsers { if_version, users }),
         (id(), of(replace_reason())).prop_map(|(id, reason)| Change::SetReplace { id, reason }),
         (id(), role()).prop_map(|(id, role)| Change::SetNodeRole { id, role }),
         secret_or_config().prop_map(|p| Change::CreateSecretOrConfig(Box::new(p))),
@@ -265,6 +267,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             role,
             labels
         }),
+        user_write().prop_map(|write| Write::User(Box::new(write))),
         text().prop_map(|name| Write::RemoveToken { name }),
         text().prop_map(Write::ReleaseClaim),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),

@@ -21,13 +21,14 @@ const CARRIERS: [(&str, &str); 11] = [
     ("tunnel", "Chunk.data"),
 ];
 /// Fields with such a name or type that are not secret: they are public, or visible to any reader of logs.
-const OPEN: [(&str, &str); 7] = [
+const OPEN: &[(&str, &str)] = &[
     ("control", "WriteRequest.remove_token"),
     ("dispatcher", "LogFrame.data"),
     ("dispatcher", "MemberFact.tunnel_key"),
     ("logs", "Message.data"),
     ("objects", "NodeDescription.tunnel_key"),
     ("objects", "Seccomp.custom"),
+    ("objects", "UserCertificate.fingerprint"),
     ("raft", "SealedBlocks.nonce_prefix"),
 ];
 
@@ -199,7 +200,7 @@ fn every_field_that_may_be_a_secret_is_known() {
             }
         }
     }
-    let known = CARRIERS.iter().chain(&OPEN);
+    let known = CARRIERS.iter().chain(OPEN);
     let known = known.map(|(package, field)| ((*package).to_owned(), (*field).to_owned()));
     assert_eq!(found, known.collect());
 }

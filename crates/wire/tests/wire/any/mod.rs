@@ -4,9 +4,11 @@
 
 mod container;
 mod networks;
+mod users;
 
 pub use container::container_spec;
 pub use networks::*;
+pub use users::{user_write, users};
 
 use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
@@ -587,6 +589,7 @@ pub fn cluster_spec() -> BoxedStrategy<ClusterSpec> {
                     election_tick: numbers[3],
                     heartbeat_tick: numbers[4],
                     log_driver,
+                    api_port: numbers[0] as u16,
                     heartbeat_period,
                     node_cert_expiry,
                     networks: NetworkDefaults::default(),
@@ -622,11 +625,14 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
                 meta,
                 spec,
                 ca: RootCa { cert_pem, key_pem },
+                users: Default::default(),
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,
             },
         )
+        .prop_flat_map(|cluster| (Just(cluster), users()))
+        .prop_map(|(cluster, users)| Cluster { users, ..cluster })
         .boxed()
 }
 fn any_ca() -> impl Strategy<Value = (String, String)> {

@@ -1,0 +1,79 @@
+//! What the monitor role sees: the fields that service discovery reads. Variables, commands, health checks, mounts, log
+//! options and error texts may contain secrets. The fields that stay are listed, so a new field is hidden.
+
+use crate::ApiError;
+use crate::body::{Body, json_bytes};
+use api_types::events::Event;
+use http::Response;
+use http_body_util::BodyExt;
+use serde_json::Value;
+use std::sync::Arc;
+
+const SERVICE: &str = "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus JobStatus \
+    UpdateStatus.State UpdateStatus.StartedAt UpdateStatus.CompletedAt \
+    Spec.Name Spec.Labels Spec.Mode Spec.EndpointSpec Spec.Networks Spec.TaskTemplate.Networks \
+    Spec.TaskTemplate.ContainerSpec.Image Spec.TaskTemplate.ContainerSpec.Labels";
+const TASK: &str = "ID Version CreatedAt UpdatedAt Name Labels ServiceID Slot NodeID DesiredState NetworksAttachments \
+    Status.Timestamp Status.State Status.ContainerStatus Status.PortStatus \
+    Spec.ContainerSpec.Image Spec.ContainerSpec.Labels";
+const LISTED_CONTAINER: &str = "Id Names Image ImageID Created Ports Labels State Status NetworkSettings \
+    HostConfig.NetworkMode";
+const CONTAINER: &str = "Id Name Image Created RestartCount NetworkSettings HostConfig.NetworkMode \
+    State.Status State.Running State.Paused State.Restarting State.ExitCode State.StartedAt State.FinishedAt \
+    State.Health.Status Config.Image Config.Labels Config.ExposedPorts";
+
+/// Trims the response of the route with this name.
+pub(crate) async fn trim(
+    route: &str,
+    response: Response<Body>,
+) -> Result<Response<Body>, ApiError> {
+    let fields = match route {
+        "service.list" => SERVICE,
+        "task.list" => TASK,
+        "container.list" => LISTED_CONTAINER,
+        "container.inspect" => CONTAINER,
+        _ => return Ok(response),
+    };
+    let (parts, body) = response.into_parts();
+    let bytes = body
+        .collect()
+        .await
+        .map_err(|e| ApiError::internal(e.to_string()))?;
+    let value = serde_json::from_slice(&bytes.to_bytes());
+    let mut value = value.map_err(|e| ApiError::internal(e.to_string()))?;
+    keep(&mut value, &Vec::from_iter(fields.split_whitespace()));
+    Ok(Response::from_parts(parts, json_bytes(&value)))
+}
+
+/// Removes all but the fields at these dotted paths.
+fn keep(value: &mut Value, paths: &[&str]) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| keep(item, paths)),
+        Value::Object(fields) => fields.retain(|name, field| {
+            if paths.contains(&name.as_str()) {
+                return true;
+            }
+            let below = paths
+                .iter()
+                .filter_map(|path| path.strip_prefix(name.as_str())?.strip_prefix('.'));
+            let below = Vec::from_iter(below);
+            keep(field, &below);
+            !below.is_empty()
+        }),
+        _ => {}
+    }
+}
+
+/// An event without the command of an exec and the error of a task.
+pub(crate) fn event(mut event: Arc<Event>) -> Arc<Event> {
+    if event.action.starts_with("exec_") {
+        let event = Arc::make_mut(&mut event);
+        for text in [&mut event.action, &mut event.status] {
+            text.truncate(text.find(':').unwrap_or(text.len()));
+        }
+    }
+    if event.kind == crate::events::TASK {
+        Arc::make_mut(&mut event).actor.attributes.remove("error");
+    }
+    event
+}

@@ -1,0 +1,102 @@
+//! A context as a tar archive, in the format of `docker context export`.
+
+use super::store::{Context, META};
+use client::{Error, Result, Tls, text};
+use serde_json::json;
+use std::io::{self, Read};
+
+/// The directory of the TLS files in the archive.
+const TLS: &str = "tls/docker/";
+/// The size limit of an archive in bytes, as in Docker's client.
+const MAX_BYTES: u64 = 10 << 20;
+
+/// Packs a context. `tls` holds the texts of [`Tls::FILES`].
+pub(crate) fn pack(
+    name: &str,
+    description: &str,
+    endpoint: &str,
+    tls: [&str; 3],
+) -> io::Result<Vec<u8>> {
+    let meta = json!({
+        "Name": name,
+        "Metadata": {"Description": description},
+        "Endpoints": {"docker": {"Host": endpoint, "SkipTLSVerify": false}},
+    });
+    let meta = meta.to_string();
+    let files = Tls::FILES
+        .map(|file| format!("{TLS}{file}"))
+        .into_iter()
+        .zip(tls);
+    let mut archive = tar::Builder::new(Vec::new());
+    for (path, text) in [(META.to_owned(), meta.as_str())].into_iter().chain(files) {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(text.len() as u64);
+        header.set_mode(disk::PRIVATE);
+        header.set_uid(0);
+        header.set_gid(0);
+        archive.append_data(&mut header, path, text.as_bytes())?;
+    }
+    archive.into_inner()
+}
+
+/// Reads the context and its TLS files from a file, or from standard input for `-`.
+pub(super) fn unpack(source: &str) -> Result<(Context, Vec<(&'static str, String)>)> {
+    let unreadable = |error| Error::File {
+        what: format!("cannot read {source}"),
+        source: error,
+    };
+    let reader: Box<dyn Read> = match source {
+        "-" => Box::new(io::stdin()),
+        path => Box::new(std::fs::File::open(path).map_err(unreadable)?),
+    };
+    let mut bytes = Vec::new();
+    reader
+        .take(MAX_BYTES)
+        .read_to_end(&mut bytes)
+        .map_err(unreadable)?;
+    parse(&bytes).ok_or_else(|| {
+        Error::Failed(format!(
+            "{source} is not a complete context archive: use the file of 'starling user create' or 'docker context export', copied as binary data"
+        ))
+    })
+}
+
+fn parse(bytes: &[u8]) -> Option<(Context, Vec<(&'static str, String)>)> {
+    let (mut context, mut files) = (None, Vec::new());
+    // Without the final block of zeros, the archive may have been cut between two files.
+    bytes.ends_with(&[0; 512]).then_some(())?;
+    for entry in tar::Archive::new(bytes).entries().ok()? {
+        let mut entry = entry.ok()?;
+        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let mut content = Vec::new();
+        entry.read_to_end(&mut content).ok()?;
+        let tls = Tls::FILES
+            .into_iter()
+            .find(|file| path.strip_prefix(TLS) == Some(file));
+        if let Some(file) = tls {
+            files.push((file, text::decode(&content).ok()?));
+        } else if path == META {
+            context = serde_json::from_slice(&content).ok();
+        }
+    }
+    Some((context?, files))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_archive_is_read() {
+        let bytes = pack("ann", "about", "tcp://m1:2376", ["CA", "CERT", "KEY"]).unwrap();
+        let (context, files) = parse(&bytes).unwrap();
+        assert_eq!(
+            (context.address(), context.description()),
+            ("tcp://m1:2376", "about")
+        );
+        assert_eq!(files[2], ("key.pem", "KEY".to_owned()));
+        for length in [0, 100, 1024, 2048, 3072, 3586] {
+            assert!(parse(&bytes[..length]).is_none(), "{length}");
+        }
+    }
+}
