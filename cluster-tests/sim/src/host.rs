@@ -125,6 +125,7 @@ impl Host {
                 generic: generic_of(number),
                 engine_version: "1".into(),
                 has_networks: true,
+                has_monitor_socket: true,
                 has_claims: true,
                 ..Default::default()
             },

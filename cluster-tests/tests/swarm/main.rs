@@ -1,6 +1,7 @@
 //! Services, nodes and networks of a cluster, on real processes. Needs root.
 
 mod addresses;
+mod audit;
 mod bad_input;
 mod command_lines;
 mod doctor;

@@ -12,6 +12,7 @@ mod decode;
 mod macros;
 mod zero;
 
+pub mod audit;
 pub mod container;
 pub mod events;
 pub mod exec;

@@ -50,6 +50,9 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Change<T> {
     }
 }
 
+/// The container label that asks for a monitor socket, at the path that is its value.
+pub const MONITOR_SOCKET_LABEL: &str = "starling.monitor-socket";
+
 /// The `HostWait` of tasks that wait until their node is back or removed.
 pub const WAIT_FOREVER: i64 = -1;
 
@@ -137,6 +140,8 @@ go_json! {
         created_at: Timestamp = "CreatedAt",
         cause: String = "Cause",
         spec: ServiceSpec = "Spec",
+        /// Who created it, if that is known.
+        user: String = "User" omitempty,
         /// Set on the revision that a rollback without a number targets.
         rollback: Option<Rollback> = "Rollback" omitempty,
     }

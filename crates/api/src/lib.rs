@@ -16,6 +16,7 @@ pub mod events;
 mod filter;
 mod frame;
 mod hijack;
+mod host_audit;
 mod login;
 mod monitor;
 mod names;
@@ -32,6 +33,7 @@ mod version;
 
 pub use build::Builds;
 pub use error::ApiError;
+pub use host_audit::HostAudit;
 pub use peer::Peer;
 pub use server::{Api, serve, serve_connections, serve_users};
 

@@ -1,5 +1,6 @@
 //! Finds the route of a request, admits the request and calls its handler.
 
+mod audit;
 pub(crate) mod roles;
 pub(crate) mod route;
 mod table;
@@ -80,12 +81,18 @@ pub(crate) async fn route(
         peer,
     };
     call.api.actor = peer::identify(&call.api, peer, call.login.as_deref()).await?;
-    peer::admit(&call, route, &parameter)?;
+    let audited = audit::Audited::new(&call, route, &parameter);
+    audited.ended(peer::admit(&call, route, &parameter)).await?;
+    audited.admitted(&mut call).await?;
     crate::scope::confine(&mut call.api);
-    if call.api.actor.grant.role == model::actor::UserRole::Monitor {
-        return crate::monitor::trim(route.name, (route.handler)(call, parameter).await?).await;
+    let is_monitor = call.api.actor.grant.role == model::actor::UserRole::Monitor;
+    let response = audited
+        .ended((route.handler)(call, parameter).await)
+        .await?;
+    match is_monitor {
+        true => crate::monitor::trim(route.name, response).await,
+        false => Ok(response),
     }
-    (route.handler)(call, parameter).await
 }
 
 /// Returns the first route that matches, and the value of its path parameter.

@@ -51,6 +51,8 @@ pub struct Api {
     pub builds: Option<crate::Builds>,
     /// This host's images.
     pub images: Images,
+    /// This host's audit log.
+    pub audit: crate::HostAudit,
     /// The event hub.
     pub events: EventHub,
     /// The caller of the request that is being handled. The router sets it when it admits the request.

@@ -69,6 +69,7 @@ This host:
   volume      Manage volumes
   system      Show disk usage (df) and remove unused data (prune)
   events      Get real time events from the daemon
+  audit       Show who changed what, and who entered a container
   info        Display system-wide information
   inspect     Return low-level information on any object
   version     Show version information
@@ -230,6 +231,8 @@ pub enum TopCommand {
     Ps(container::ListArgs),
     /// Get real time events from the daemon
     Events(system::EventsArgs),
+    /// Show who changed what, and who entered a container
+    Audit(system::AuditArgs),
     /// Display system-wide information
     Info(system::InfoArgs),
     /// Return low-level information on any object
@@ -451,6 +454,7 @@ async fn execute(
         TopCommand::Compose(args) => Box::pin(compose::run(session, args)).await,
         TopCommand::Info(args) => system::info(session, args).await,
         TopCommand::Events(args) => system::events(session, args).await,
+        TopCommand::Audit(args) => system::audit(session, args).await,
         TopCommand::Verb(verb) => container::run_verb(session, verb).await,
         TopCommand::Images(args) => image::run(session, &ImageCommand::Ls(args.clone())).await,
         TopCommand::Rmi(args) => image::run(session, &ImageCommand::Rm(args.clone())).await,

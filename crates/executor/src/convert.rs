@@ -29,6 +29,8 @@ pub struct NodeContext {
     pub platform: Platform,
     /// Whether services may request devices and privileged mode on this node.
     pub allows_privileged: bool,
+    /// The monitor socket on the host.
+    pub monitor_socket: PathBuf,
     /// The directory in which the tasks' network namespaces are mounted, named by task ID.
     pub namespaces: PathBuf,
     /// Network names by ID.
@@ -138,6 +140,10 @@ pub fn container_config(
         ..ContainerConfig::default()
     };
     defaults.fill(&mut config);
+    if let Some(target) = &spec.monitor_socket {
+        let socket = crate::mounts::socket(&node.monitor_socket, target);
+        config.mounts.push(socket);
+    }
     Ok(config)
 }
 
@@ -304,6 +310,7 @@ pub(crate) mod tests {
                 os: "linux".into(),
             },
             allows_privileged: false,
+            monitor_socket: "/run/monitor.sock".into(),
             namespaces: "/run/namespaces".into(),
             networks: BTreeMap::new(),
             ingress: None,

@@ -29,6 +29,22 @@ pub(crate) fn mounts(
     mounts.iter().map(convert).collect()
 }
 
+/// Mounts a socket of the host. It is read-only, so that one task cannot change its mode for the others.
+pub(crate) fn socket(source: &std::path::Path, target: &str) -> MountConfig {
+    MountConfig {
+        origin: Default::default(),
+        target: target.into(),
+        read_only: true,
+        kind: MountKind::Bind {
+            source: source.into(),
+            propagation: String::new(),
+            recursive: false,
+            create_source: false,
+            recursion: ReadOnlyRecursion::IfPossible,
+        },
+    }
+}
+
 fn bind(source: String, options: Option<&BindOptions>) -> Result<MountKind, CreateError> {
     let options = options.cloned().unwrap_or_default();
     let recursion = match (

@@ -7,8 +7,10 @@ pub use ring::{EVENT_RING, EventReader, EventsGone};
 
 use crate::clock::wall;
 use consensus::{Member, Restored, SnapshotEncoder};
+use model::audit::AuditRecord;
 use model::{Refusal, Timestamp};
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use store::{Event, Store};
 use tokio::sync::{broadcast, mpsc, watch};
@@ -25,6 +27,16 @@ pub struct EventBatch {
     pub at: Timestamp,
     /// The changes in order, each with the object before and after.
     pub events: Vec<Event>,
+    /// The ranges of `events` that a user's request caused, each with its record.
+    pub causes: Vec<(Range<usize>, Arc<AuditRecord>)>,
+}
+
+impl EventBatch {
+    /// The user whose request caused the event at this position.
+    pub fn user_of(&self, position: usize) -> Option<&str> {
+        let cause = self.causes.iter().find(|(it, _)| it.contains(&position));
+        cause.map(|(_, record)| record.user.as_str())
+    }
 }
 
 /// An entry that was applied, for the leader.
@@ -136,6 +148,7 @@ impl consensus::StateMachine for Machine {
             index,
             at,
             events: applied.events,
+            causes: applied.causes,
         });
         if !events.events.is_empty() {
             self.events.push(&events);

@@ -285,6 +285,11 @@ impl Manager {
         tunnel::open(&self.inner.tunnels, &self.inner.leader, node).await
     }
 
+    /// Passes the connections from the monitor sockets of workers to `api`, which must give them the monitor's rights.
+    pub fn serve_monitors(&self, api: tokio::sync::mpsc::Sender<DuplexStream>) {
+        self.inner.tunnels.serve_monitors(api);
+    }
+
     /// Subscribes to future changes of the replicated state. Works on any manager.
     pub fn events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.inner.here.machine.news()

@@ -3,6 +3,7 @@
 //! A change carries everything that was decided (IDs, times), so applying it needs no clock and gives the same result
 //! on every manager. It omits data that can be looked up in the store at that index, such as a task's spec.
 
+use crate::audit::AuditRecord;
 use crate::cluster::{JoinSecret, LabelledToken};
 use crate::network::{Attachment, Endpoint, HostEndpoint, StandaloneContainer};
 use crate::node::{ManagerStatus, Role};
@@ -258,6 +259,8 @@ pub enum Change {
         /// The network's ID.
         id: NetworkId,
     },
+    /// Records who requested this proposal. The revisions that it creates name that user.
+    Audit(Arc<AuditRecord>),
     /// Creates a claim. Refused if claims are disabled or its node does not exist.
     CreateClaim(Box<Claim>),
     /// Records that a claimed volume exists and carries the claim's mark.

@@ -7,6 +7,10 @@ use crate::secret_or_config::{ConfigRef, SecretEnv, SecretRef};
 use crate::{Driver, Labels};
 use std::time::Duration;
 
+/// The container label that asks for a monitor socket. Its value is the socket's path. It is a label so that every
+/// client can set it, and sends it back in an update.
+pub const MONITOR_SOCKET_LABEL: &str = "starling.monitor-socket";
+
 /// The configuration of a service's containers. Written by the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerSpec {
@@ -57,6 +61,8 @@ pub struct ContainerSpec {
     pub devices: Vec<Device>,
     /// Privileged mode. A Starling extension, refused if the node's policy does not allow it.
     pub privileged: bool,
+    /// The path in the container of an API socket with the monitor's rights, from [`MONITOR_SOCKET_LABEL`].
+    pub monitor_socket: Option<String>,
     /// Extra lines of `/etc/hosts`, as `address name [alias…]`.
     pub hosts: Vec<String>,
     /// DNS settings; the CLI always sends an empty one.

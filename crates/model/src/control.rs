@@ -1,5 +1,6 @@
 //! Requests and responses of the control interface. The HTTP API uses it, and followers forward it to the leader.
 
+use crate::audit::AuditRecord;
 use crate::change::RequestId;
 use crate::doctor::Diagnosis;
 use crate::plan::WritePlan;
@@ -57,6 +58,13 @@ pub enum Write {
         kind: SecretOrConfigKind,
         /// Its spec.
         spec: Arc<SecretOrConfigSpec>,
+    },
+    /// Only adds a record to the audit log, for something that changes no object. Answers [`Written::Done`].
+    Record {
+        /// What the caller is about to do.
+        action: String,
+        /// The name of its object.
+        object: String,
     },
     /// Answers [`Written::Network`].
     CreateNetwork(Arc<NetworkSpec>),
@@ -149,6 +157,8 @@ pub enum Query {
     Nodes(Selector<NodeId>),
     /// Services.
     Services(Selector<ServiceId>),
+    /// The audit log; answers [`Found::audit`].
+    Audit,
     /// Tasks.
     Tasks(TaskSelector),
     /// Secrets or configs.
@@ -204,6 +214,8 @@ pub struct Found {
     pub tasks: Vec<FoundTask>,
     /// Secrets or configs, by id.
     pub secrets_and_configs: Vec<Arc<SecretOrConfig>>,
+    /// Audit records, oldest first.
+    pub audit: Vec<Arc<AuditRecord>>,
     /// Networks, by id.
     pub networks: Vec<Arc<Network>>,
     /// Claims, by volume.

@@ -6,6 +6,7 @@
 
 pub mod actor;
 pub mod assignment;
+pub mod audit;
 pub mod change;
 pub mod claim;
 pub mod cluster;

@@ -127,6 +127,8 @@ pub struct NodeDescription {
     pub confines_volumes: bool,
     /// Whether it can attach tasks to networks. Nodes up to 0.1.0 cannot.
     pub has_networks: bool,
+    /// Whether it can give tasks a monitor socket. Nodes up to 0.2.0 cannot.
+    pub has_monitor_socket: bool,
     /// The node's public key; `None` if it cannot join encrypted networks.
     pub tunnel_key: Option<TunnelKey>,
     /// The address at which it receives overlay traffic, if that differs from its session's source address.

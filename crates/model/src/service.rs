@@ -54,6 +54,8 @@ pub struct Revision {
     pub created_at: Timestamp,
     /// Why it was created.
     pub cause: RevisionCause,
+    /// Who created it. Empty for an automatic rollback, and if older managers were present.
+    pub user: String,
 }
 
 /// Why a revision was created.

@@ -1,5 +1,6 @@
 //! The whole replicated state at one log index. `store` produces it and `wire` encodes it.
 
+use crate::audit::AuditRecord;
 use crate::change::RequestId;
 use crate::control::Written;
 use crate::{
@@ -28,6 +29,8 @@ pub struct Snapshot {
     pub claims: Vec<Arc<Claim>>,
     /// Recently applied requests, oldest first, so that a retry is not applied again.
     pub requests: Vec<AppliedRequest>,
+    /// The audit log, oldest first.
+    pub audit: Vec<Arc<AuditRecord>>,
     /// Recent task failures.
     pub failures: Vec<NodeFailures>,
     /// Nodes that were removed while their certificates may still be valid, by id.

@@ -104,6 +104,7 @@ impl Executor for EngineExecutor {
             hostname: host::hostname(),
             platform: host::platform(),
             allows_privileged: config.allow_privileged_services,
+            monitor_socket: crate::monitor::socket_path(&config.exec_root),
             namespaces: self.networks.dir().to_owned(),
             networks: self.networks.names(&task.attachments),
             ingress: self.networks.facts_view().ingress_among(&task.attachments),

@@ -11,6 +11,7 @@ mod facts;
 pub mod garbage;
 mod host;
 pub mod membership;
+pub mod monitor;
 mod networks;
 mod presence;
 mod problems;

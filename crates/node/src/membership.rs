@@ -61,6 +61,8 @@ pub struct Parts {
     pub standalone_containers: Arc<StandaloneContainers>,
     /// Passes tunneled connections from managers to the API server.
     pub tunnels: mpsc::Sender<DuplexStream>,
+    /// Passes connections from the monitor sockets of workers to the API server.
+    pub monitors: mpsc::Sender<DuplexStream>,
 }
 
 struct ManagerConnector {
@@ -290,6 +292,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     if let Some(manager) = parts.swarm.manager() {
         let announcing = announce::send(manager.clone(), membership.cluster);
         watchers.push(tokio::spawn(announcing));
+        manager.serve_monitors(parts.monitors.clone());
         watchers.push(tokio::spawn(watch_leader(
             manager.clone(),
             parts.events.clone(),
@@ -364,10 +367,13 @@ async fn publish(mut reader: EventReader, hub: &EventHub) -> Option<EventsGone> 
     loop {
         match reader.next().await {
             Ok(Some(batch)) => {
-                let happened = batch.events.iter();
-                happened
-                    .filter_map(|event| events::cluster(event, batch.index, batch.at.0))
-                    .for_each(|event| hub.publish(event));
+                for (position, happened) in batch.events.iter().enumerate() {
+                    if let Some(mut event) = events::cluster(happened, batch.index, batch.at.0) {
+                        let user = batch.user_of(position).map(|it| ("user".into(), it.into()));
+                        event.actor.attributes.extend(user);
+                        hub.publish(event);
+                    }
+                }
             }
             Ok(None) => return None,
             Err(gone) => return Some(gone),

@@ -70,6 +70,10 @@ pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
         true => "n",
         false => "",
     });
+    add(match description.is_some_and(|d| d.has_monitor_socket) {
+        true => "s",
+        false => "",
+    });
     for key in keys {
         add(key.value(node));
     }

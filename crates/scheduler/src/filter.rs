@@ -49,6 +49,8 @@ pub(crate) struct Demand<'a> {
     pub(crate) needs_newer_node: bool,
     /// Whether its node must check which stack its volumes belong to.
     confines_volumes: bool,
+    /// Whether it has a monitor socket, which nodes up to 0.2.0 would omit.
+    needs_monitor_socket: bool,
     /// The host-mode ports, which it needs exclusively on its node.
     pub(crate) ports: Vec<HostPort>,
     /// 0 means no limit.
@@ -149,6 +151,7 @@ impl<'a> Demand<'a> {
             needs_privileges: needs_privileges(spec),
             needs_newer_node: needs_newer_node(spec, endpoint),
             confines_volumes: spec.volumes_of.is_some(),
+            needs_monitor_socket: spec.container.monitor_socket.is_some(),
             ports: ports::wanted(endpoint).collect(),
             max_replicas: placement.map_or(0, |p| p.max_replicas),
         }
@@ -335,11 +338,13 @@ impl<'a> Demand<'a> {
         self.platforms.is_empty() || self.platforms.iter().any(suits)
     }
 
-    /// Nodes running 0.1.0 do not support networks, and those up to 0.2.0 do not check a deployer's volumes.
+    /// Nodes running 0.1.0 do not support networks, and those up to 0.2.0 neither check a deployer's volumes nor
+    /// have a monitor socket.
     fn is_new_enough(&self, node: &Node) -> bool {
         let description = node.description.as_ref();
         (!self.needs_newer_node || description.is_some_and(|d| d.has_networks))
             && (!self.confines_volumes || description.is_some_and(|d| d.confines_volumes))
+            && (!self.needs_monitor_socket || description.is_some_and(|d| d.has_monitor_socket))
     }
 
     fn is_allowed_on(&self, node: &Node) -> bool {

@@ -231,6 +231,9 @@ fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String)
     if filter::needs_newer_node(spec, endpoint) {
         add('w', &[]);
     }
+    if spec.container.monitor_socket.is_some() {
+        add('s', &[]);
+    }
 }
 
 #[cfg(test)]

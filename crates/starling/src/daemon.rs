@@ -147,7 +147,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let engine = Engine::open(engine_config(&config)?, images.clone())
         .await
         .context("cannot open the engine")?;
-    listeners.extend(own_sockets.open(&engine).await?);
+    let (configured, monitor_socket) = own_sockets.open(&engine).await?;
+    listeners.extend(configured);
     let builder = Builder::open(
         config.data_root.join("builder"),
         engine.clone(),
@@ -172,6 +173,11 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let (busy, agent_runs) = watch::channel(false);
     let host_ends = Arc::new(AtomicBool::new(false));
     let (tunnels, of_managers) = mpsc::channel(1);
+    let (monitors, of_monitors) = mpsc::channel(1);
+    if let Some(socket) = monitor_socket {
+        let relay = node::monitor::serve(socket, swarm.clone(), monitors.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(relay));
+    }
     let tasks = executor::Tasks::new(engine.clone());
     let parts = Parts {
         tasks: tasks.clone(),
@@ -183,6 +189,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         busy,
         host_ends: Arc::clone(&host_ends),
         tunnels,
+        monitors,
         standalone_containers: Arc::default(),
     };
     tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
@@ -213,6 +220,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         host,
         images,
         events: hub,
+        audit: api::HostAudit::new(config.data_root.join("audit")),
     };
     let mut servers: Vec<_> = listeners
         .into_iter()
@@ -224,6 +232,12 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let manager = Peer::Manager {
         allows_privileged: config.allow_privileged_services,
     };
+    servers.push(tokio::spawn(api::serve_connections(
+        api.clone(),
+        ReceiverStream::new(of_monitors).map(Ok),
+        Peer::Monitor,
+        stop.clone(),
+    )));
     let of_managers = ReceiverStream::new(of_managers).map(Ok);
     servers.push(tokio::spawn(api::serve_connections(
         api,

@@ -93,6 +93,7 @@ impl node::Host for Host {
             allows_privileged: config.allow_privileged_services,
             confines_volumes: true,
             has_networks: true,
+            has_monitor_socket: true,
             has_claims: true,
             // These depend on the node's cluster, if any.
             tunnel_key: None,

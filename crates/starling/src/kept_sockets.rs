@@ -22,7 +22,7 @@ pub(crate) struct ApiSockets<'a> {
     /// One listener per configured path; `None` if the supervisor has the socket.
     claimed: Vec<Option<UnixListener>>,
     /// The served sockets, with the names under which the supervisor keeps them.
-    served: Vec<(&'a PathBuf, String)>,
+    served: Vec<(PathBuf, String)>,
 }
 
 impl<'a> ApiSockets<'a> {
@@ -40,8 +40,12 @@ impl<'a> ApiSockets<'a> {
         })
     }
 
-    /// Takes over the supervisor's sockets, and has the supervisor keep all sockets.
-    pub(crate) async fn open(&mut self, engine: &Engine) -> anyhow::Result<Vec<UnixListener>> {
+    /// Takes over the supervisor's sockets, and has the supervisor keep all sockets. Returns the configured
+    /// sockets, and the monitor socket unless it cannot be created.
+    pub(crate) async fn open(
+        &mut self,
+        engine: &Engine,
+    ) -> anyhow::Result<(Vec<UnixListener>, Option<UnixListener>)> {
         let (config, group) = (self.config, self.config.group.as_deref());
         let mut kept = engine.kept_listeners().await?;
         let (mut listeners, mut copies) = (Vec::new(), BTreeMap::new());
@@ -54,9 +58,17 @@ impl<'a> ApiSockets<'a> {
             };
             if let Some(name) = name(config, path) {
                 copies.insert(name.clone(), listener.as_fd().try_clone_to_owned()?);
-                self.served.push((path, name));
+                self.served.push((path.clone(), name));
             }
             listeners.push(listener);
+        }
+        let path = node::monitor::socket_path(&config.exec_root);
+        let monitor = socket::for_tasks(&path, name(config, &path).and_then(|it| kept.remove(&it)))
+            .inspect_err(|error| tracing::error!(%error, "cannot create the monitor socket: tasks that ask for it will fail"))
+            .ok();
+        if let Some((listener, name)) = monitor.as_ref().zip(name(config, &path)) {
+            copies.insert(name.clone(), listener.as_fd().try_clone_to_owned()?);
+            self.served.push((path, name));
         }
         // Write the list first: a socket that is kept but not listed would keep the next daemon from starting.
         let keep = async {
@@ -69,7 +81,7 @@ impl<'a> ApiSockets<'a> {
         if let Err(error) = keep.await {
             tracing::warn!(%error, "containers that mount the API socket will lose it when this daemon stops");
         }
-        Ok(listeners)
+        Ok((listeners, monitor))
     }
 
     /// Removes the sockets that no container needs.

@@ -64,6 +64,23 @@ pub(crate) fn resume(
     Ok(UnixListener::from_std(listener)?)
 }
 
+/// Listens at `path` for tasks, or reuses the socket that an earlier daemon created there. Any user of a container
+/// that mounts the socket may connect. Its directory excludes the users of the host.
+pub(crate) fn for_tasks(path: &Path, kept: Option<OwnedFd>) -> std::io::Result<UnixListener> {
+    let listener = match kept {
+        Some(socket) => std::os::unix::net::UnixListener::from(socket),
+        None => {
+            path.parent().map_or(Ok(()), disk::create_private_dir)?;
+            // If a stale socket cannot be removed, `bind` reports it.
+            let _ = std::fs::remove_file(path);
+            std::os::unix::net::UnixListener::bind(path)?
+        }
+    };
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))?;
+    listener.set_nonblocking(true)?;
+    UnixListener::from_std(listener)
+}
+
 fn set_access(path: &Path, group: Option<Gid>) -> anyhow::Result<()> {
     if let Some(group) = group {
         nix::unistd::chown(path, None, Some(group))

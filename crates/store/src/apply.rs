@@ -12,9 +12,11 @@ use crate::guard::slot_key;
 use crate::object::Stored;
 use crate::tables::Tables;
 use crate::{AppliedRequest, Changed, Event, Store};
+use model::audit::AuditRecord;
 use model::change::{Change, Proposal, Refusal};
 use model::control::Written;
 use model::{Meta, Timestamp};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// What applying an entry did.
@@ -24,6 +26,8 @@ pub struct Applied {
     pub outcomes: Vec<Result<(), Refusal>>,
     /// What happened to the objects, in order.
     pub events: Vec<Event>,
+    /// The ranges of `events` that a user's request caused, each with its record.
+    pub causes: Vec<(Range<usize>, Arc<AuditRecord>)>,
 }
 
 impl Store {
@@ -37,6 +41,9 @@ impl Store {
         for proposal in proposals {
             let outcome = self.apply_proposal(index, proposal);
             applied.outcomes.push(outcome.map(|mut events| {
+                let caused = applied.events.len()..applied.events.len() + events.len();
+                let record = audit_record(proposal).map(|record| (caused, Arc::clone(record)));
+                applied.causes.extend(record);
                 applied.events.append(&mut events);
             }));
         }
@@ -53,6 +60,7 @@ impl Store {
             tables: &mut self.tables,
             index,
             at: proposal.at,
+            user: audit_record(proposal).map_or("", |record| &record.user),
             events: Vec::new(),
         };
         let outcome = run.all(&proposal.changes);
@@ -70,6 +78,9 @@ impl Store {
     /// Updates the state that is kept besides the objects, after a proposal was applied.
     fn remember(&mut self, proposal: &Proposal, events: &[Event]) {
         self.time = proposal.at;
+        if let Some(record) = audit_record(proposal) {
+            self.audit.push(Arc::clone(record));
+        }
         if let Some(id) = proposal.request {
             // Take the last creation: the ingress network may be created before the service that needs it.
             let created = proposal
@@ -117,11 +128,20 @@ impl Store {
     }
 }
 
+fn audit_record(proposal: &Proposal) -> Option<&Arc<AuditRecord>> {
+    proposal.changes.iter().find_map(|change| match change {
+        Change::Audit(record) => Some(record),
+        _ => None,
+    })
+}
+
 /// A proposal that is being applied. Its events also serve as the undo log.
 struct Run<'a> {
     tables: &'a mut Tables,
     index: u64,
     at: Timestamp,
+    /// Who requested the proposal; empty if it is not recorded.
+    user: &'a str,
     events: Vec<Event>,
 }
 
@@ -178,8 +198,8 @@ impl Run<'_> {
             Change::CreateClaim(_) | Change::MarkClaim { .. } | Change::RemoveClaim { .. } => {
                 self.change_claim(change)
             }
-            // The format is not an object; see `Store::remember`.
-            Change::RaiseFormat { .. } => Ok(()),
+            // These are not objects; see `Store::remember`.
+            Change::RaiseFormat { .. } | Change::Audit(_) => Ok(()),
         }
     }
 

@@ -39,9 +39,11 @@ pub use touched::MAX_TOUCHED;
 pub use usage::{GenericUse, Usage, fits, leaves_room};
 
 use failures::Failures;
+use model::audit::{AuditLog, AuditRecord};
 use model::{NodeId, Timestamp};
 use removed::Removed;
 use requests::Requests;
+use std::sync::Arc;
 use tables::Tables;
 use touched::Touched;
 
@@ -51,6 +53,7 @@ pub struct Store {
     index: u64,
     tables: Tables,
     requests: Requests,
+    audit: AuditLog,
     failures: Failures,
     touched: Touched,
     removed: Removed,
@@ -78,6 +81,11 @@ impl Store {
     /// The newest format of entries and snapshots that all managers can read; 0 until it is first raised.
     pub fn format(&self) -> u32 {
         self.format
+    }
+
+    /// The audit log, oldest first.
+    pub fn audit_records(&self) -> Vec<Arc<AuditRecord>> {
+        self.audit.records()
     }
 
     /// Whether this node was removed while it may still have a valid certificate.

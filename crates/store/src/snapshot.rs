@@ -19,6 +19,7 @@ impl Store {
             networks: self.tables.networks.values().cloned().collect(),
             claims: self.tables.claims.values().cloned().collect(),
             requests: self.requests.iter().cloned().collect(),
+            audit: self.audit.records(),
             failures: self.failures.iter().collect(),
             removed: self.removed.iter().collect(),
             time: self.time,
@@ -58,6 +59,9 @@ impl Store {
         }
         for request in snapshot.requests {
             store.requests.insert(request);
+        }
+        for record in snapshot.audit {
+            store.audit.push(record);
         }
         for failures in snapshot.failures {
             store.failures.restore(failures);

@@ -60,6 +60,10 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
         Write::RemoveService(id) => Kind::RemoveService(id.as_str().into()),
         Write::RestartTasks(tasks) => Kind::RestartTasks(ids(tasks)),
         Write::Rebalance(services) => Kind::Rebalance(ids(services)),
+        Write::Record { action, object } => Kind::Record(pb::Record {
+            action: action.clone(),
+            object: object.clone(),
+        }),
         Write::CreateSecretOrConfig { kind, spec } => {
             Kind::CreateSecretOrConfig(pb::CreateSecretOrConfig {
                 kind: kind.to_wire(),
@@ -133,6 +137,7 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
         Kind::RemoveService(id) => Write::RemoveService(id.into()),
         Kind::RestartTasks(tasks) => Write::RestartTasks(read_ids(tasks)),
         Kind::Rebalance(services) => Write::Rebalance(read_ids(services)),
+        Kind::Record(pb::Record { action, object }) => Write::Record { action, object },
         Kind::CreateSecretOrConfig(create) => Write::CreateSecretOrConfig {
             kind: Enumeration::from_wire(create.kind)?,
             spec: Arc::new(need("the spec of a secret or config", create.spec)?.into()),

@@ -4,6 +4,7 @@ mod change;
 pub mod formats;
 
 use crate::DecodeError;
+use crate::convert::audit::{read_audit, write_audit};
 use crate::convert::claim::{read_claims, write_claims};
 use crate::convert::each;
 use crate::error::need;
@@ -95,6 +96,7 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
             .collect(),
         claims: write_claims(&snapshot.claims),
         requests: snapshot.requests.iter().map(Into::into).collect(),
+        audit: write_audit(&snapshot.audit),
         failures: snapshot.failures.iter().map(Into::into).collect(),
         removed: snapshot.removed.iter().map(Into::into).collect(),
         time: Some(snapshot.time.0),
@@ -136,6 +138,7 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, DecodeError> {
         networks: networks.collect::<Result<_, _>>()?,
         claims: read_claims(message.claims)?,
         requests: each(message.requests)?,
+        audit: read_audit(message.audit),
         failures: message.failures.into_iter().map(Into::into).collect(),
         removed: message.removed.into_iter().map(Into::into).collect(),
         time: message.time.map(Timestamp).unwrap_or_default(),

@@ -7,7 +7,7 @@ use crate::ApiError;
 use api_types::starling as json;
 use api_types::starling::Change;
 use model::SecretOrConfigId;
-use model::container::Device;
+use model::container::{Device, MONITOR_SOCKET_LABEL};
 use model::dependency::{Condition, Dependency};
 use model::secret_or_config::SecretEnv;
 use model::service::{HostWait, Revision, RevisionCause, Service, ServiceSpec};
@@ -21,6 +21,11 @@ pub(crate) fn settle(
     current: Option<&ServiceSpec>,
 ) -> Result<(), ApiError> {
     let sent = sent.unwrap_or_default();
+    if spec.labels.contains_key(MONITOR_SOCKET_LABEL) {
+        return Err(invalid(format!(
+            "{MONITOR_SOCKET_LABEL} is a label of the container, not of the service: use --container-label, or `labels` outside of `deploy` in a stack file"
+        )));
+    }
     let none = ServiceSpec::default();
     let current = current.unwrap_or(&none);
     let container = &current.task.container;
@@ -55,6 +60,7 @@ pub(crate) fn settle(
     container.drain_period = drain_period;
     container.devices = devices;
     container.privileged = privileged;
+    container.monitor_socket = container.labels.get(MONITOR_SOCKET_LABEL).cloned();
     container.secret_env = secret_env;
     Ok(())
 }
@@ -210,6 +216,7 @@ pub(crate) fn history(service: &Service) -> Vec<json::Revision> {
         created_at: timestamp(revision.created_at),
         cause: cause(revision.cause),
         spec: service_spec(&revision.spec, false),
+        user: revision.user.clone(),
         rollback: (target == Some(revision.number)).then(|| json::Rollback {
             diff: rollback_diff(service),
         }),

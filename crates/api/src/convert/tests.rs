@@ -312,6 +312,7 @@ fn the_history_marks_the_default_rollback_target() {
         spec: spec.clone(),
         created_at: model::Timestamp(0),
         cause: RevisionCause::Update,
+        user: String::new(),
     };
     let specs = [with("app:1", 3), with("app:2", 3), with("app:2", 5)];
     let mut service = object(specs[1].as_ref().clone());

@@ -104,6 +104,8 @@ impl EventHub {
         match &event.starling {
             Some(of) if event.kind == TASK => kept.tasks.push(of.index, event.clone()),
             Some(of) => kept.swarm.push(of.index, event.clone()),
+            // The audit log has the past ones, and they would displace the events that Docker's clients expect.
+            None if event.kind == AUDIT => {}
             None => {
                 if kept.local.len() == KEPT {
                     kept.local.pop_front();
@@ -174,6 +176,8 @@ impl EventHub {
 
 /// The type of task events, which Docker's clients do not know.
 pub(crate) const TASK: &str = "task";
+/// The type of the events that repeat this host's audit records. Only admins get them, and only on request.
+pub(crate) const AUDIT: &str = "audit";
 
 /// An event with everything that Docker prints. `scope` is `local` or `swarm`; `at` is in Unix nanoseconds.
 pub fn event(

@@ -3,7 +3,7 @@
 use super::route::{Access, Action, Resource, Route};
 use crate::routes::users;
 use crate::routes::{
-    attach, claims, commit, container_files, container_logs, container_usage, containers,
+    attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
     networks, node_engine, nodes, secrets_and_configs, service_actions, service_update, services,
     swarm, system, tasks, volumes,
@@ -40,6 +40,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET  "/version"   "system.version"    Read System   Client |call| Ok(system::version(&call));
     GET  "/info"      "system.info"       Read System   Client |call| system::info(call).await;
     GET  "/events"    "system.events"     Read System   Client |call| events::stream(call);
+    GET  "/audit"     "system.audit"      Read System   Client |call| audit::list(call).await;
     GET  "/system/df" "system.disk_usage" Read System   Client |call| disk_usage::measure(call).await;
     POST "/auth"      "registry.login"    Read Registry Client |call| login::login(call).await;
     // There are no plugins, and none can be installed.

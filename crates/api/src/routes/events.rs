@@ -3,7 +3,7 @@
 use super::logs::point;
 use crate::ApiError;
 use crate::body::{self, Body};
-use crate::events::{EventsExpired, Replay, TASK};
+use crate::events::{AUDIT, EventsExpired, Replay, TASK};
 use crate::router::Call;
 use api_types::Filters;
 use api_types::events::Event;
@@ -57,6 +57,8 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
         (None, None) => Replay::Nothing,
     };
     let wants_tasks = filters.values("type").any(|kind| kind == TASK);
+    let is_admin = call.api.actor.grant.role == model::actor::UserRole::Admin;
+    let wants_audit = is_admin && filters.values("type").any(|kind| kind == AUDIT);
     let (past, receiver) = call.api.events.subscribe(past, wants_tasks).map_err(gone)?;
     // A reader that is too slow would miss events, so its stream ends and it can reconnect.
     let coming = BroadcastStream::new(receiver)
@@ -77,6 +79,7 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
             until.is_none_or(|u| e.time_nano <= u)
                 && (wants_tasks || e.kind != TASK)
                 && crate::scope::shows(&actor, e)
+                && (wants_audit || e.kind != AUDIT)
                 && passes(&filters, e),
         )
     });

@@ -1,6 +1,7 @@
 //! Handlers, one file per area of the API.
 
 pub(crate) mod attach;
+pub(crate) mod audit;
 pub(crate) mod claims;
 pub(crate) mod commit;
 pub(crate) mod container_files;

@@ -21,7 +21,7 @@ async fn tls(call: &Call) -> Result<TlsInfo, ApiError> {
         .unwrap_or_default())
 }
 
-pub(super) async fn find(api: &Api, reference: &str) -> Result<FoundNode, ApiError> {
+pub(crate) async fn find(api: &Api, reference: &str) -> Result<FoundNode, ApiError> {
     let query = Query::Nodes(Selector::Reference(reference.into()));
     let mut found = api.swarm.query(query).await?;
     found

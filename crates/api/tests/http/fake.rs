@@ -68,6 +68,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
         host: Arc::new(fake.clone()),
         engine: None,
         images,
+        audit: api::HostAudit::new(directory.join("audit")),
         events: EventHub::default(),
     };
     (api, fake)
@@ -215,6 +216,7 @@ impl FakeState {
             spec: spec.clone(),
             created_at: Timestamp(NOW),
             cause: RevisionCause::Create,
+            user: "root".into(),
         };
         let job = spec.mode.is_job().then_some(JobStatus {
             iteration: self.index,
@@ -259,6 +261,7 @@ impl FakeState {
             spec: spec.clone(),
             created_at: Timestamp(NOW),
             cause,
+            user: "root".into(),
         });
         service.previous_spec = Some(std::mem::replace(&mut service.spec, spec));
         Ok(Written::Done)
@@ -416,6 +419,7 @@ impl FakeState {
             }
             Query::Claims => {}
             Query::Plan(..) => found.plan = Some(plan()),
+            Query::Audit => {}
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }
         Ok(found)

@@ -1,5 +1,6 @@
 //! The API over its socket, on backends in memory.
 
+mod audit;
 mod client;
 mod deployers;
 mod docker;

@@ -1,11 +1,13 @@
 //! Engine-wide commands: `info`, `version`, `events`, and `inspect` for any object.
 
+mod audit;
 mod df;
 mod dial;
 mod events;
 mod info;
 mod version;
 
+pub use audit::{AuditArgs, audit};
 pub use dial::dial_stdio;
 pub use events::{EventsArgs, events};
 pub use info::{InfoArgs, info};

@@ -4,7 +4,9 @@ use crate::parse::flag;
 use crate::plan::PlanFlags;
 use crate::session::Session;
 use api_types::service::ServiceSpec;
-use api_types::starling::{Change, Device, SecretEnv, ServiceDependency, StarlingServiceSpec};
+use api_types::starling::{
+    Change, Device, MONITOR_SOCKET_LABEL, SecretEnv, ServiceDependency, StarlingServiceSpec,
+};
 use clap::Args;
 use client::{Error, Result};
 use notation::units::parse_positive_duration;
@@ -16,6 +18,9 @@ pub(super) struct OwnFlags {
     /// Give extended privileges to the containers; each host's daemon must allow it
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub privileged: Option<bool>,
+    /// Give the containers an API socket with the monitor's read-only rights at this path; '' for none
+    #[arg(long, value_name = "PATH")]
+    pub monitor_socket: Option<String>,
     /// Time without progress after which an update fails, 0 for no deadline (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub progress_deadline: Option<i64>,
@@ -129,6 +134,13 @@ impl OwnFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if let Some(privileged) = self.privileged {
             ours(spec).privileged = Change::Set(privileged);
+        }
+        if let Some(path) = &self.monitor_socket {
+            let labels = &mut super::spec::container(spec).labels;
+            match path.as_str() {
+                "" => labels.remove(MONITOR_SOCKET_LABEL),
+                path => labels.insert(MONITOR_SOCKET_LABEL.into(), path.into()),
+            };
         }
         if let Some(deadline) = self.progress_deadline {
             ours(spec).progress_deadline = match deadline {

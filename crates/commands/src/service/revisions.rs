@@ -58,9 +58,10 @@ const LAYOUT: Layout = Layout {
         ("Created", "CREATED"),
         ("Cause", "CAUSE"),
         ("Image", "IMAGE"),
+        ("User", "USER"),
         ("Spec", "SPEC"),
     ],
-    table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}\t{{.Image}}",
+    table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}\t{{.Image}}\t{{.User}}",
 };
 
 /// Rolls back a service and waits until it converges.
@@ -188,6 +189,7 @@ fn revision_row(revision: &Revision, current: bool, no_trunc: bool, now: Timesta
         ),
         ("Cause", revision.cause.clone().into()),
         ("Image", image.into()),
+        ("User", revision.user.clone().into()),
         ("Spec", spec),
     ]))
 }
@@ -243,6 +245,7 @@ mod tests {
                 number,
                 created_at: Timestamp::new(999_990, 0),
                 cause: cause.into(),
+                user: "ann".into(),
                 ..Revision::default()
             };
             let container = &mut revision.spec.task_template.container_spec;
@@ -256,7 +259,7 @@ mod tests {
         let text = Format::default().render(&LAYOUT, rows).unwrap();
         assert_eq!(
             text,
-            "REVISION   CREATED          CAUSE     IMAGE\n1          10 seconds ago   create    a:1\n2 *        10 seconds ago   update    a:2\n"
+            "REVISION   CREATED          CAUSE     IMAGE     USER\n1          10 seconds ago   create    a:1       ann\n2 *        10 seconds ago   update    a:2       ann\n"
         );
     }
 }

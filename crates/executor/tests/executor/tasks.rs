@@ -55,6 +55,7 @@ pub(crate) async fn prepare_with(
         hostname: "box".into(),
         platform: Platform::default(),
         allows_privileged: false,
+        monitor_socket: "/run/monitor.sock".into(),
         namespaces: "/run/namespaces".into(),
         networks: Default::default(),
         ingress: None,

@@ -91,6 +91,7 @@ impl Subject {
             }
             Write::RemoveService(_)
             | Write::RestartTasks(_)
+            | Write::Record { .. }
             | Write::ReleaseClaim(_)
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)

@@ -1,5 +1,6 @@
 //! Client requests. Each is validated against the state, proposed, and answered once it is committed or refused.
 
+mod audit;
 mod claims;
 mod cluster;
 mod networks;
@@ -27,8 +28,8 @@ struct Waiting {
     token: RequestToken,
     request: RequestId,
     written: Written,
-    /// The write, if it is unversioned and can be decided again after a conflict.
-    again: Option<Write>,
+    /// The request, if it is unversioned and can be decided again after a conflict.
+    again: Option<WriteRequest>,
     /// How many times the request was decided.
     decisions: u32,
 }
@@ -129,17 +130,17 @@ impl Leader {
                 Err(error) => return reply(step, token, Err(error)),
             }
         }
-        self.decide_request(step, token, request.id, request.write, 1);
+        self.decide_request(step, token, request, 1);
     }
 
     fn decide_request(
         &mut self,
         step: &mut Step<'_>,
         token: RequestToken,
-        request: RequestId,
-        write: Write,
+        asked: WriteRequest,
         decisions: u32,
     ) {
+        let request = asked.id;
         // A retry of an applied request gets the original result.
         if let Some(written) = applied_result(step.view, request) {
             reply(step, token, Ok(written));
@@ -150,10 +151,12 @@ impl Leader {
             view: step.view,
             ids: step.ids,
         };
-        let again = names_no_version(&write).then(|| write.clone());
-        match decide(&mut context, write) {
+        let again = names_no_version(&asked.write).then(|| asked.clone());
+        let record = audit::record(&context, &asked);
+        match decide(&mut context, asked.write) {
             Err(Rejected(error)) => reply(step, token, Err(error)),
-            Ok((changes, written)) => {
+            Ok((mut changes, written)) => {
+                changes.extend(record);
                 let proposal = Proposal {
                     request: Some(request),
                     at: step.now,
@@ -182,9 +185,9 @@ impl Leader {
             return;
         };
         match (outcome, waiting.again) {
-            (Err(_), Some(write)) if waiting.decisions < MAX_DECISIONS => {
+            (Err(_), Some(request)) if waiting.decisions < MAX_DECISIONS => {
                 let decisions = waiting.decisions + 1;
-                self.decide_request(step, waiting.token, waiting.request, write, decisions);
+                self.decide_request(step, waiting.token, request, decisions);
             }
             (outcome, _) => {
                 // If the same request was in flight twice, return the result of the first.
@@ -224,6 +227,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         Write::RemoveService(id) => services::remove(context, id),
         Write::RestartTasks(tasks) => tasks::restart(context, tasks),
         Write::Rebalance(services) => tasks::rebalance(context, services),
+        Write::Record { .. } => audit::record_only(context),
         Write::CreateSecretOrConfig { kind, spec } => {
             secrets_and_configs::create(context, kind, spec)
         }

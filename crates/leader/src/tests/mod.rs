@@ -1,6 +1,7 @@
 //! A test harness: a leader with an ideal log and simulated agents.
 
 mod assign;
+mod audit;
 mod claims;
 mod deployers;
 mod facts;
@@ -208,6 +209,7 @@ fn description(id: &str) -> NodeDescription {
             memory_bytes: 1 << 40,
         },
         has_networks: true,
+        has_monitor_socket: true,
         has_claims: true,
         ..NodeDescription::default()
     }

@@ -54,6 +54,9 @@ pub(super) async fn answer(
 ) -> Result<Option<Found>, Failed> {
     match query {
         Query::Plan(_, write) => admit(here, leader, write).await.map(|()| None),
+        Query::Audit if reads(here, leader).await? < model::audit::FORMAT_WITH_AUDIT => {
+            Err(Failed::Final(unknown("the audit log")))
+        }
         // Such a cluster has no networks, so the local view cannot be stale.
         Query::Networks(_) if reads(here, leader).await? < formats::WITH_NETWORKS => {
             let found = query::answer(

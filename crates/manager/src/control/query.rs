@@ -1,5 +1,6 @@
 //! Queries of the replicated state.
 
+use model::audit::{FORMAT_WITH_AUDIT, OLDER_MANAGERS};
 use model::control::{ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector};
 use model::node::Away;
 use model::secret_or_config::SecretOrConfigData;
@@ -43,6 +44,10 @@ pub(crate) fn answer(
                 .map(|task| found_task(view, task, now))
                 .collect();
         }
+        Query::Audit if view.format() < FORMAT_WITH_AUDIT => {
+            return Err(ControlError::FailedPrecondition(OLDER_MANAGERS.into()));
+        }
+        Query::Audit => found.audit = view.audit_records(),
         Query::SecretsAndConfigs(kind, selector) => {
             let secrets_and_configs = select_secrets_and_configs(view, *kind, selector)?;
             found.secrets_and_configs = secrets_and_configs

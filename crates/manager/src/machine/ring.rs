@@ -194,6 +194,7 @@ mod tests {
             index,
             at: Timestamp(0),
             events: vec![event; events],
+            causes: Vec::new(),
         })
     }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::DuplexStream;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -37,10 +37,12 @@ type Chunks = BoxStream<'static, Result<Chunk, Status>>;
 
 pub(crate) struct TunnelBroker {
     authorizer: Authorizer,
-    here: LocalControl,
+    pub(super) here: LocalControl,
     sessions: Arc<Sessions>,
     waiting: Mutex<Waiting>,
     opening: Semaphore,
+    /// Passes connections to this daemon's API, which gives them the monitor's rights.
+    pub(super) monitors: watch::Sender<Option<mpsc::Sender<DuplexStream>>>,
 }
 
 impl TunnelBroker {
@@ -55,6 +57,7 @@ impl TunnelBroker {
             sessions,
             waiting: Mutex::default(),
             opening: Semaphore::new(MAX_OPENING),
+            monitors: watch::Sender::default(),
         }
     }
 
@@ -121,6 +124,16 @@ impl TunnelBroker {
 impl Tunnel for TunnelBroker {
     type OpenStream = Chunks;
     type AnswerStream = Chunks;
+    type MonitorStream = Chunks;
+
+    async fn monitor(
+        &self,
+        request: Request<Streaming<Chunk>>,
+    ) -> Result<Response<Chunks>, Status> {
+        let node = self.authorizer.node(&request)?;
+        let chunks = self.admit_monitor(node, request.into_inner()).await?;
+        Ok(Response::new(ReceiverStream::new(chunks).map(Ok).boxed()))
+    }
 
     async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
         self.authorizer.manager(&request)?;

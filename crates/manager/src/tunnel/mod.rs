@@ -3,6 +3,7 @@
 //! its path.
 
 mod exchange;
+mod monitor;
 mod pump;
 
 pub(crate) use exchange::TunnelBroker;
@@ -22,12 +23,14 @@ use tonic::{Code, Status};
 use wire::pb::tunnel::Chunk;
 use wire::pb::tunnel::tunnel_client::TunnelClient;
 
-/// Which end of a tunnel calls the leader.
+/// Which end of a tunnel makes the call.
 pub enum Side<'a> {
     /// A manager that wants to reach this node.
     Open(&'a NodeId),
     /// The node, with its ticket.
     Answer(u64),
+    /// A node that relays a connection from its monitor socket, to any manager.
+    Monitor,
 }
 
 /// A tunnel from this manager to `node`.
@@ -69,17 +72,18 @@ impl Connector {
 pub async fn call(channel: Channel, side: Side<'_>) -> Result<DuplexStream, Status> {
     let mut client = TunnelClient::new(channel);
     let (outgoing, chunks) = mpsc::channel(pump::QUEUE);
-    let after = |first| tokio_stream::once(first).chain(ReceiverStream::new(chunks));
+    let after = |first: Option<Chunk>| tokio_stream::iter(first).chain(ReceiverStream::new(chunks));
     let mut first = Chunk::default();
     let answer = match side {
         Side::Open(node) => {
             first.node = node.to_string();
-            client.open(after(first)).await?
+            client.open(after(Some(first))).await?
         }
         Side::Answer(ticket) => {
             first.ticket = ticket;
-            client.answer(after(first)).await?
+            client.answer(after(Some(first))).await?
         }
+        Side::Monitor => client.monitor(after(None)).await?,
     };
     let (near, far) = pump::ends();
     tokio::spawn(async move {

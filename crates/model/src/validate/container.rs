@@ -26,6 +26,7 @@ pub(super) fn container(spec: &ContainerSpec, host_network: bool) -> Result<(), 
     }
     limits::signal(&spec.stop_signal)?;
     mount::mounts(&spec.mounts)?;
+    mount::monitor_socket(spec)?;
     spec.healthcheck.as_ref().map_or(Ok(()), healthcheck)?;
     files::references(spec)?;
     devices(&spec.devices)?;

@@ -2,7 +2,9 @@
 
 use super::{Invalid, cluster, first_duplicate, invalid, template};
 use crate::claim::CLAIM_LABEL;
-use crate::container::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeOptions};
+use crate::container::{
+    BindOptions, ContainerSpec, MONITOR_SOCKET_LABEL, Mount, MountKind, TmpfsOptions, VolumeOptions,
+};
 
 pub(super) fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
     for mount in mounts {
@@ -13,6 +15,29 @@ pub(super) fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
         Some(target) => invalid(format!("ContainerSpec: duplicate mount point: {target}")),
         None => Ok(()),
     }
+}
+
+/// The longest path in bytes at which a client can connect to a Unix socket.
+const MAX_SOCKET_PATH: usize = 107;
+
+pub(super) fn monitor_socket(spec: &ContainerSpec) -> Result<(), Invalid> {
+    let Some(path) = &spec.monitor_socket else {
+        return Ok(());
+    };
+    let is_name = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
+    let parts = path.strip_prefix('/');
+    if !parts.is_some_and(|it| it.split('/').all(is_name)) || path.len() > MAX_SOCKET_PATH {
+        return invalid(format!(
+            "invalid monitor socket {path:?} (label {MONITOR_SOCKET_LABEL}): give the absolute path of a file in the container, of at most {MAX_SOCKET_PATH} bytes, such as /var/run/docker.sock"
+        ));
+    }
+    let mut targets = spec.mounts.iter().map(|it| it.target.trim_end_matches('/'));
+    if targets.any(|target| target == path) {
+        return invalid(format!(
+            "the monitor socket and a mount both have the path {path}: remove the mount"
+        ));
+    }
+    Ok(())
 }
 
 fn one(mount: &Mount) -> Result<(), Invalid> {

@@ -96,3 +96,26 @@ async fn tunnels_are_refused_to_non_managers_and_for_older_nodes() {
         node.swarm.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_node_with_a_monitor_task_reaches_the_monitors_api() {
+    let leader = TestNode::first_manager().await;
+    let (api, mut served) = tokio::sync::mpsc::channel(1);
+    leader.swarm.manager().unwrap().serve_monitors(api);
+    let worker = TestNode::joined(&leader, Role::Worker).await;
+    let (me, addr) = (worker.membership(), leader.addr());
+    let root = leader.swarm.info().cluster.unwrap().ca.cert_pem.clone();
+    let stranger = connect_with(&addr, tls::anonymous(&root).unwrap()).await;
+    let member = me.connector.bulk_channel(&addr).await;
+    for (channel, code) in [
+        (member, Code::PermissionDenied),
+        (stranger, Code::Unauthenticated),
+    ] {
+        let refusal = call(channel.unwrap(), Side::Monitor).await;
+        assert_eq!(refusal.unwrap_err().code(), code);
+    }
+    assert!(served.try_recv().is_err());
+    for node in [leader, worker] {
+        node.swarm.shutdown().await;
+    }
+}

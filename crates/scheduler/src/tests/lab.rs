@@ -53,6 +53,7 @@ pub(super) fn node(line: &str) -> Node {
     let mut description = NodeDescription {
         platform: platform("linux/x86_64"),
         has_networks: true,
+        has_monitor_socket: true,
         ..Default::default()
     };
     let mut labels = Labels::new();
@@ -80,6 +81,7 @@ pub(super) fn node(line: &str) -> Node {
                 labels.insert(label.into(), value.into());
             }
             None if word == "old" => description.has_networks = false,
+            None if word == "0.2.0" => description.has_monitor_socket = false,
             None if word == "drain" => node.spec.availability = Availability::Drain,
             None if word == "manager" => node.role = Role::Manager,
             None if word == "trusting" => description.allows_privileged = true,
@@ -125,6 +127,7 @@ fn task_spec(text: &str) -> TaskSpec {
             ("max", n) => placement.max_replicas = n.parse().expect("max"),
             ("prefer", text) => placement.preferences.push(text.into()),
             ("privileged", _) => spec.container.privileged = true,
+            ("monitor", path) => spec.container.monitor_socket = Some(path.into()),
             (kind @ ("gpu" | "fpga"), n) => {
                 let number = GenericValue::Discrete(n.parse().expect(kind));
                 asked_generic.push(generic(kind, number));

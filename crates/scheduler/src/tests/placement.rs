@@ -43,6 +43,17 @@ fn a_host_port_is_assigned_to_one_task_per_node() {
 }
 
 #[test]
+fn old_nodes_get_no_task_with_a_monitor_socket() {
+    let mut fixture = Fixture::new("a 0.2.0\nb");
+    fixture.service("proxy", "monitor=/api.sock max=1", 1..=2);
+    fixture.check(
+        "proxy",
+        "1: b
+         2: no suitable node (starling needs an upgrade on 1 node; max replicas per node limit exceed)",
+    );
+}
+
+#[test]
 fn only_ready_and_active_nodes_take_tasks() {
     let mut fixture = Fixture::new("a drain\nb pause\nc down\nd unknown\ne");
     fixture.service("web", "", 1..=2);

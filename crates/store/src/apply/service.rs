@@ -169,6 +169,7 @@ impl Run<'_> {
             spec: spec.clone(),
             created_at: self.at,
             cause,
+            user: self.user.into(),
         }
     }
 

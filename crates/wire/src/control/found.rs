@@ -1,6 +1,7 @@
 //! Query results, including plans.
 
 use crate::DecodeError;
+use crate::convert::audit::{read_audit, write_audit};
 use crate::convert::claim::{read_claims, write_claims};
 use crate::convert::{each, maybe};
 use crate::error::need;
@@ -57,6 +58,7 @@ impl From<&Found> for pb::Found {
             networks: found.networks.iter().map(|n| n.as_ref().into()).collect(),
             claims: write_claims(&found.claims),
             plan: found.plan.as_ref().map(Into::into),
+            audit: write_audit(&found.audit),
             diagnosis: found.diagnosis.as_ref().map(Into::into),
             templates: templates.finish(),
             tasks,
@@ -99,6 +101,7 @@ impl TryFrom<pb::Found> for Found {
             networks: networks.collect::<Result<_, DecodeError>>()?,
             claims: read_claims(found.claims)?,
             plan: maybe(found.plan)?,
+            audit: read_audit(found.audit),
             diagnosis: found.diagnosis.map(Into::into),
             tasks: found
                 .tasks

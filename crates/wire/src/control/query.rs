@@ -16,6 +16,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Nodes(selector) => Kind::Nodes(selector.into()),
             Query::Services(selector) => Kind::Services(selector.into()),
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
+            Query::Audit => Kind::Audit(pb::All {}),
             Query::SecretsAndConfigs(kind, selector) => {
                 Kind::SecretsAndConfigs(pb::SecretOrConfigQuery {
                     kind: kind.to_wire(),
@@ -44,6 +45,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
             Kind::Services(selector) => Query::Services(selector.try_into()?),
             Kind::Tasks(selector) => Query::Tasks(selector.try_into()?),
+            Kind::Audit(pb::All {}) => Query::Audit,
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
                 Enumeration::from_wire(query.kind)?,
                 need("the selector of secrets or configs", query.selector)?.try_into()?,

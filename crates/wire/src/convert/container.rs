@@ -43,6 +43,7 @@ impl From<&ContainerSpec> for pb::ContainerSpec {
             configs: spec.configs.iter().map(Into::into).collect(),
             secret_env: spec.secret_env.iter().map(Into::into).collect(),
             devices: spec.devices.iter().map(Into::into).collect(),
+            monitor_socket: spec.monitor_socket.clone(),
             privileged: spec.privileged,
         }
     }
@@ -83,6 +84,7 @@ impl TryFrom<pb::ContainerSpec> for ContainerSpec {
             configs: spec.configs.into_iter().map(Into::into).collect(),
             secret_env: spec.secret_env.into_iter().map(Into::into).collect(),
             devices: spec.devices.into_iter().map(Into::into).collect(),
+            monitor_socket: spec.monitor_socket,
             privileged: spec.privileged,
         })
     }

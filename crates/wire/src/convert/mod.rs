@@ -1,6 +1,7 @@
 //! `objects.proto` to and from the model. Conversions follow the order of the model's fields.
 
 mod actor;
+pub(crate) mod audit;
 pub(crate) mod claim;
 mod cluster;
 mod container;

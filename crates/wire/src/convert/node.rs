@@ -89,6 +89,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
             allows_privileged: description.allows_privileged,
             confines_volumes: description.confines_volumes,
             has_networks: description.has_networks,
+            has_monitor_socket: description.has_monitor_socket,
             tunnel_key: write_tunnel_key(description.tunnel_key),
             data_path: description
                 .data_path
@@ -112,6 +113,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             allows_privileged: description.allows_privileged,
             confines_volumes: description.confines_volumes,
             has_networks: description.has_networks,
+            has_monitor_socket: description.has_monitor_socket,
             tunnel_key: read_tunnel_key(&description.tunnel_key)?,
             data_path: match description.data_path.as_str() {
                 "" => None,

@@ -79,6 +79,7 @@ fn write_revision(revision: &Revision, service: &Service) -> pb::Revision {
         spec: Some(spec),
         created_at: revision.created_at.0,
         cause: Some(revision.cause.into()),
+        user: revision.user.clone(),
     }
 }
 
@@ -100,6 +101,7 @@ fn read_revision(
         spec,
         created_at: Timestamp(revision.created_at),
         cause: need("the cause of a revision", revision.cause)?.try_into()?,
+        user: revision.user,
     })
 }
 

@@ -184,6 +184,7 @@ fn write(change: &Change) -> Kind {
             predecessor: predecessor.as_str().into(),
         }),
         Change::CreateClaim(claim) => Kind::CreateClaim(claim.as_ref().into()),
+        Change::Audit(record) => Kind::Audit(record.as_ref().into()),
         Change::MarkClaim { volume, task } => Kind::MarkClaim(pb::MarkClaim {
             volume: volume.clone(),
             task: task.as_str().into(),
@@ -323,6 +324,7 @@ impl TryFrom<pb::Change> for Change {
                 predecessor: set.predecessor.into(),
             }),
             Kind::CreateClaim(claim) => Ok(Change::CreateClaim(Box::new(claim.try_into()?))),
+            Kind::Audit(record) => Ok(Change::Audit(Arc::new(record.into()))),
             Kind::MarkClaim(mark) => Ok(Change::MarkClaim {
                 volume: mark.volume,
                 task: mark.task.into(),

@@ -80,6 +80,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         Request::UpdateCluster(it) => (CLUSTER_SPEC, it.spec?.encode_to_vec()),
         Request::CreateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
         Request::UpdateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
+        Request::Record(_) => {
+            let (what, is_vital) = ("the audit log".into(), true);
+            return (format < model::audit::FORMAT_WITH_AUDIT).then_some(News { what, is_vital });
+        }
         Request::CreateNetwork(_) | Request::RemoveNetwork(_) if format < WITH_NETWORKS => {
             let (what, is_vital) = ("networks".into(), true);
             return Some(News { what, is_vital });

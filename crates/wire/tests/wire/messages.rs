@@ -53,6 +53,7 @@ fn change() -> BoxedStrategy<Change> {
         network().prop_map(|n| Change::CreateNetwork(Box::new(n))),
         id().prop_map(|id| Change::RemoveNetwork { id }),
         claim().prop_map(|claim| Change::CreateClaim(Box::new(claim))),
+        audit_record().prop_map(Change::Audit),
         (text(), id()).prop_map(|(volume, task)| Change::MarkClaim { volume, task }),
         text().prop_map(|volume| Change::RemoveClaim { volume }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
@@ -192,7 +193,7 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
         vec(task().prop_map(Arc::new), 0..3),
         vec(node().prop_map(Arc::new), 0..3),
         vec(secret_or_config().prop_map(Arc::new), 0..3),
-        vec(request, 0..3),
+        (vec(request, 0..3), vec(audit_record(), 0..3)),
         (
             vec(failures, 0..3),
             vec(removed, 0..3),
@@ -214,7 +215,8 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
                     secrets_and_configs,
                     networks,
                     claims,
-                    requests,
+                    requests: requests.0,
+                    audit: requests.1,
                     failures,
                     removed,
                     time,
@@ -268,6 +270,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             labels
         }),
         user_write().prop_map(|write| Write::User(Box::new(write))),
+        (text(), text()).prop_map(|(action, object)| Write::Record { action, object }),
         text().prop_map(|name| Write::RemoveToken { name }),
         text().prop_map(Write::ReleaseClaim),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
@@ -335,6 +338,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         selector().prop_map(Query::Nodes),
         selector().prop_map(Query::Services),
         tasks.prop_map(Query::Tasks),
+        Just(Query::Audit),
         (secret_or_config_kind(), selector())
             .prop_map(|(kind, which)| Query::SecretsAndConfigs(kind, which)),
         selector().prop_map(Query::Networks),
@@ -411,7 +415,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
         vec(task, 0..3),
         vec(secret_or_config().prop_map(Arc::new), 0..3),
         vec(network().prop_map(Arc::new), 0..3),
-        of(plan()),
+        (of(plan()), vec(audit_record(), 0..3)),
         vec(claim().prop_map(Arc::new), 0..3),
     )
         .prop_map(
@@ -424,7 +428,8 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     services,
                     tasks,
                     secrets_and_configs,
-                    plan,
+                    plan: plan.0,
+                    audit: plan.1,
                     diagnosis: None,
                 }
             },

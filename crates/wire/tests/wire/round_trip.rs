@@ -164,6 +164,7 @@ fn revisions_share_their_spec_again_with_the_service() {
         spec: Arc::clone(spec),
         created_at: model::Timestamp(number.cast_signed()),
         cause: model::service::RevisionCause::Update,
+        user: "ann".into(),
     };
     service.previous_spec = Some(Arc::new(make().spec.as_ref().clone()));
     let previous = service.previous_spec.clone().unwrap();

@@ -11,6 +11,26 @@ use crate::{Labels, SecretOrConfigId};
 use std::time::Duration;
 
 #[test]
+fn a_monitor_socket_has_a_path_of_its_own() {
+    check_container("", |c| c.monitor_socket = Some("/run/a.sock".into()));
+    for bad in ["", "true", "/", "/a/", "/a/../b", "/a\0", &"/a".repeat(54)] {
+        check_container("invalid monitor socket", |c| {
+            c.monitor_socket = Some(bad.into())
+        });
+    }
+    check_container("remove the mount", |c| {
+        c.monitor_socket = Some("/a".into());
+        c.mounts.push(Mount {
+            kind: MountKind::Bind(None),
+            source: "/run/starling.sock".into(),
+            target: "/a".into(),
+            read_only: true,
+            consistency: String::new(),
+        });
+    });
+}
+
+#[test]
 fn container_strings_are_validated() {
     check_container("image reference must be provided", |c| c.image.clear());
     for bad in ["", "=a", "a\0=b"] {

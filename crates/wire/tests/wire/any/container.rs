@@ -176,8 +176,9 @@ pub fn container_spec() -> BoxedStrategy<ContainerSpec> {
         any::<[bool; 2]>(),
         of(healthcheck()),
     );
-    (first, second, third, outside())
-        .prop_map(|(a, b, c, d)| ContainerSpec {
+    (first, second, third, outside(), of(text()))
+        .prop_map(|(a, b, c, d, monitor_socket)| ContainerSpec {
+            monitor_socket,
             image: a.0,
             labels: a.1,
             command: a.2,

@@ -51,6 +51,16 @@ pub fn duration() -> impl Strategy<Value = Duration> {
 pub fn request_id() -> impl Strategy<Value = RequestId> {
     any::<u128>().prop_map(RequestId)
 }
+pub fn audit_record() -> impl Strategy<Value = Arc<audit::AuditRecord>> {
+    (time(), text(), text(), text()).prop_map(|(at, user, action, object)| {
+        Arc::new(audit::AuditRecord {
+            at,
+            user,
+            action,
+            object,
+        })
+    })
+}
 pub fn meta() -> impl Strategy<Value = Meta> {
     (any::<u64>(), any::<u64>(), time(), time()).prop_map(
         |(version, changed, created_at, updated_at)| Meta {
@@ -303,8 +313,9 @@ pub fn cause() -> impl Strategy<Value = RevisionCause> {
 
 /// Generates services whose revisions either have their own spec or share one with the service.
 pub fn service() -> BoxedStrategy<Service> {
-    let revision = (any::<u64>(), service_spec(), time(), cause()).prop_map(
-        |(number, spec, created_at, cause)| Revision {
+    let revision = (any::<u64>(), service_spec(), time(), cause(), text()).prop_map(
+        |(number, spec, created_at, cause, user)| Revision {
+            user,
             number,
             spec: Arc::new(spec),
             created_at,
@@ -494,6 +505,7 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             allows_privileged: d.6,
             confines_volumes: d.6 != d.7.0,
             has_networks: d.7.0,
+            has_monitor_socket: d.6 != d.7.0,
             tunnel_key: d.7.1,
             data_path: d.7.2,
             lacks_ipv6: d.7.3,

@@ -1,0 +1,170 @@
+//! This host's audit log: files of JSON lines.
+//!
+//! Each user has one file for admitted requests and one for refused ones, so no flood of requests displaces another
+//! user's records. Nothing is synced: a record survives the daemon's death, but not always a power loss.
+
+use api_types::audit::AuditRecord;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// The size in bytes at which a file replaces its predecessor: about 7,000 records.
+const FILE_BYTES: u64 = 1 << 20;
+/// The number of files, so that those of removed users do not accumulate. A user has at most four.
+const MAX_FILES: usize = 256;
+/// How long a request waits for its record. A stalled disk must not keep an operator from repairing the cluster.
+const DISK_WAIT: Duration = Duration::from_secs(1);
+
+/// The audit log of this host. Cheap to clone.
+#[derive(Clone)]
+pub struct HostAudit(Arc<Mutex<PathBuf>>);
+
+impl HostAudit {
+    /// A log in `dir`, which is created with the first record.
+    pub fn new(dir: PathBuf) -> HostAudit {
+        HostAudit(Arc::new(Mutex::new(dir)))
+    }
+
+    /// Appends a record to the files of `owner`. If that fails, the daemon's log gets the record and the request goes
+    /// on, because only requests can free a full disk.
+    pub(crate) async fn append(&self, owner: &str, record: &AuditRecord) {
+        let (name, line) = (file_name(owner, record.refused), record.clone());
+        let appended = self.with_dir(move |dir| append(dir, &name, &line));
+        let appended = tokio::time::timeout(DISK_WAIT, appended).await;
+        if let Err(error) = appended.unwrap_or_else(|late| Err(late.into())) {
+            tracing::warn!(%error, ?record, "cannot write an audit record");
+        }
+    }
+
+    /// The records that `wanted` selects, oldest first.
+    pub(crate) async fn read(
+        &self,
+        wanted: impl Fn(&AuditRecord) -> bool + Send + 'static,
+    ) -> io::Result<Vec<AuditRecord>> {
+        // Only reading holds the lock. Parsing takes much longer, and would delay requests.
+        let files = self.with_dir(|dir| files(dir)?.iter().map(fs::read).collect());
+        let files: Vec<Vec<u8>> = files.await?;
+        let parse = move || {
+            let lines = files.iter().flat_map(|it| it.split(|byte| *byte == b'\n'));
+            let records = lines.filter_map(|line| serde_json::from_slice(line).ok());
+            let mut records: Vec<AuditRecord> = records.filter(wanted).collect();
+            records.sort_by_key(|record| record.time.unix_nanos());
+            records
+        };
+        Ok(tokio::task::spawn_blocking(parse).await?)
+    }
+
+    async fn with_dir<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let dir = Arc::clone(&self.0).lock_owned().await;
+        tokio::task::spawn_blocking(move || work(&dir)).await?
+    }
+}
+
+fn file_name(owner: &str, refused: bool) -> String {
+    let owner = owner.replace('/', "%");
+    let kind = if refused { "refused" } else { "admitted" };
+    format!("{kind}-{owner}.jsonl")
+}
+
+fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+fn append(dir: &Path, name: &str, record: &AuditRecord) -> io::Result<()> {
+    let path = dir.join(name);
+    let mut options = File::options();
+    options.read(true).append(true).mode(0o600);
+    let mut file = match options.open(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+            make_room(dir)?;
+            options.create(true).open(&path)?
+        }
+        opened => opened?,
+    };
+    let size = file.metadata()?.len();
+    let mut last = *b"\n";
+    if size > 0 {
+        file.read_exact_at(&mut last, size - 1)?;
+    }
+    // A full disk or a power loss may have cut the last line.
+    let mut line = Vec::from_iter((last != *b"\n").then_some(b'\n'));
+    serde_json::to_writer(&mut line, record)?;
+    line.push(b'\n');
+    file.write_all(&line)?;
+    if size >= FILE_BYTES {
+        fs::rename(&path, dir.join(format!("{name}.1")))?;
+    }
+    Ok(())
+}
+
+/// Removes the files that were written longest ago, until one more fits.
+fn make_room(dir: &Path) -> io::Result<()> {
+    let dated = |path: PathBuf| Ok((fs::metadata(&path)?.modified()?, path));
+    let files = files(dir)?.into_iter().map(dated);
+    let mut files = files.collect::<io::Result<Vec<_>>>()?;
+    files.sort();
+    let mut surplus = files.iter().rev().skip(MAX_FILES - 1);
+    surplus.try_for_each(|(_, path)| fs::remove_file(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api_types::Timestamp;
+
+    fn record(user: &str, refused: bool, number: i64) -> AuditRecord {
+        AuditRecord {
+            time: Timestamp::from_unix_nanos(number),
+            user: user.into(),
+            action: "container.remove".into(),
+            object: "x".repeat(20_000),
+            refused,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_flood_of_refusals_is_bounded_and_displaces_nothing_else() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = HostAudit::new(dir.path().join("audit"));
+        let kept = [record("eve", false, 1), record("ann", true, 2)];
+        for record in &kept {
+            log.append(&record.user, record).await;
+        }
+        for number in 3..300 {
+            log.append("eve", &record("eve", true, number)).await;
+        }
+        let all = log.read(|_| true).await.unwrap();
+        assert!(all[..2] == kept && all.last() == Some(&record("eve", true, 299)));
+        assert!((50..112).contains(&all.len()), "{}", all.len());
+    }
+
+    #[tokio::test]
+    async fn a_cut_line_costs_only_itself() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(file_name("ann", false)), "{\"Time\":\"20").unwrap();
+        let log = HostAudit::new(dir.path().into());
+        log.append("ann", &record("ann", false, 1)).await;
+        assert!(log.read(|_| true).await.unwrap() == [record("ann", false, 1)]);
+    }
+
+    #[test]
+    fn the_files_of_many_users_are_bounded() {
+        let dir = tempfile::tempdir().unwrap();
+        for user in 0..MAX_FILES + 3 {
+            let name = file_name(&format!("../{user}"), false);
+            append(dir.path(), &name, &AuditRecord::default()).unwrap();
+        }
+        assert_eq!(files(dir.path()).unwrap().len(), MAX_FILES);
+    }
+}

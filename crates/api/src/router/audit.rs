@@ -1,0 +1,193 @@
+//! Records requests, by their route.
+//!
+//! The host's log gets each request that does more than read, before it starts, and each refusal. The leader records
+//! the changes of the cluster itself, so only access to tasks and to the cluster's keys is sent to it from here.
+
+use super::Call;
+use super::route::{Action, Resource, Route};
+use crate::events::{AUDIT, event};
+use crate::routes::node_engine::Target;
+use crate::{Api, ApiError, Peer};
+use api_types::audit::AuditRecord;
+use api_types::{StringMap, Timestamp};
+use http::{HeaderValue, StatusCode};
+use model::audit::object_name;
+use model::control::{ControlError, Query, TaskSelector, Write};
+use std::time::Duration;
+
+/// The header in which a manager tells a node for whom it forwards a request.
+const USER_HEADER: &str = "starling-user";
+/// The owner of the records of forwarded requests, and their user if an older manager names none. No user can have
+/// this name.
+const MANAGER: &str = "(manager)";
+/// How long a request that needs no quorum waits for its replicated record. This is longer than an election.
+const CLUSTER_WAIT: Duration = Duration::from_secs(2);
+/// Reads that reveal the cluster's keys.
+const KEY_READS: [&str; 2] = ["swarm.unlock_key", "swarm.backup"];
+/// Requests that reach the processes or the files of a container.
+const CONTAINER_ACCESS: [&str; 6] = [
+    "container.exec",
+    "container.attach",
+    "container.attach_ws",
+    "container.copy_in",
+    "container.copy_out",
+    "container.export",
+];
+/// Requests that only accompany a recorded one.
+const ACCOMPANYING: [&str; 3] = ["container.resize", "exec.resize", "build.session"];
+/// The query parameters that name the object of a route without a path parameter. None of them can hold a secret.
+const NAMING: [&str; 5] = ["name", "fromImage", "t", "container", "repo"];
+
+/// A request, as the audit logs see it.
+pub(super) struct Audited {
+    api: Api,
+    user: String,
+    is_from_manager: bool,
+    /// For a forwarded request, its route on the other node.
+    route: &'static Route,
+    object: String,
+    /// The node that the request is forwarded to.
+    node: Option<String>,
+}
+
+impl Audited {
+    /// Describes a request whose caller has been identified.
+    pub(super) fn new(call: &Call, route: &'static Route, parameter: &str) -> Audited {
+        let target = Target::of(&call.uri).filter(|_| route.action == Action::Forward);
+        let (route, parameter) = match &target {
+            Some(target) => super::resolve(call.peer, call.method.as_str(), &target.uri),
+            None => (route, parameter.to_owned()),
+        };
+        let is_from_manager = matches!(call.peer, Peer::Manager { .. });
+        let named = call.headers.get(USER_HEADER);
+        let user = match is_from_manager {
+            true => named.and_then(|it| it.to_str().ok()).unwrap_or(MANAGER),
+            false => call.api.actor.name.as_str(),
+        };
+        let mut names =
+            std::iter::once(parameter.as_str()).chain(NAMING.map(|it| call.query.get(it)));
+        Audited {
+            api: call.api.clone(),
+            user: object_name(user),
+            is_from_manager,
+            route,
+            object: names.find(|it| !it.is_empty()).unwrap_or_default().into(),
+            node: target.map(|target| target.node),
+        }
+    }
+
+    /// Records a request that is about to be handled.
+    ///
+    /// # Errors
+    /// If access to another node's task cannot be recorded in the cluster's log. It needs a leader in any case.
+    pub(super) async fn admitted(&self, call: &mut Call) -> Result<(), ApiError> {
+        if self.node.is_some() {
+            let user = HeaderValue::from_str(&self.user);
+            let user = user.unwrap_or(HeaderValue::from_static(MANAGER));
+            call.headers.insert(USER_HEADER, user);
+        }
+        let name = self.route.name;
+        let reads_keys = KEY_READS.contains(&name);
+        let reaches_container = CONTAINER_ACCESS.contains(&name);
+        let acts = self.route.action != Action::Read && !ACCOMPANYING.contains(&name);
+        if !(acts || reads_keys || reaches_container) {
+            return Ok(());
+        }
+        let container = self.local_container();
+        let object = container.as_ref().map_or(&self.object, |(name, _)| name);
+        self.record_here(object, false).await;
+        // The manager that forwards a request has recorded it.
+        if self.is_from_manager || !(reads_keys || reaches_container) {
+            return Ok(());
+        }
+        if let Some(node) = &self.node {
+            return self.record_in_cluster(self.remote_task(node).await?).await;
+        }
+        if reads_keys || container.as_ref().is_some_and(|(_, is_task)| *is_task) {
+            // This must also work on a worker, and without a quorum.
+            let recorded = self.record_in_cluster(object.clone());
+            let _ = tokio::time::timeout(CLUSTER_WAIT, recorded).await;
+        }
+        Ok(())
+    }
+
+    /// Records the request as refused, if it failed for lack of rights. The reason is omitted: it may quote a spec.
+    pub(super) async fn ended<T>(&self, result: Result<T, ApiError>) -> Result<T, ApiError> {
+        if matches!(&result, Err(error) if error.status == StatusCode::FORBIDDEN) {
+            self.record_here(&self.object, true).await;
+        }
+        result
+    }
+
+    /// The name of the request's container on this host, and whether it belongs to a task.
+    fn local_container(&self) -> Option<(String, bool)> {
+        let engine = self.api.engine.as_ref().filter(|_| self.node.is_none())?;
+        let id = match self.route.resource {
+            Resource::Container if self.route.path.contains("{id}") => self.object.clone(),
+            Resource::Exec => engine.inspect_exec(&self.object).ok()?.container,
+            _ => return None,
+        };
+        let record = engine.inspect(&id).ok()?.record;
+        Some((record.config.name.clone(), record.config.managed))
+    }
+
+    /// The name of the task whose container the request is for, or else the container as the request names it.
+    async fn remote_task(&self, node: &str) -> Result<String, ApiError> {
+        let node = crate::routes::nodes::find(&self.api, node).await?.node;
+        let on_node = Query::Tasks(TaskSelector::Nodes(vec![node.id.clone()]));
+        let tasks = self.api.swarm.query(on_node).await?.tasks;
+        let task = tasks.iter().map(|found| &found.task).find(|task| {
+            let container = task.status.container.as_ref();
+            container.is_some_and(|container| container.id == self.object)
+        });
+        Ok(task.map_or_else(|| self.object.clone(), |task| task.name()))
+    }
+
+    async fn record_in_cluster(&self, object: String) -> Result<(), ApiError> {
+        let (action, object) = (self.route.name.into(), object_name(&object));
+        match self.api.write(Write::Record { action, object }).await {
+            // There is no replicated log while older managers remain.
+            Ok(_) | Err(ControlError::FailedPrecondition(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn record_here(&self, object: &str, refused: bool) {
+        let now = self.api.host.now();
+        let record = AuditRecord {
+            time: Timestamp::from_unix_nanos(now),
+            user: self.user.clone(),
+            action: self.route.name.into(),
+            object: object_name(object),
+            refused,
+        };
+        // One owner for all forwarded requests, so that a manager cannot displace files by inventing users.
+        let owner = match self.is_from_manager {
+            true => MANAGER,
+            false => self.user.as_str(),
+        };
+        self.api.audit.append(owner, &record).await;
+        let mut attributes = StringMap::from([("user".into(), record.user)]);
+        attributes.extend(refused.then(|| ("refused".into(), "true".into())));
+        let (action, object) = (&record.action, &record.object);
+        let event = event(AUDIT, action, object, attributes, "local", now);
+        self.api.events.publish(event);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::router::table::ROUTES;
+
+    #[test]
+    fn the_lists_name_routes() {
+        for name in CONTAINER_ACCESS
+            .iter()
+            .chain(&ACCOMPANYING)
+            .chain(&KEY_READS)
+        {
+            assert!(ROUTES.iter().any(|route| route.name == *name), "{name}");
+        }
+    }
+}
