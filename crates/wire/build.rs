@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.ca.IssueRequest",
             ".starling.objects.Cluster",
             ".starling.objects.LabelledToken",
+            ".starling.objects.UnlockKey",
             ".starling.objects.SecretOrConfigSpec",
             ".starling.objects.RegistryAuth",
             ".starling.objects.RootCa",

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod audit;
+mod autolock;
 mod bad_input;
 mod command_lines;
 mod doctor;

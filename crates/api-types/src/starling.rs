@@ -107,6 +107,19 @@ go_json! {
         drain: Change<Drain> = "Drain" omitempty,
     }
 
+    /// Part of the status of a manager with autolock.
+    pub struct StarlingManagerStatus {
+        /// The fingerprint of the unlock key that it needs.
+        unlock_key: String = "UnlockKeyFingerprint",
+        /// Whether it has reported that it waits for that key.
+        locked: bool = "Locked",
+    }
+
+    /// Part of the response to `GET /swarm/unlockkey`.
+    pub struct StarlingUnlockKey {
+        fingerprint: String = "Fingerprint",
+    }
+
     /// How tasks leave a node that is drained.
     pub struct Drain {
         /// The number of tasks that move at a time; 0 means all.

@@ -141,6 +141,7 @@ go_json! {
     /// The body of `POST /swarm/unlock` and the response to `GET /swarm/unlockkey`.
     pub struct UnlockKey {
         unlock_key: String = "UnlockKey",
+        starling: Option<crate::starling::StarlingUnlockKey> = "Starling" omitempty,
     }
 
     /// The swarm's part of `GET /info`.
@@ -244,5 +245,6 @@ go_json! {
         /// `unknown`, `unreachable` or `reachable`.
         reachability: String = "Reachability" omitempty,
         addr: String = "Addr" omitempty,
+        starling: Option<crate::starling::StarlingManagerStatus> = "Starling" omitempty,
     }
 }

@@ -7,7 +7,7 @@ use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use model::cluster::{Cluster, ClusterSpec, LabelledToken};
+use model::cluster::{Cluster, ClusterSpec, LabelledToken, UnlockKey};
 use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::node::Availability;
@@ -32,6 +32,12 @@ pub trait Swarm: Send + Sync + 'static {
     async fn change_address(&self, request: AddressRequest) -> Result<(), ControlError>;
     /// Leaves the cluster.
     async fn leave(&self, force: bool) -> Result<(), ControlError>;
+    /// Starts this manager, if it is locked and this is its key.
+    async fn unlock(&self, key: &str) -> Result<(), ApiError>;
+    /// Generates an unlock key for the cluster's spec.
+    fn new_unlock_key(&self) -> UnlockKey;
+    /// Notes that a client is being sent the unlock key, and returns its fingerprint.
+    fn reveal_unlock_key(&self, key: &UnlockKey) -> String;
     /// This host's swarm membership, from local memory.
     fn local(&self) -> Local;
     /// Streams task logs from all hosts. An `Err` item reports logs that were unavailable, and comes last.
@@ -106,9 +112,9 @@ pub struct Join {
 /// This host's swarm membership.
 #[derive(Clone, Debug, Default)]
 pub struct Local {
-    /// `inactive`, `pending`, `active` or `error`.
+    /// `inactive`, `pending`, `active`, `locked` or `error`.
     pub state: LocalState,
-    /// Why the state is `error`.
+    /// Why the state is `locked` or `error`.
     pub error: String,
     /// This node's id; empty outside of a swarm.
     pub node_id: String,
@@ -132,6 +138,8 @@ pub enum LocalState {
     Pending,
     /// In a swarm.
     Active,
+    /// A manager that waits for its unlock key.
+    Locked,
     /// The membership has failed.
     Error,
 }
@@ -143,6 +151,7 @@ impl LocalState {
             LocalState::Inactive => "inactive",
             LocalState::Pending => "pending",
             LocalState::Active => "active",
+            LocalState::Locked => "locked",
             LocalState::Error => "error",
         }
     }

@@ -42,8 +42,6 @@ const FIELDS: &[(&str, &str, &str)] = &[
     // swarm init, swarm update
     ("CAConfig.ExternalCAs", "", "--external-ca"),
     ("DataPathPort", "", "--data-path-port"),
-    ("EncryptionConfig.AutoLockManagers", "", "--autolock"),
-    ("AutoLockManagers", "", "--autolock"),
 ];
 
 /// Returns the long names of the flags that were typed after the last subcommand.

@@ -15,8 +15,6 @@ const NOT_YET: &[&str] = &[
     "context import",
     "plugin",
     "trust",
-    "unlock",
-    "unlock-key",
     "ca",
     "volume update",
 ];

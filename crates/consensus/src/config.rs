@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::{Compaction, Member};
+use crate::{Compaction, Member, WrappingKey};
 
 /// Time between a leader's heartbeats. A follower times out after missing three.
 pub const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -31,6 +31,8 @@ pub struct Config {
     pub dir: PathBuf,
     /// This node. `voter` is ignored.
     pub me: Member,
+    /// Encrypts the key file at first; see [`Raft::wrap_key`](crate::Raft::wrap_key).
+    pub wrapping: Option<WrappingKey>,
     /// Time between heartbeats.
     pub heartbeat: Duration,
     /// Minimum election timeout and leader lease; at least two heartbeats.
@@ -57,6 +59,7 @@ impl Config {
         Self {
             dir: dir.into(),
             me,
+            wrapping: None,
             heartbeat: HEARTBEAT,
             election_min: ELECTION_MIN,
             election_max: ELECTION_MAX,

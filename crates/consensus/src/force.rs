@@ -11,7 +11,7 @@ use crate::inner::REMOVED_MARK;
 use crate::open::{self, Opened};
 use crate::types::{Entry, LogId, MemberNode, Membership, Vote, members_of};
 use crate::wal::{io_error, segment};
-use crate::{Member, StartError};
+use crate::{Member, StartError, WrappingKey};
 
 /// Entries read at a time when searching for the last membership.
 const STEP: u64 = 16;
@@ -27,9 +27,15 @@ const STEP: u64 = 16;
 ///
 /// # Errors
 /// When the directory is in use, has no log, belongs to neither `old` nor `me`, or is damaged, or on a disk error.
-pub async fn force_new_group(dir: &Path, old: u64, me: Member) -> Result<Vec<Member>, StartError> {
+pub async fn force_new_group(
+    dir: &Path,
+    old: u64,
+    me: Member,
+    wrapping: Option<WrappingKey>,
+) -> Result<Vec<Member>, StartError> {
     let directory = dir.to_owned();
-    let opened = tokio::task::spawn_blocking(move || open_existing(&directory, old)).await;
+    let open = move || open_existing(&directory, old, wrapping.as_ref());
+    let opened = tokio::task::spawn_blocking(open).await;
     let opened = opened.map_err(|error| StartError::Engine(error.to_string()))??;
     let result = hand_over(dir, &opened, old, &me).await;
     let Opened {
@@ -45,7 +51,11 @@ pub async fn force_new_group(dir: &Path, old: u64, me: Member) -> Result<Vec<Mem
     result
 }
 
-fn open_existing(dir: &Path, old: u64) -> Result<Opened, StartError> {
+fn open_existing(
+    dir: &Path,
+    old: u64,
+    wrapping: Option<&WrappingKey>,
+) -> Result<Opened, StartError> {
     let segments = match segment::list(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         found => found.map_err(io_error("list", dir))?,
@@ -53,7 +63,13 @@ fn open_existing(dir: &Path, old: u64) -> Result<Opened, StartError> {
     if segments.is_empty() {
         return Err(StartError::Empty(dir.to_owned()));
     }
-    open::open(dir, old, SEGMENT_BYTES, Arc::new(|file| file.sync_data()))
+    open::open(
+        dir,
+        old,
+        wrapping,
+        SEGMENT_BYTES,
+        Arc::new(|file| file.sync_data()),
+    )
 }
 
 async fn hand_over(

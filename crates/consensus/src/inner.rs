@@ -46,6 +46,8 @@ pub(crate) struct Inner {
     pub(crate) peers: Arc<Peers>,
     /// How much of the log is kept; it may change at any time.
     pub(crate) compaction: watch::Sender<Compaction>,
+    /// Notified when the key file may have got another key.
+    pub(crate) key_replaced: tokio::sync::Notify,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) timeout_scale: TimeoutScale,
     pub(crate) applied_index: Arc<AtomicU64>,
@@ -69,6 +71,17 @@ pub(crate) struct Inner {
 impl Inner {
     pub(crate) fn me(&self) -> u64 {
         self.config.me.raft_id
+    }
+
+    /// Runs `write` unless the member has stopped, after which the directory may belong to another. Blocking.
+    pub(crate) fn with_directory(
+        &self,
+        write: impl FnOnce() -> Result<(), crate::StartError>,
+    ) -> std::io::Result<()> {
+        match &*self.lock.lock().expect("no panic while it is locked") {
+            Some(_) => write().map_err(std::io::Error::other),
+            None => Err(std::io::Error::other("this member has stopped")),
+        }
     }
 
     pub(crate) fn metrics(&self) -> Metrics {

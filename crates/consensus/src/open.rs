@@ -9,7 +9,7 @@ use crate::lock::DirLock;
 use crate::seal::Seal;
 use crate::snapshot::SnapshotStore;
 use crate::wal::{self, Options, Wal, io_error, segment};
-use crate::{Config, StartError};
+use crate::{Config, StartError, WrappingKey};
 
 /// A member's open directory.
 pub(crate) struct Opened {
@@ -31,7 +31,8 @@ pub(crate) fn member(config: &Config, sync: wal::Syncer) -> Result<Opened, Start
         segment::sync_dir(parent).map_err(io_error("sync", parent))?;
     }
     let expected = config.me.raft_id;
-    let opened = open(dir, expected, config.segment_bytes, sync)?;
+    let wrapping = config.wrapping.as_ref();
+    let opened = open(dir, expected, wrapping, config.segment_bytes, sync)?;
     let found = opened.wal.member();
     if found != expected {
         return Err(StartError::WrongMember {
@@ -47,13 +48,14 @@ pub(crate) fn member(config: &Config, sync: wal::Syncer) -> Result<Opened, Start
 pub(crate) fn open(
     dir: &Path,
     fresh: u64,
+    wrapping: Option<&WrappingKey>,
     segment_bytes: u64,
     sync: wal::Syncer,
 ) -> Result<Opened, StartError> {
     let lock = DirLock::take(dir)?;
     let created_for = segment::created_for(dir).map_err(io_error("read the log in", dir))?;
     let raft_id = created_for.unwrap_or(fresh);
-    let seal = Arc::new(Seal::open(dir, raft_id)?);
+    let seal = Arc::new(Seal::open(dir, raft_id, wrapping)?);
     let snapshots = SnapshotStore::open(dir, raft_id, Arc::clone(&seal), Some(lock.clone()))?;
     let is_new = segment::list(dir)
         .map_err(io_error("list", dir))?

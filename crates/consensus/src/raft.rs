@@ -102,6 +102,23 @@ impl Raft {
         self.handle.inner.compaction.send_if_modified(replace);
     }
 
+    /// Encrypts this member's key file with `wrapping`, or decrypts it. Encrypting also replaces the key; what the
+    /// previous key has sealed is then removed in the background.
+    ///
+    /// # Errors
+    /// On a disk error, or if the member has stopped.
+    pub async fn wrap_key(&self, wrapping: Option<crate::WrappingKey>) -> std::io::Result<()> {
+        let inner = Arc::clone(&self.handle.inner);
+        let wrap = move || {
+            let (seal, dir) = (inner.wal.seal(), &inner.config.dir);
+            inner.with_directory(|| seal.wrap(dir, wrapping.as_ref()))?;
+            inner.key_replaced.notify_one();
+            Ok(())
+        };
+        let wrapped = tokio::task::spawn_blocking(wrap).await;
+        wrapped.map_err(std::io::Error::other)?
+    }
+
     /// Forms a new group with this node as its only member. Returns once it is the leader.
     ///
     /// # Errors

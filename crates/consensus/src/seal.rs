@@ -1,29 +1,18 @@
 //! Encryption at rest: entries and snapshots hold the cluster's keys and its users' secrets.
 //!
-//! AES-256-GCM (NIST SP 800-38D) with one key per member, stored next to the log in a file of mode 0600. For now this
-//! only keeps secrets out of copies and backups of the log alone. A locked key can replace it later, since each sealed
-//! part names its key. Nonces are random: the mode's limit of 2^32 entries is far beyond a member's lifetime.
+//! AES-256-GCM (NIST SP 800-38D) with one key per member, stored next to the log ([`key_file`]). Each sealed part names
+//! its key, so the key can be replaced while the member runs. Nonces are random: the mode's limit of 2^32 entries is far
+//! beyond a member's lifetime.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::StartError;
-use crate::wal::{io_error, segment};
+use crate::key_file::{self, KeyBytes, WrappingKey};
 
-/// The key file, next to the log.
-const KEY_FILE: &str = "key";
-const TEMPORARY: &str = "key.tmp";
-/// The first word of the file, which includes the format version.
-const MAGIC: &str = "starling-raft-key-1";
-/// The prefix of that word that all format versions share.
-const ANY_FORMAT: &str = "starling-raft-key-";
-const KEY_LEN: usize = 32;
-/// A key file is one line of about a hundred bytes. A larger file is not a key file.
-const MAX_KEY_FILE: u64 = 4096;
 const TAG_LEN: usize = 16;
 /// The block size of sealed snapshots. Blocks allow reading part of a snapshot without the rest.
 pub(crate) const BLOCK: usize = 64 << 10;
@@ -43,31 +32,125 @@ pub(crate) enum OpenError {
     Damaged,
 }
 
-/// The key of one member.
+/// The keys of one member.
 pub(crate) struct Seal {
-    id: u32,
-    key: LessSafeKey,
+    /// The newest first. Retired keys stay here, because a replaced snapshot may still be read through its open file.
+    keys: RwLock<Vec<Arc<Key>>>,
+    /// Held while the key file is written. Sealing does not wait for it.
+    file: Mutex<KeyFile>,
     /// Authenticated with all sealed data, so that another member's data is rejected.
     owner: [u8; 8],
     random: SystemRandom,
 }
 
+struct Key {
+    id: u32,
+    cipher: LessSafeKey,
+}
+
+/// What the key file holds.
+struct KeyFile {
+    keys: Vec<KeyBytes>,
+    wrapping: Option<WrappingKey>,
+}
+
+impl Key {
+    fn new(key: &KeyBytes) -> Arc<Key> {
+        let digest = ring::digest::digest(&ring::digest::SHA256, key);
+        let id: [u8; 4] = digest.as_ref()[..4].try_into().expect("a digest is longer");
+        let unbound = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's length");
+        Arc::new(Key {
+            id: u32::from_be_bytes(id),
+            cipher: LessSafeKey::new(unbound),
+        })
+    }
+}
+
 impl std::fmt::Debug for Seal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Seal({:08x})", self.id)
+        write!(f, "Seal({:08x})", self.id())
     }
 }
 
 impl Seal {
-    /// Loads the key from `dir`, or generates one if none exists. Blocking.
-    pub(crate) fn open(dir: &Path, raft_id: u64) -> Result<Seal, StartError> {
-        let path = dir.join(KEY_FILE);
-        let key = match File::open(&path) {
-            Ok(file) => read(file, &path)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => create(dir, &path)?,
-            Err(error) => return Err(io_error("open", &path)(error)),
+    /// Loads the keys from `dir`, or generates one if none exists. With `wrapping`, the file is wrapped when this
+    /// returns. Blocking.
+    pub(crate) fn open(
+        dir: &Path,
+        raft_id: u64,
+        wrapping: Option<&WrappingKey>,
+    ) -> Result<Seal, StartError> {
+        let Some(found) = key_file::read(dir, wrapping)? else {
+            let seal = Seal::new(&[], raft_id);
+            seal.add_key(dir, &mut seal.file(), wrapping)?;
+            return Ok(seal);
         };
-        Ok(Seal::new(&key, raft_id))
+        let seal = Seal::new(&found.keys, raft_id);
+        seal.file().wrapping = wrapping.filter(|_| found.is_wrapped).cloned();
+        seal.wrap(dir, wrapping)?;
+        Ok(seal)
+    }
+
+    /// Wraps or unwraps the key file. A key that was on the disk unwrapped seals nothing from then on. Blocking.
+    pub(crate) fn wrap(
+        &self,
+        dir: &Path,
+        wrapping: Option<&WrappingKey>,
+    ) -> Result<(), StartError> {
+        let mut file = self.file();
+        if file.wrapping.as_ref() == wrapping {
+            return Ok(());
+        }
+        if wrapping.is_some() {
+            return self.add_key(dir, &mut file, wrapping);
+        }
+        key_file::write(dir, &file.keys, None)?;
+        file.wrapping = None;
+        Ok(())
+    }
+
+    /// Generates a key, which is durable before anything is sealed with it.
+    fn add_key(
+        &self,
+        dir: &Path,
+        file: &mut KeyFile,
+        wrapping: Option<&WrappingKey>,
+    ) -> Result<(), StartError> {
+        let key: KeyBytes = self.random();
+        let keys = [&[key][..], &file.keys].concat();
+        key_file::write(dir, &keys, wrapping)?;
+        (file.keys, file.wrapping) = (keys, wrapping.cloned());
+        let mut keys = self.keys.write().expect("no panic while it is locked");
+        keys.insert(0, Key::new(&key));
+        Ok(())
+    }
+
+    /// The ID of the newest key, if the key file also has earlier ones.
+    pub(crate) fn replacing(&self) -> Option<u32> {
+        (self.file().keys.len() > 1).then(|| self.id())
+    }
+
+    /// Removes the earlier keys from the key file, unless `id` has been replaced as well. Blocking.
+    pub(crate) fn retire_all_but(&self, dir: &Path, id: u32) -> Result<(), StartError> {
+        let mut file = self.file();
+        if self.id() == id {
+            key_file::write(dir, &file.keys[..1], file.wrapping.as_ref())?;
+            file.keys.truncate(1);
+        }
+        Ok(())
+    }
+
+    /// The ID of the key that seals new data.
+    pub(crate) fn id(&self) -> u32 {
+        self.newest().id
+    }
+
+    fn newest(&self) -> Arc<Key> {
+        Arc::clone(&self.keys.read().expect("no panic while it is locked")[0])
+    }
+
+    fn file(&self) -> MutexGuard<'_, KeyFile> {
+        self.file.lock().expect("no panic while it is locked")
     }
 
     /// A fixed key.
@@ -79,16 +162,16 @@ impl Seal {
     /// Another fixed key.
     #[cfg(test)]
     pub(crate) fn with_key(byte: u8, raft_id: u64) -> Seal {
-        Seal::new(&[byte; KEY_LEN], raft_id)
+        Seal::new(&[[byte; key_file::KEY_LEN]], raft_id)
     }
 
-    fn new(key: &[u8; KEY_LEN], raft_id: u64) -> Seal {
-        let digest = ring::digest::digest(&ring::digest::SHA256, key);
-        let id: [u8; 4] = digest.as_ref()[..4].try_into().expect("a digest is longer");
-        let unbound = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's length");
+    pub(crate) fn new(keys: &[KeyBytes], raft_id: u64) -> Seal {
         Seal {
-            id: u32::from_be_bytes(id),
-            key: LessSafeKey::new(unbound),
+            keys: RwLock::new(keys.iter().map(Key::new).collect()),
+            file: Mutex::new(KeyFile {
+                keys: keys.to_vec(),
+                wrapping: None,
+            }),
             owner: raft_id.to_le_bytes(),
             random: SystemRandom::new(),
         }
@@ -97,15 +180,16 @@ impl Seal {
     /// Seals the bytes of `out` from `start` on, in place: `key id | nonce | ciphertext | tag`.
     pub(crate) fn entry(&self, out: &mut Vec<u8>, start: usize) {
         let nonce: [u8; NONCE_LEN] = self.random();
-        let tag = self
-            .key
+        let key = self.newest();
+        let tag = key
+            .cipher
             .seal_in_place_separate_tag(
                 Nonce::assume_unique_for_key(nonce),
                 Aad::from(self.owner),
                 &mut out[start..],
             )
             .expect("entries are bounded far below the limit of the cipher");
-        let head = self.id.to_le_bytes().into_iter().chain(nonce);
+        let head = key.id.to_le_bytes().into_iter().chain(nonce);
         out.splice(start..start, head);
         out.extend_from_slice(tag.as_ref());
     }
@@ -113,15 +197,15 @@ impl Seal {
     /// Decrypts the output of [`Seal::entry`].
     pub(crate) fn open_entry(&self, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
         let (id, rest) = sealed.split_first_chunk().ok_or(OpenError::Damaged)?;
-        self.is_ours(u32::from_le_bytes(*id))?;
+        let key = self.key(u32::from_le_bytes(*id))?;
         let (nonce, rest) = rest.split_first_chunk().ok_or(OpenError::Damaged)?;
-        self.open_with(*nonce, rest)
+        self.open_with(&key, *nonce, rest)
     }
 
     /// Starts sealing a snapshot.
     pub(crate) fn blocks(&self) -> SealedBlocks {
         SealedBlocks {
-            key: self.id,
+            key: self.id(),
             prefix: self.random(),
         }
     }
@@ -131,7 +215,8 @@ impl Seal {
         let mut out = Vec::with_capacity(plain.len() + TAG_LEN);
         out.extend_from_slice(plain);
         let nonce = Nonce::assume_unique_for_key(blocks.nonce(number));
-        self.key
+        let key = self.key(blocks.key).expect("keys stay in memory");
+        key.cipher
             .seal_in_place_append_tag(nonce, Aad::from(self.owner), &mut out)
             .expect("a block is far below the limit of the cipher");
         out
@@ -144,24 +229,27 @@ impl Seal {
         number: u32,
         sealed: &[u8],
     ) -> Result<Vec<u8>, OpenError> {
-        self.is_ours(blocks.key)?;
-        self.open_with(blocks.nonce(number), sealed)
+        let key = self.key(blocks.key)?;
+        self.open_with(&key, blocks.nonce(number), sealed)
     }
 
-    fn is_ours(&self, found: u32) -> Result<(), OpenError> {
-        if found == self.id {
-            Ok(())
-        } else {
-            let ours = self.id;
-            Err(OpenError::OtherKey { found, ours })
-        }
+    fn key(&self, found: u32) -> Result<Arc<Key>, OpenError> {
+        let keys = self.keys.read().expect("no panic while it is locked");
+        let key = keys.iter().find(|key| key.id == found).cloned();
+        let ours = keys[0].id;
+        key.ok_or(OpenError::OtherKey { found, ours })
     }
 
-    fn open_with(&self, nonce: [u8; NONCE_LEN], sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
+    fn open_with(
+        &self,
+        key: &Key,
+        nonce: [u8; NONCE_LEN],
+        sealed: &[u8],
+    ) -> Result<Vec<u8>, OpenError> {
         let mut bytes = sealed.to_vec();
         let nonce = Nonce::assume_unique_for_key(nonce);
-        let plain = self
-            .key
+        let plain = key
+            .cipher
             .open_in_place(nonce, Aad::from(self.owner), &mut bytes)
             .map_err(|_| OpenError::Damaged)?
             .len();
@@ -215,54 +303,6 @@ pub(crate) fn sealed_range(plain: u64, number: u32) -> (u64, usize) {
     let len = plain.saturating_sub(before).min(BLOCK as u64);
     let len = usize::try_from(len).expect("a block fits in memory");
     (u64::from(number) * SEALED_BLOCK as u64, len + TAG_LEN)
-}
-
-fn read(file: File, path: &Path) -> Result<[u8; KEY_LEN], StartError> {
-    let mut text = String::new();
-    file.take(MAX_KEY_FILE)
-        .read_to_string(&mut text)
-        .map_err(io_error("read", path))?;
-    let key = text
-        .strip_prefix(MAGIC)
-        .and_then(|rest| from_hex(rest.trim()));
-    let format = text
-        .strip_prefix(ANY_FORMAT)
-        .and_then(|rest| rest.split_whitespace().next());
-    match (key, format) {
-        (Some(key), _) => Ok(key),
-        (None, Some(format)) if format != "1" => Err(StartError::Newer {
-            path: path.to_owned(),
-            what: format!("a key of format {format}"),
-        }),
-        (None, _) => Err(StartError::Key {
-            path: path.to_owned(),
-        }),
-    }
-}
-
-/// Generates a key and writes its file, which is durable before anything is sealed with it.
-fn create(dir: &Path, path: &Path) -> Result<[u8; KEY_LEN], StartError> {
-    let mut key = [0; KEY_LEN];
-    SystemRandom::new()
-        .fill(&mut key)
-        .map_err(|_| io_error("generate a key for", path)(io::Error::other("no random bytes")))?;
-    let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-    disk::replace(path, segment::FILE_MODE)
-        .through(dir.join(TEMPORARY))
-        .write(format!("{MAGIC} {digits}\n"))
-        .map_err(io_error("write", path))?;
-    Ok(key)
-}
-
-fn from_hex(digits: &str) -> Option<[u8; KEY_LEN]> {
-    let mut key = [0; KEY_LEN];
-    if digits.len() != 2 * KEY_LEN || !digits.is_ascii() {
-        return None;
-    }
-    for (byte, pair) in key.iter_mut().zip(digits.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-    }
-    Some(key)
 }
 
 #[cfg(test)]
@@ -323,18 +363,18 @@ mod tests {
     fn the_key_file_is_created_once_and_is_private() {
         use std::os::unix::fs::MetadataExt;
         let dir = tempfile::tempdir().expect("a directory");
-        let first = Seal::open(dir.path(), 1).expect("made");
-        let again = Seal::open(dir.path(), 1).expect("read");
-        assert_eq!(first.id, again.id);
-        let mode = std::fs::metadata(dir.path().join(KEY_FILE))
+        let first = Seal::open(dir.path(), 1, None).expect("made");
+        let again = Seal::open(dir.path(), 1, None).expect("read");
+        assert_eq!(first.id(), again.id());
+        let mode = std::fs::metadata(dir.path().join(key_file::NAME))
             .expect("it is there")
             .mode();
         assert_eq!(mode & 0o777, 0o600);
-        std::fs::write(dir.path().join(KEY_FILE), "starling-raft-key-2 zz").expect("written");
-        let error = Seal::open(dir.path(), 1).expect_err("of a later version");
+        std::fs::write(dir.path().join(key_file::NAME), "starling-raft-key-3 zz").expect("written");
+        let error = Seal::open(dir.path(), 1, None).expect_err("of a later version");
         assert!(matches!(error, StartError::Newer { .. }), "{error}");
-        std::fs::write(dir.path().join(KEY_FILE), "starling-raft-key-1 zz").expect("written");
-        let error = Seal::open(dir.path(), 1).expect_err("no key");
+        std::fs::write(dir.path().join(key_file::NAME), "starling-raft-key-1 zz").expect("written");
+        let error = Seal::open(dir.path(), 1, None).expect_err("no key");
         assert!(error.to_string().contains("key"), "{error}");
         assert!(!error.to_string().contains("zz"), "{error}");
     }

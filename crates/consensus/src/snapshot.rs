@@ -236,6 +236,19 @@ impl SnapshotStore {
         }
     }
 
+    /// Writes the current snapshot again, unless the newest key has sealed it. Blocking.
+    pub(crate) fn reseal(&self) -> io::Result<()> {
+        let writing = self.writing();
+        if let Some(current) = self.current()
+            && let SnapshotData::Stored(stored) = &*current.snapshot
+            && stored.sealed.as_ref().map(|(_, blocks)| blocks.key) != Some(self.seal.id())
+        {
+            let data = current.snapshot.bytes()?;
+            self.replace(&self.write(&writing, current.meta.clone(), &data)?);
+        }
+        Ok(())
+    }
+
     /// Waits for the write in progress and rejects further writes. Blocking.
     pub(crate) fn close(&self) {
         *self.writing() = None;

@@ -85,6 +85,7 @@ pub(crate) async fn start(
         snapshot_lock: tokio::sync::Mutex::default(),
         peers,
         compaction,
+        key_replaced: tokio::sync::Notify::new(),
         leader_contact: LeaderContact::new(),
         applied_index,
         leadership: watch::Sender::new(Leadership {
@@ -106,6 +107,7 @@ pub(crate) async fn start(
         tokio::spawn(election::campaign(Arc::clone(&inner))),
         tokio::spawn(election::watch_leader(Arc::clone(&inner))),
         tokio::spawn(compaction::serve(Arc::clone(&inner))),
+        tokio::spawn(crate::rekey::serve(Arc::clone(&inner))),
         tokio::spawn(barrier::serve(Arc::clone(&inner), waiting)),
         tokio::spawn(receive_removals(Arc::clone(&inner), removals)),
     ];

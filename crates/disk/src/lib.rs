@@ -3,7 +3,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The mode of a file that only its owner may read.
@@ -102,6 +102,25 @@ impl Replacement<'_> {
     }
 }
 
+/// Replaces a private file that holds a key, and then overwrites the previous content. File systems that write in place
+/// would otherwise leave it in free blocks.
+///
+/// # Errors
+/// As [`Replacement::write_with`]. A failure to overwrite is not an error, because the file has been replaced.
+pub fn replace_key(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    let previous = File::options().write(true).open(path);
+    replace(path, PRIVATE).write(content)?;
+    // A file that still has a name is a copy that somebody made with a link.
+    if let Ok(mut previous) = previous
+        && let Ok(found) = previous.metadata()
+        && found.nlink() == 0
+    {
+        let mut zeros = io::Read::take(io::repeat(0), found.len());
+        let _ = io::copy(&mut zeros, &mut previous).and_then(|_| previous.sync_data());
+    }
+    Ok(())
+}
+
 /// Syncs the directory that contains `path`, which makes the creation, renaming or removal of `path` durable.
 ///
 /// # Errors
@@ -147,6 +166,20 @@ mod tests {
         assert_eq!(fs::read_to_string(&other).unwrap(), "unrelated");
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, PRIVATE);
+    }
+
+    #[test]
+    fn a_replaced_key_is_overwritten_unless_it_has_another_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, link) = (dir.path().join("key"), dir.path().join("copy"));
+        replace_key(&path, "first").unwrap();
+        let first = File::open(&path).unwrap();
+        replace_key(&path, "second").unwrap();
+        assert_eq!(io::read_to_string(first).unwrap(), "\0".repeat(5));
+        fs::hard_link(&path, &link).unwrap();
+        replace_key(&path, "third").unwrap();
+        assert_eq!(fs::read_to_string(&link).unwrap(), "second");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "third");
     }
 
     #[test]

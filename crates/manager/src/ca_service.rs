@@ -210,7 +210,30 @@ impl CaService {
             let text = crate::auth::was_removed(&node).message().to_owned();
             return Err(ControlError::FailedPrecondition(text));
         };
+        if role == Role::Manager && is_standby(&request.cert_pem) {
+            return self.renew_standby(&cluster, &request.csr_pem, &node);
+        }
         self.sign(&cluster, &request.csr_pem, &node, role)
+    }
+
+    /// A standby key is not protected by the unlock key, so it never gets a manager's certificate.
+    fn renew_standby(
+        &self,
+        cluster: &Cluster,
+        csr_pem: &str,
+        node: &NodeId,
+    ) -> Result<pb::IssueReply, ControlError> {
+        let issued = Issued {
+            node,
+            role: Role::Worker,
+            cluster: &cluster.id,
+            validity: cluster.spec.node_cert_expiry,
+        };
+        let ca = CertificateAuthority::load(&cluster.ca).map_err(unusable)?;
+        Ok(pb::IssueReply {
+            cert_pem: ca.issue_standby(csr_pem, &issued).map_err(unusable)?,
+            ..self.sign(cluster, csr_pem, node, Role::Worker)?
+        })
     }
 
     fn sign(
@@ -235,6 +258,12 @@ impl CaService {
             managers: self.sessions.managers(),
         })
     }
+}
+
+fn is_standby(cert_pem: &str) -> bool {
+    let certificate = pki::Certificate::from_pem(cert_pem);
+    let read = certificate.and_then(|it| pki::NodeCertificate::read(it.der()));
+    read.is_some_and(|it| it.is_standby)
 }
 
 fn wire_role(role: Role) -> i32 {

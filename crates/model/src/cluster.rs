@@ -71,6 +71,8 @@ pub struct ClusterSpec {
     pub api_port: u16,
     /// Stored and returned, but not used: the leader sets an agent's heartbeat period.
     pub heartbeat_period: Duration,
+    /// Autolock: managers wrap the keys on their disks with this key. The API generates it.
+    pub unlock_key: Option<UnlockKey>,
     /// Validity of node certificates.
     pub node_cert_expiry: Duration,
     /// Address pools and the tunnel port for networks. Written at `swarm init`, and never changed.
@@ -137,6 +139,7 @@ impl Default for ClusterSpec {
             log_driver: None,
             api_port: 0,
             heartbeat_period: Duration::from_secs(5),
+            unlock_key: None,
             node_cert_expiry: Duration::from_secs(2160 * 3600),
             networks: NetworkDefaults::default(),
             volume_claims: false,
@@ -158,6 +161,16 @@ impl fmt::Debug for RootCa {
         f.debug_struct("RootCa")
             .field("cert_pem", &self.cert_pem)
             .finish_non_exhaustive()
+    }
+}
+
+/// The text of an unlock key: `SWMKEY-1-…`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct UnlockKey(pub String);
+
+impl fmt::Debug for UnlockKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("UnlockKey(…)")
     }
 }
 

@@ -125,6 +125,10 @@ pub struct NodeDescription {
     pub allows_privileged: bool,
     /// Whether it enforces [`crate::TaskSpec::volumes_of`]. Nodes up to 0.2.0 mount any volume.
     pub confines_volumes: bool,
+    /// The fingerprint of the unlock key that this manager needs when it starts; empty if it needs none.
+    pub unlock_fingerprint: String,
+    /// Whether it is a manager that waits for its unlock key, and meanwhile only runs tasks.
+    pub is_locked: bool,
     /// Whether it can attach tasks to networks. Nodes up to 0.1.0 cannot.
     pub has_networks: bool,
     /// Whether it can give tasks a monitor socket. Nodes up to 0.2.0 cannot.

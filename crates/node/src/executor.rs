@@ -57,6 +57,8 @@ impl EngineExecutor {
 impl Executor for EngineExecutor {
     fn describe(&self) -> NodeDescription {
         NodeDescription {
+            unlock_fingerprint: self.swarm.unlock_key_fingerprint().unwrap_or_default(),
+            is_locked: self.swarm.is_locked(),
             tunnel_key: self.networks.tunnel_key(),
             data_path: self.networks.data_path(),
             ..self.host.describe()

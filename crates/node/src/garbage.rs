@@ -39,7 +39,7 @@ impl Collector {
     /// Collects images whenever this host is not in a swarm.
     pub async fn alone(self, swarm: Swarm) {
         loop {
-            let is_alone = swarm.membership().borrow().is_none();
+            let is_alone = swarm.membership().borrow().is_none() && !swarm.is_locked();
             if is_alone && let Some(limit) = self.exceeded_limit(false) {
                 self.collect(limit, &[]).await;
             }

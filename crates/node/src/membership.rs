@@ -202,7 +202,9 @@ pub async fn follow(parts: Parts, stop: CancellationToken) {
                     continue;
                 }
             }
-        } else if let Err(error) = parts.journal.clear() {
+        } else if !parts.swarm.is_locked()
+            && let Err(error) = parts.journal.clear()
+        {
             // A later membership must not mistake this journal for its own.
             tracing::error!(%error, "the agent's journal cannot be emptied");
         }

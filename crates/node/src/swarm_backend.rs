@@ -180,6 +180,30 @@ impl backend::Swarm for SwarmBackend {
             .unwrap_or_else(|error| Err(ControlError::Unavailable(error.to_string())))
     }
 
+    async fn unlock(&self, key: &str) -> Result<(), api::ApiError> {
+        use http::StatusCode;
+        use swarm::UnlockError;
+        self.swarm.unlock(key).await.map_err(|error| {
+            let status = match error {
+                UnlockError::NotLocked => StatusCode::CONFLICT,
+                UnlockError::Malformed => StatusCode::BAD_REQUEST,
+                UnlockError::WrongKey { .. } => StatusCode::UNAUTHORIZED,
+                UnlockError::Failed(_) => StatusCode::SERVICE_UNAVAILABLE,
+            };
+            api::ApiError::new(status, error.to_string())
+        })
+    }
+
+    fn new_unlock_key(&self) -> model::cluster::UnlockKey {
+        self.swarm.new_unlock_key()
+    }
+
+    fn reveal_unlock_key(&self, key: &model::cluster::UnlockKey) -> String {
+        self.swarm.note_key_read();
+        let key = pki::WrappingKey::parse(&key.0);
+        key.map(|key| key.fingerprint()).unwrap_or_default()
+    }
+
     fn local(&self) -> Local {
         let info = self.swarm.info();
         let mut warnings = address::warnings(&info.addr);

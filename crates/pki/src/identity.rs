@@ -1,5 +1,6 @@
 //! This node's identity: its key, its certificate and the cluster's root certificate, on disk and in memory.
 
+use super::wrapping::{self, WrappingKey};
 use super::{Certificate, NodeCertificate};
 use model::{ClusterId, NodeId, Role};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
@@ -39,6 +40,11 @@ pub enum IdentityError {
     /// The key cannot be generated or parsed.
     #[error("the key of this node is unusable: {0}")]
     Key(rcgen::Error),
+    /// The key is encrypted, and the key that opens it is missing or wrong.
+    #[error(
+        "the key of this node is encrypted, and the file `lock` that opens it is missing or belongs to another node"
+    )]
+    Wrapped,
     /// The certificate is not a node certificate, or does not match the key or the root.
     #[error("the certificate of this node is unusable: {0}")]
     Certificate(&'static str),
@@ -104,12 +110,24 @@ impl Identity {
     /// # Errors
     /// Fails if a file cannot be read or the files do not match.
     pub fn load(dir: &Path) -> Result<Option<Identity>, IdentityError> {
+        Identity::load_with(dir, None)
+    }
+
+    /// Like [`Identity::load`], for a key that may be wrapped.
+    ///
+    /// # Errors
+    /// Also fails if the key is wrapped and `wrapping` does not open it.
+    pub fn load_with(
+        dir: &Path,
+        wrapping: Option<&WrappingKey>,
+    ) -> Result<Option<Identity>, IdentityError> {
         let read = |name: &str| {
             let path = dir.join(name);
             disk::read_if_exists(&path).map_err(|source| IdentityError::Io { path, source })
         };
         match (read(ROOT_FILE)?, read(CERTIFICATE_FILE)?, read(KEY_FILE)?) {
             (Some(root), Some(certificate), Some(key)) => {
+                let key = wrapping::key_pem(key, wrapping).ok_or(IdentityError::Wrapped)?;
                 Identity::new(root, certificate, key).map(Some)
             }
             (_, None, _) => Ok(None),
@@ -122,6 +140,19 @@ impl Identity {
     /// # Errors
     /// When a file cannot be written.
     pub fn store(&self, dir: &Path) -> Result<(), IdentityError> {
+        self.store_with(dir, None)
+    }
+
+    /// Like [`Identity::store`], with the key encrypted by `wrapping`.
+    ///
+    /// # Errors
+    /// When a file cannot be written.
+    pub fn store_with(
+        &self,
+        dir: &Path,
+        wrapping: Option<&WrappingKey>,
+    ) -> Result<(), IdentityError> {
+        let key = wrapping::key_file(&self.key_pem, wrapping);
         let io = |path: &Path, source| IdentityError::Io {
             path: path.to_owned(),
             source,
@@ -129,13 +160,15 @@ impl Identity {
         disk::create_private_dir(dir).map_err(|e| io(dir, e))?;
         for (name, mode, content) in [
             (ROOT_FILE, 0o644, &self.root_pem),
-            (KEY_FILE, 0o600, &self.key_pem),
+            (KEY_FILE, 0o600, &key),
             (CERTIFICATE_FILE, 0o644, &self.certificate_pem),
         ] {
             let path = dir.join(name);
-            disk::replace(&path, mode)
-                .write(content)
-                .map_err(|e| io(&path, e))?;
+            let written = match name {
+                KEY_FILE => disk::replace_key(&path, content),
+                _ => disk::replace(&path, mode).write(content),
+            };
+            written.map_err(|e| io(&path, e))?;
         }
         Ok(())
     }
@@ -167,6 +200,10 @@ impl Identity {
     /// The node's role.
     pub fn role(&self) -> Role {
         self.certificate.role
+    }
+    /// Whether the certificate is a standby certificate.
+    pub fn is_standby(&self) -> bool {
+        self.certificate.is_standby
     }
     /// The ID of the node's cluster.
     pub fn cluster(&self) -> &ClusterId {

@@ -11,6 +11,7 @@ mod root;
 pub mod tls;
 mod token;
 pub mod users;
+mod wrapping;
 mod x509;
 
 pub use credentials::{Credentials, Current};
@@ -19,6 +20,7 @@ pub use identity::{new_key, signing_request};
 pub use root::BACKDATE;
 pub use root::{CaError, CertificateAuthority, Issued};
 pub use token::{InvalidToken, JoinToken};
+pub use wrapping::{UNLOCK_KEY_PREFIX, WrappingKey};
 pub use x509::{Certificate, NodeCertificate};
 
 use model::Role;
@@ -27,6 +29,9 @@ use model::Role;
 pub const MANAGER_UNIT: &str = "swarm-manager";
 /// Organizational unit of workers' certificates.
 pub const WORKER_UNIT: &str = "swarm-worker";
+/// The title in a standby certificate, with which a locked manager runs its tasks. It has a worker's rights, and is
+/// never exchanged for a manager's certificate.
+const STANDBY_TITLE: &str = "standby";
 /// Common name of the root certificate.
 pub const ROOT_NAME: &str = "swarm-ca";
 

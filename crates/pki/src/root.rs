@@ -16,6 +16,9 @@ const ROOT_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 /// Certificates are backdated by this much to tolerate clock skew between nodes.
 pub const BACKDATE: Duration = Duration::from_secs(3600);
 
+/// The attribute `title` of a name (X.520).
+const TITLE_OID: [u64; 4] = [2, 5, 4, 12];
+
 /// The reason a certificate was not issued.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
@@ -92,6 +95,25 @@ impl CertificateAuthority {
     /// # Errors
     /// When the request is not signed with its own key.
     pub fn issue(&self, csr_pem: &str, issued: &Issued<'_>) -> Result<String, CaError> {
+        self.sign(csr_pem, issued, None)
+    }
+
+    /// Like [`CertificateAuthority::issue`], for the standby certificate of a manager. Its role is always worker.
+    ///
+    /// # Errors
+    /// When the request is not signed with its own key.
+    pub fn issue_standby(&self, csr_pem: &str, issued: &Issued<'_>) -> Result<String, CaError> {
+        let mut issued = issued.clone();
+        issued.role = Role::Worker;
+        self.sign(csr_pem, &issued, Some(super::STANDBY_TITLE))
+    }
+
+    fn sign(
+        &self,
+        csr_pem: &str,
+        issued: &Issued<'_>,
+        title: Option<&str>,
+    ) -> Result<String, CaError> {
         let request =
             CertificateSigningRequestParams::from_pem(csr_pem).map_err(CaError::Request)?;
         let names = vec![issued.node.to_string(), unit(issued.role).to_owned()];
@@ -102,6 +124,9 @@ impl CertificateAuthority {
         name.push(DnType::OrganizationName, issued.cluster.as_str());
         name.push(DnType::OrganizationalUnitName, unit(issued.role));
         name.push(DnType::CommonName, issued.node.as_str());
+        if let Some(title) = title {
+            name.push(DnType::CustomDnType(TITLE_OID.into()), title);
+        }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,

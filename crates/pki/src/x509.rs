@@ -5,6 +5,7 @@ use model::{ClusterId, NodeId, Role};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::time::{Duration, SystemTime};
+use x509_parser::oid_registry::OID_X509_TITLE;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
 /// A certificate in DER.
@@ -19,6 +20,8 @@ pub struct NodeCertificate {
     pub node: NodeId,
     /// The organizational unit.
     pub role: Role,
+    /// Whether it is a standby certificate.
+    pub is_standby: bool,
     /// The organization.
     pub cluster: ClusterId,
     /// The start of its validity.
@@ -66,6 +69,7 @@ impl NodeCertificate {
         Some(NodeCertificate {
             node: NodeId::from(only(subject, X509Name::iter_common_name)?),
             role: role_of_unit(only(subject, X509Name::iter_organizational_unit)?)?,
+            is_standby: subject.iter_by_oid(&OID_X509_TITLE).next().is_some(),
             cluster: ClusterId::from(only(subject, X509Name::iter_organization)?),
             not_before: time(validity.not_before.timestamp()),
             not_after: time(validity.not_after.timestamp()),

@@ -169,7 +169,10 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     });
     let hub = EventHub::default();
     tokio::spawn(events::of_engine(&engine, hub.clone()));
-    let swarm = Swarm::open(SwarmConfig::new(config.data_root.join("swarm"))).await;
+    let mut swarm_config = SwarmConfig::new(config.data_root.join("swarm"));
+    swarm_config.standby_dir = Some(config.exec_root.join("standby"));
+    swarm_config.unlock_key = config.unlock_key.clone();
+    let swarm = Swarm::open(swarm_config).await;
     let (busy, agent_runs) = watch::channel(false);
     let host_ends = Arc::new(AtomicBool::new(false));
     let (tunnels, of_managers) = mpsc::channel(1);

@@ -96,6 +96,8 @@ impl node::Host for Host {
             has_monitor_socket: true,
             has_claims: true,
             // These depend on the node's cluster, if any.
+            unlock_fingerprint: String::new(),
+            is_locked: false,
             tunnel_key: None,
             data_path: None,
             lacks_ipv6: !network::has_ipv6(),

@@ -86,6 +86,12 @@ impl Debug for objects::SecretOrConfigSpec {
     }
 }
 
+impl Debug for objects::UnlockKey {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.write_str("UnlockKey(…)")
+    }
+}
+
 impl Debug for objects::RegistryAuth {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.write_str("RegistryAuth(…)")

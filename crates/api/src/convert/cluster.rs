@@ -79,7 +79,9 @@ fn spec_out(spec: &ClusterSpec) -> json::Spec {
                 options: d.options.clone(),
             }),
         },
-        encryption_config: json::EncryptionConfig::default(),
+        encryption_config: json::EncryptionConfig {
+            auto_lock_managers: spec.unlock_key.is_some(),
+        },
         starling: Some(StarlingSwarmSpec {
             api_port: match spec.api_port {
                 0 => Change::Keep,
@@ -172,6 +174,7 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
             .log_driver
             .map(|d| log_driver(d, "TaskDefaults.LogDriver"))
             .transpose()?,
+        unlock_key: base.unlock_key.clone(),
         networks: base.networks.clone(),
         api_port: match spec.starling.as_ref().map(|ours| &ours.api_port) {
             None | Some(Change::Keep) => base.api_port,
@@ -190,10 +193,6 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
 
 fn refuse_certificates(spec: &json::Spec) -> Result<(), ApiError> {
     let ca = &spec.ca_config;
-    unless(
-        spec.encryption_config.auto_lock_managers,
-        "EncryptionConfig.AutoLockManagers",
-    )?;
     unless(!ca.external_cas.is_empty(), "CAConfig.ExternalCAs")?;
     unless(!ca.signing_ca_cert.is_empty(), "CAConfig.SigningCACert")?;
     unless(!ca.signing_ca_key.is_empty(), "CAConfig.SigningCAKey")?;

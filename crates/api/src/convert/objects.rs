@@ -103,6 +103,12 @@ pub(crate) fn node(found: &FoundNode, tls: &json::TlsInfo) -> json::Node {
             addr: node.status.addr.clone(),
         },
         manager_status: node.manager.as_ref().map(|m| json::ManagerStatus {
+            starling: (!description.unlock_fingerprint.is_empty()).then_some(
+                api_types::starling::StarlingManagerStatus {
+                    unlock_key: description.unlock_fingerprint,
+                    locked: description.is_locked && node.status.state == model::NodeState::Ready,
+                },
+            ),
             leader: found.leader,
             reachability: reachability.into(),
             addr: m.addr.clone(),

@@ -50,17 +50,36 @@ fn token(api: &Api, cluster: &Cluster, token: &LabelledToken) -> Token {
     }
 }
 
-/// Returns an empty unlock key, because managers are never locked here. Docker does the same without autolock.
+/// Without autolock the key is empty, as in Docker.
 pub(crate) async fn unlock_key(call: Call) -> Result<Response<Body>, ApiError> {
-    cluster(&call.api).await?;
-    Ok(json(&UnlockKey::default()))
+    let cluster = cluster(&call.api).await?;
+    let key = cluster.spec.unlock_key.as_ref().map(|key| UnlockKey {
+        unlock_key: key.0.clone(),
+        starling: Some(api_types::starling::StarlingUnlockKey {
+            fingerprint: call.api.swarm.reveal_unlock_key(key),
+        }),
+    });
+    Ok(json(&key.unwrap_or_default()))
 }
 
-/// Always fails, because the swarm is never locked.
 pub(crate) async fn unlock(call: Call) -> Result<Response<Body>, ApiError> {
-    cluster(&call.api).await?;
-    let _: UnlockKey = read_json(&call.headers, call.body).await?;
+    let key: UnlockKey = read_json(&call.headers, call.body).await?;
+    let local = call.api.swarm.local();
+    if local.state == crate::backend::LocalState::Locked {
+        call.api.swarm.unlock(&key.unlock_key).await?;
+        return Ok(body::empty(StatusCode::OK));
+    }
+    if !local.control_available {
+        // Any query tells why this node is not a manager.
+        cluster(&call.api).await?;
+    }
     Err(ApiError::new(StatusCode::CONFLICT, "swarm is not locked"))
+}
+
+/// Gives the spec an unlock key, a new one, or none.
+fn set_autolock(api: &Api, spec: &mut ClusterSpec, on: bool, rotate: bool) {
+    let kept = spec.unlock_key.take().filter(|_| !rotate);
+    spec.unlock_key = on.then(|| kept.unwrap_or_else(|| api.swarm.new_unlock_key()));
 }
 
 /// Creates a join token that applies labels to the nodes that use it.
@@ -105,10 +124,8 @@ fn wrong(error: model::validate::Invalid) -> ControlError {
 }
 
 pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
-    let request: InitRequest = read_json(&call.headers, call.body).await?;
-    if request.auto_lock_managers {
-        return Err(ApiError::not_built("AutoLockManagers"));
-    }
+    let mut request: InitRequest = read_json(&call.headers, call.body).await?;
+    request.spec.encryption_config.auto_lock_managers |= request.auto_lock_managers;
     if request.listen_addr.is_empty() {
         return Err(ApiError::bad_request(
             "ListenAddr must be given, such as 0.0.0.0:2377",
@@ -119,7 +136,9 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
         volume_claims: true,
         ..ClusterSpec::default()
     };
-    let spec = convert::cluster_spec(request.spec.clone(), &defaults)?;
+    let mut spec = convert::cluster_spec(request.spec.clone(), &defaults)?;
+    let autolock = request.spec.encryption_config.auto_lock_managers;
+    set_autolock(&call.api, &mut spec, autolock, false);
     model::validate::cluster(&spec).map_err(wrong)?;
     // A recovered cluster keeps its settings. The request overrides only the ones that it sets.
     let requested = request.force_new_cluster.then_some(request.spec);
@@ -145,7 +164,11 @@ async fn adjust(api: &Api, mut requested: Spec) -> Result<(), ApiError> {
         requested.labels.clone_from(&current.spec.labels);
     }
     let log_driver = requested.task_defaults.log_driver.is_some();
+    let autolock = requested.encryption_config.auto_lock_managers;
     let mut spec = convert::cluster_spec(requested, &current.spec)?;
+    if autolock {
+        set_autolock(api, &mut spec, true, false);
+    }
     if !log_driver {
         spec.log_driver.clone_from(&current.spec.log_driver);
     }
@@ -200,16 +223,25 @@ pub(crate) async fn leave(call: Call) -> Result<Response<Body>, ApiError> {
 
 pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
     let version = call.query.version("swarm")?;
-    if call.query.boolean("rotateManagerUnlockKey")? {
-        return Err(ApiError::not_built("rotateManagerUnlockKey"));
-    }
+    let rotate_unlock_key = call.query.boolean("rotateManagerUnlockKey")?;
     let rotate_worker_token = call.query.boolean("rotateWorkerToken")?;
     let rotate_manager_token = call.query.boolean("rotateManagerToken")?;
     let sent: Value = read_json(&call.headers, call.body).await?;
     let current = cluster(&call.api).await?;
     let keeps_labels = convert::is_missing(&sent, "Labels");
+    // A client that says nothing about encryption must not turn it off.
+    let keeps_autolock = convert::is_missing(&sent, "EncryptionConfig");
     let sent: Spec = api_types::from_value(sent).map_err(malformed)?;
+    let autolock = match keeps_autolock {
+        true => current.spec.unlock_key.is_some(),
+        false => sent.encryption_config.auto_lock_managers,
+    };
+    if rotate_unlock_key && !autolock {
+        let text = "cannot rotate because autolock is not turned on";
+        return Err(ApiError::bad_request(text));
+    }
     let mut spec = convert::cluster_spec(sent, &current.spec)?;
+    set_autolock(&call.api, &mut spec, autolock, rotate_unlock_key);
     if keeps_labels {
         spec.labels.clone_from(&current.spec.labels);
     }

@@ -494,6 +494,15 @@ impl Swarm for Fake {
     async fn leave(&self, _: bool) -> Result<(), ControlError> {
         Ok(())
     }
+    async fn unlock(&self, _: &str) -> Result<(), ApiError> {
+        unreachable!("this manager is never locked")
+    }
+    fn new_unlock_key(&self) -> model::cluster::UnlockKey {
+        model::cluster::UnlockKey("SWMKEY-1-new".into())
+    }
+    fn reveal_unlock_key(&self, _: &model::cluster::UnlockKey) -> String {
+        "fingerprint".into()
+    }
     fn local(&self) -> Local {
         Local {
             state: LocalState::Active,

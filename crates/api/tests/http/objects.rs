@@ -283,12 +283,6 @@ async fn the_cluster_and_its_tokens() {
             "CAConfig.ExternalCAs",
         ),
         (
-            "EncryptionConfig",
-            json!({"AutoLockManagers": true}),
-            501,
-            "EncryptionConfig.AutoLockManagers",
-        ),
-        (
             "Dispatcher",
             json!({"HeartbeatPeriod": -1}),
             400,

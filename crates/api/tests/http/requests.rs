@@ -126,7 +126,7 @@ async fn errors_use_dockers_wording() {
 }
 
 #[tokio::test]
-async fn the_swarm_is_never_locked() {
+async fn without_autolock_there_is_no_key_to_read_use_or_rotate() {
     let (server, _) = start();
     let key = server.get("/swarm/unlockkey").await.expect(200).json();
     assert_eq!(key, json!({"UnlockKey": ""}));
@@ -134,6 +134,9 @@ async fn the_swarm_is_never_locked() {
         .post("/swarm/unlock", json!({"UnlockKey": "x"}))
         .await;
     assert_eq!(refused.expect(409).message(), "swarm is not locked");
+    let rotate = "/swarm/update?version=3&rotateManagerUnlockKey=true";
+    let refused = server.post(rotate, json!({})).await.expect(400).message();
+    assert_eq!(refused, "cannot rotate because autolock is not turned on");
 }
 
 #[tokio::test]

@@ -256,6 +256,7 @@ fn absences(nodes: &[Node]) -> impl Iterator<Item = String> {
 fn node_row(node: &Node, info: &Info) -> Row {
     let manager = match &node.manager_status {
         Some(status) if status.leader => "Leader".to_owned(),
+        Some(status) if status.starling.as_ref().is_some_and(|it| it.locked) => "Locked".to_owned(),
         Some(status) => capitalized(&status.reachability),
         None => String::new(),
     };

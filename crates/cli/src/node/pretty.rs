@@ -74,6 +74,11 @@ fn status(sheet: &mut Sheet, node: &Node) {
         ));
         let leader = if manager.leader { "Yes" } else { "No" };
         sheet.line(format!(" Leader:\t\t{leader}"));
+        if let Some(ours) = &manager.starling {
+            sheet.line(format!(" Unlock Key:\t\t{} (fingerprint)", ours.unlock_key));
+            let locked = if ours.locked { "Yes" } else { "No" };
+            sheet.line(format!(" Locked:\t\t{locked}"));
+        }
     }
 }
 

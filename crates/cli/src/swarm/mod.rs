@@ -3,9 +3,10 @@
 mod address;
 mod doctor;
 mod token;
+mod unlock;
 
 use api_types::starling::Change;
-use api_types::swarm::{ExternalCa, InitRequest, JoinRequest, Node, Spec, Swarm, UnlockKey};
+use api_types::swarm::{ExternalCa, InitRequest, JoinRequest, Node, Spec, Swarm};
 use api_types::system::Info;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
@@ -55,6 +56,11 @@ pub enum SwarmCommand {
     /// Diagnose problems between hosts, such as closed ports and packet loss, and suggest fixes
     #[command(after_help = DOCTOR_HELP)]
     Doctor(doctor::DoctorArgs),
+    /// Unlock a manager after its restart
+    #[command(after_help = unlock::HELP)]
+    Unlock,
+    /// Display or rotate the unlock key
+    UnlockKey(unlock::UnlockKeyArgs),
     /// Update the swarm
     Update(UpdateArgs),
     /// Change the address of this node, or tell it where its managers are
@@ -232,7 +238,7 @@ pub struct InitArgs {
         hide_default_value = true
     )]
     pub default_addr_pool_mask_length: u32,
-    /// Not supported
+    /// Encrypt the keys on the managers' disks, so that a manager needs an unlock key after a restart
     #[arg(long)]
     pub autolock: bool,
     /// Recover from the loss of quorum: keep the swarm's state and make this node the only manager
@@ -297,7 +303,7 @@ pub struct JoinTokenArgs {
 /// Flags of `swarm update`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct UpdateArgs {
-    /// Not supported
+    /// Whether a manager needs an unlock key after a restart
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub autolock: Option<bool>,
     #[command(flatten)]
@@ -320,6 +326,8 @@ pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
         SwarmCommand::JoinToken(args) => join_token(session, args).await,
         SwarmCommand::Token { command } => token::run(session, command).await,
         SwarmCommand::Doctor(args) => doctor::run(session, args).await,
+        SwarmCommand::Unlock => unlock::unlock(session).await,
+        SwarmCommand::UnlockKey(args) => unlock::unlock_key(session, args).await,
         SwarmCommand::Update(args) => update(session, args).await,
         SwarmCommand::ChangeAddress(args) => address::run(session, args).await,
         SwarmCommand::Leave(args) => {
@@ -392,7 +400,7 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
     print_join_command(session, &node, "worker").await?;
     session.console.line("To add a manager to this swarm, run 'starling swarm join-token manager' and follow the instructions.")?;
     if args.autolock {
-        print_unlock_key(session).await?;
+        unlock::print_key(session, false).await?;
     }
     Ok(())
 }
@@ -421,11 +429,6 @@ fn join_command(role: &str, token: &str, address: &str) -> String {
     format!(
         "To add a {role} to this swarm, run the following command:\n\n    starling swarm join --token {token} {address}\n"
     )
-}
-
-async fn print_unlock_key(session: &mut Session) -> Result<()> {
-    let key: UnlockKey = session.client.get("/swarm/unlockkey", &[]).await?;
-    session.console.line(format!("To unlock a swarm manager after it restarts, run the `starling swarm unlock`\ncommand and provide the following key:\n\n    {}\n\nStore this key safely: without it, a manager cannot be restarted.", key.unlock_key))
 }
 
 async fn join(session: &mut Session, args: &JoinArgs) -> Result<()> {
@@ -472,7 +475,7 @@ async fn write(session: &Session, swarm: &Swarm, rotate: Option<&str>) -> Result
     };
     let query = [
         ("rotateManagerToken", flag("manager")),
-        ("rotateManagerUnlockKey", "false"),
+        ("rotateManagerUnlockKey", flag("unlock key")),
         ("rotateWorkerToken", flag("worker")),
         ("version", version.as_str()),
     ];
@@ -518,8 +521,8 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     swarm.spec.encryption_config.auto_lock_managers = args.autolock.unwrap_or(was_locked);
     write(session, &swarm, None).await?;
     session.console.line("Swarm updated.")?;
-    if args.autolock == Some(true) && !was_locked {
-        print_unlock_key(session).await?;
+    if args.autolock == Some(!was_locked) {
+        unlock::after_change(session, !was_locked).await?;
     }
     Ok(())
 }

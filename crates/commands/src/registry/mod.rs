@@ -4,7 +4,7 @@
 mod file;
 mod helper;
 mod login;
-mod prompt;
+pub mod prompt;
 
 pub use login::{LoginArgs, LogoutArgs, login, logout};
 

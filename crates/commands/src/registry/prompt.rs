@@ -48,8 +48,8 @@ pub(super) async fn line(session: &mut Session, question: &str) -> Result<String
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Like [`line`], but without echo.
-pub(super) async fn hidden_line(session: &mut Session, question: &str) -> Result<String> {
+/// Prompts and reads a line without echo.
+pub async fn hidden_line(session: &mut Session, question: &str) -> Result<String> {
     let _hidden = Hidden::begin().map_err(|source| Error::File {
         what: "cannot disable echo on this terminal".to_owned(),
         source,

@@ -146,6 +146,7 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
             raft_id: 6,
             ..me.clone()
         },
+        None,
     )
     .await;
     assert!(matches!(
@@ -192,7 +193,7 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
 async fn eventually_forced(dir: &std::path::Path, old: u64, me: &Member) -> Vec<Member> {
     let deadline = Instant::now() + DEADLINE;
     loop {
-        match force_new_group(dir, old, me.clone()).await {
+        match force_new_group(dir, old, me.clone(), None).await {
             Err(StartError::InUse(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
@@ -206,7 +207,7 @@ async fn a_new_group_cannot_be_forced_without_a_log() {
     let dir = tempfile::tempdir().expect("tempdir");
     let me = Member::default();
     for dir in [dir.path().to_owned(), dir.path().join("none")] {
-        let refused = force_new_group(&dir, 1, me.clone()).await;
+        let refused = force_new_group(&dir, 1, me.clone(), None).await;
         assert!(matches!(refused, Err(StartError::Empty(_))), "{refused:?}");
     }
 }

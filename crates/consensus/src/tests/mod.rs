@@ -7,5 +7,6 @@ mod faults;
 mod full_disk;
 mod group;
 mod links;
+mod rekey;
 mod store;
 mod toy;

@@ -117,6 +117,10 @@ impl Wal {
         self.member
     }
 
+    pub(crate) fn seal(&self) -> &Seal {
+        &self.seal
+    }
+
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.memory().vote
     }
@@ -241,6 +245,11 @@ impl Wal {
             .map_err(io::Error::other)?
     }
 
+    /// Continues the log in a new segment, after the pending writes.
+    pub(crate) fn start_segment(&self, done: Done) {
+        self.send(Command::StartSegment(done));
+    }
+
     /// Flushes pending writes and stops the writer.
     pub(crate) fn close(&self, done: Done) {
         self.send(Command::Close(done));
@@ -257,7 +266,9 @@ impl Wal {
             return;
         };
         match rejected.0 {
-            Command::Write { done, .. } => done(Err(io::Error::other("the Raft log is closed"))),
+            Command::Write { done, .. } | Command::StartSegment(done) => {
+                done(Err(io::Error::other("the Raft log is closed")))
+            }
             Command::Close(done) => done(Ok(())),
             Command::Committed(_) | Command::Won(_) => {}
         }

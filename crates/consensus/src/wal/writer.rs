@@ -36,6 +36,7 @@ pub(super) enum Command {
     Write { records: Vec<Record>, done: Done },
     Committed(LogId),
     Won(Vote),
+    StartSegment(Done),
     Close(Done),
 }
 
@@ -187,6 +188,10 @@ impl Writer {
                 }
                 Command::Committed(id) => self.state.new_committed = Some(id),
                 Command::Won(vote) => self.state.new_vote = Some(vote),
+                Command::StartSegment(done) => {
+                    batch.ends_segment = true;
+                    batch.done.push(done);
+                }
                 Command::Close(done) => return (batch, Some(done)),
             }
             next = match commands.try_recv() {
@@ -221,7 +226,10 @@ impl Writer {
         if let Some(vote) = self.state.new_vote.take() {
             batch.add_record(Record::Vote(vote));
         }
-        let result = self.failed().and_then(|()| self.write_batch(&batch));
+        let mut result = self.failed().and_then(|()| self.write_batch(&batch));
+        if batch.ends_segment {
+            result = result.and_then(|()| self.rotate(0));
+        }
         if let Err(error) = &result {
             self.fail(error);
         }
@@ -240,6 +248,9 @@ impl Writer {
     }
 
     fn write_batch(&mut self, batch: &Batch) -> io::Result<()> {
+        if batch.records.is_empty() {
+            return Ok(());
+        }
         if !self.current.has_room(frame::size(batch.bytes.len())) {
             self.rotate(frame::size(batch.bytes.len()))?;
         }
@@ -345,6 +356,8 @@ struct Batch {
     /// Each record with its offset and length in `bytes`.
     records: Vec<(Record, usize, usize)>,
     done: Vec<Done>,
+    /// Whether the log continues in a new segment after it.
+    ends_segment: bool,
 }
 
 impl Batch {
@@ -354,6 +367,7 @@ impl Batch {
             bytes: Vec::new(),
             records: Vec::new(),
             done: Vec::new(),
+            ends_segment: false,
         }
     }
 

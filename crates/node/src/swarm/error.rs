@@ -25,6 +25,8 @@ impl SwarmError {
     pub(super) const IN_SWARM: &str = r#"This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one."#;
     pub(super) const NO_SWARM: &str = r#"This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again."#;
     pub(super) const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
+    pub(super) const LOCKED: &str = r#"Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it."#;
+    pub(super) const LOCK_DAMAGED: &str = "the key is right, but the file swarm/lock is damaged: put it back, or demote this node on another manager";
     pub(super) const NOT_PART: &str = "This node is not part of a swarm";
 
     /// Includes all causes in the text, since "cannot create a file" is useless without "no space left on device".

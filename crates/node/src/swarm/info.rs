@@ -39,6 +39,13 @@ impl Swarm {
         let (state, error, local_node) = match phase {
             Phase::Outside => (LocalState::Inactive, String::new(), None),
             Phase::Pending => (LocalState::Pending, String::new(), None),
+            Phase::Locked { problem } => {
+                let key = self.unlock_key_fingerprint().unwrap_or_default();
+                let problem = problem.map(|why| format!(" Retrying {why}"));
+                let (locked, problem) = (super::SwarmError::LOCKED, problem.unwrap_or_default());
+                let text = format!("{locked} The key has the fingerprint {key}.{problem}");
+                (LocalState::Locked, text, None)
+            }
             Phase::Inside(local_node) => (LocalState::Active, self.held_back(), Some(local_node)),
             Phase::Failed {
                 error, local_node, ..

@@ -88,9 +88,11 @@ impl Swarm {
         let paths = config.paths();
         state::wipe(&paths).map_err(SwarmError::refused)?;
         let founding = InitialCredentials::new(&request.spec)?;
-        founding
-            .identity
-            .store(&paths.certificates())
+        if let Some(key) = super::autolock::unlock_key(&request.spec)? {
+            paths.set_lock(&key)?;
+        }
+        paths
+            .store_identity(&founding.identity)
             .map_err(SwarmError::refused)?;
         let raft_id = random::number();
         state.raft = Some(RaftState::new(raft_id, true, &request.spec));

@@ -102,8 +102,12 @@ impl Swarm {
             state.raft = Some(RaftState::new(random::number(), false, &spec));
         }
         let entered = async {
-            identity
-                .store(&paths.certificates())
+            if identity.role() == Role::Manager {
+                let manager = std::slice::from_ref(&connection.remote);
+                super::autolock::prepare(&paths, &identity, manager).await?;
+            }
+            paths
+                .store_identity(&identity)
                 .map_err(SwarmError::refused)?;
             // Store the state before joining the group, so that acknowledged entries are found after a restart.
             state.store(&paths).map_err(SwarmError::refused)?;

@@ -14,6 +14,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 const MANAGER: &str =
     "You are attempting to leave the swarm on a node that is participating as a manager. ";
 const LAST: &str = "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. ";
+const LOCKED: &str = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message.";
 const MAY_LOSE: &str = "Doing so may lose the consensus of your cluster. ";
 const RESTORE: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message.";
 
@@ -36,6 +37,8 @@ impl Swarm {
             Phase::Outside | Phase::Pending => {
                 return Err(SwarmError::Refused(SwarmError::NOT_PART.into()));
             }
+            Phase::Locked { .. } if force => None,
+            Phase::Locked { .. } => return Err(SwarmError::Refused(LOCKED.into())),
             Phase::Inside(local_node) => Some(local_node),
             Phase::Failed { local_node, .. } => local_node,
         };

@@ -298,6 +298,7 @@ fn raft_config(
     };
     let defaults = consensus::Config::new(config.paths().raft(), me);
     consensus::Config {
+        wrapping: config.paths().raft_wrapping(),
         heartbeat: config.raft.heartbeat,
         election_min: config.raft.election_min,
         election_max: config.raft.election_max,

@@ -1,14 +1,18 @@
 //! This node's swarm membership: creating a swarm, joining, leaving, and restoring it after a restart.
 
 mod addr;
+mod autolock;
 mod change_address;
 mod enter;
 mod error;
 mod info;
 mod init;
 mod join;
+mod key_source;
+mod keys;
 mod leave;
 mod local_node;
+mod locked;
 mod recover;
 mod regroup;
 mod renew;
@@ -24,6 +28,8 @@ pub use error::SwarmError;
 pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;
+pub use key_source::KeySource;
+pub use locked::UnlockError;
 pub use recover::{Addresses, Recover};
 pub use user_port::{UserPort, fingerprint};
 
@@ -46,6 +52,12 @@ use tokio::sync::{Mutex, watch};
 pub struct SwarmConfig {
     /// The directory for all swarm state: `data-root/swarm`.
     pub dir: PathBuf,
+    /// The directory for a manager's standby identity, which a reboot must remove. Without it, a locked manager runs no
+    /// tasks.
+    pub standby_dir: Option<PathBuf>,
+    /// Where a locked manager gets its unlock key by itself.
+    pub unlock_key: Option<KeySource>,
+    keys: keys::Keys,
     /// The Raft timeouts.
     pub raft: RaftTiming,
     /// The leader's limits.
@@ -80,6 +92,9 @@ impl SwarmConfig {
     pub fn new(dir: impl Into<PathBuf>) -> SwarmConfig {
         SwarmConfig {
             dir: dir.into(),
+            standby_dir: None,
+            unlock_key: None,
+            keys: keys::Keys::default(),
             raft: RaftTiming::default(),
             limits: leader::Limits::default(),
             hint: Hint::default(),
@@ -89,6 +104,8 @@ impl SwarmConfig {
     fn paths(&self) -> Paths {
         Paths {
             dir: self.dir.clone(),
+            standby: self.standby_dir.clone(),
+            keys: self.keys.clone(),
         }
     }
 }
@@ -122,6 +139,10 @@ struct Inner {
     membership: watch::Sender<Option<Membership>>,
     /// The role that the leader assigned to this node.
     role: watch::Sender<Option<Role>>,
+    /// The fingerprint of the unlock key that this node reports.
+    fingerprint: watch::Sender<Option<String>>,
+    /// Until when an unlock key that this node has made waits for a client to read it.
+    key_unread: watch::Sender<Option<tokio::time::Instant>>,
     /// The reason the node has not yet taken its assigned role, if any.
     held_back: Lock<Option<String>>,
     /// The reason this manager cannot listen for users, if any.
@@ -137,6 +158,11 @@ enum Phase {
     /// Creating or joining a swarm.
     Pending,
     Inside(Arc<LocalNode>),
+    /// A manager that waits for its unlock key.
+    Locked {
+        /// Why the key's file or command has not unlocked it.
+        problem: Option<String>,
+    },
     /// There is swarm state on disk, but the node cannot start from it or has lost its membership.
     Failed {
         error: String,
@@ -162,6 +188,8 @@ impl Swarm {
         {
             old.retire();
         }
+        let fingerprint = local_node.paths.fingerprint();
+        self.inner.fingerprint.send_replace(fingerprint);
         let state = local_node.state().clone();
         self.publish(local_node.credentials(), &state);
         let swarm = self.clone();
@@ -171,6 +199,7 @@ impl Swarm {
                 |now: &Phase| !matches!(now, Phase::Inside(p) if Arc::ptr_eq(p, &local_node));
             tokio::select! {
                 end = local_node.halted() => swarm.manager_ended(&local_node, end).await,
+                () = swarm.follow_autolock(&local_node) => {}
                 () = async { drop(phase.wait_for(moved_on).await) } => {}
             }
         });
@@ -290,6 +319,9 @@ impl Swarm {
             self.fail(reason.into(), Some(Arc::clone(&local_node)), None);
             self.inner.membership.send_replace(None);
             tokio::spawn(async move { local_node.stop().await });
+        } else if self.is_locked() {
+            self.fail(reason.into(), None, None);
+            self.inner.membership.send_replace(None);
         }
     }
 
@@ -300,7 +332,7 @@ impl Swarm {
         let local_node = match &*self.inner.phase.borrow() {
             Phase::Inside(local_node) => Some(Arc::clone(local_node)),
             Phase::Failed { local_node, .. } => local_node.clone(),
-            Phase::Outside | Phase::Pending => None,
+            Phase::Outside | Phase::Pending | Phase::Locked { .. } => None,
         };
         if let Some(local_node) = local_node {
             if let Some(manager) = &local_node.manager {
@@ -322,7 +354,7 @@ impl Swarm {
                 local_node: Some(local_node),
                 ..
             } => Arc::clone(local_node),
-            Phase::Outside | Phase::Pending | Phase::Failed { .. } => panic!("in no swarm"),
+            _ => panic!("in no swarm"),
         };
         local_node.renew().await
     }

@@ -59,6 +59,7 @@ impl Swarm {
         };
         match &*self.inner.phase.borrow() {
             Phase::Outside | Phase::Pending => Ok(None),
+            Phase::Locked { .. } => Err(SwarmError::Refused(SwarmError::LOCKED.into())),
             Phase::Inside(local_node)
             | Phase::Failed {
                 local_node: Some(local_node),
@@ -89,6 +90,7 @@ impl Swarm {
             Phase::Outside | Phase::Pending => {
                 return Err(SwarmError::Refused(SwarmError::NOT_PART.into()));
             }
+            Phase::Locked { .. } => return Err(SwarmError::Refused(SwarmError::LOCKED.into())),
             Phase::Inside(local_node) => Some(Arc::clone(local_node)),
             Phase::Failed { local_node, .. } => local_node.clone(),
         };

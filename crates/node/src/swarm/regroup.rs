@@ -32,7 +32,7 @@ pub(super) async fn form_new_group(
         voter: true,
     };
     let paths = config.paths();
-    match force_new_group(&paths.raft(), raft.id, me).await {
+    match force_new_group(&paths.raft(), raft.id, me, paths.raft_wrapping()).await {
         Ok(others) => {
             (raft.id, raft.joined, raft.forced_id) = (id, true, None);
             state.deposed.extend(others.into_iter().map(Deposed::from));

@@ -61,7 +61,7 @@ impl LocalNode {
     }
 
     fn write_identity(&self) -> Result<(), SwarmError> {
-        let stored = self.identity().store(&self.paths.certificates());
+        let stored = self.paths.store_identity(&self.identity());
         stored.map_err(SwarmError::refused)
     }
 

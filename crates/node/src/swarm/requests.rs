@@ -23,6 +23,7 @@ impl Swarm {
                 None => SwarmError::WORKER.into(),
             },
             Phase::Outside | Phase::Pending => SwarmError::NO_SWARM.into(),
+            Phase::Locked { .. } => SwarmError::LOCKED.into(),
             Phase::Failed { error, again, .. } => {
                 let again = if again.is_some() {
                     "; it retries automatically"

@@ -59,11 +59,12 @@ impl Found {
 
     fn write(&mut self, paths: &state::Paths) -> Result<(), SwarmError> {
         if let Some(identity) = &self.unwritten {
-            let stored = identity.store(&paths.certificates());
+            let stored = paths.store_identity(identity);
             stored.map_err(SwarmError::refused)?;
             self.state.store(paths).map_err(SwarmError::refused)?;
             if self.state.raft.is_none() {
                 super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
+                paths.remove_lock(None)?;
             }
             self.unwritten = None;
         }
@@ -82,6 +83,8 @@ impl Swarm {
                 phase: watch::Sender::default(),
                 membership: watch::Sender::default(),
                 role: watch::Sender::default(),
+                fingerprint: watch::Sender::default(),
+                key_unread: watch::Sender::default(),
                 held_back: Lock::default(),
                 user_port_error: Lock::default(),
                 pause: Lock::new(RETRY),
@@ -96,6 +99,7 @@ impl Swarm {
                 swarm.try_later(error.to_string(), None, found);
             }
         }
+        swarm.await_first_attempt().await;
         swarm
     }
 
@@ -127,7 +131,7 @@ impl Swarm {
 
     /// Starts the node from the state on disk, which is cached in `found`.
     pub(super) async fn restore(&self, found: &mut Option<Found>) -> Result<(), SwarmError> {
-        if found.is_none() {
+        if found.is_none() && !self.enter_if_locked()? {
             *found = self.find()?;
             if let Some(found) = found {
                 self.publish(&found.credentials, &found.state);
@@ -151,7 +155,7 @@ impl Swarm {
             state::wipe(&paths).map_err(SwarmError::refused)?;
             return Ok(None);
         };
-        let identity = Identity::load(&paths.certificates()).map_err(SwarmError::refused)?;
+        let identity = paths.load_identity().map_err(SwarmError::refused)?;
         let missing = || SwarmError::Refused("the certificate of this node is missing".into());
         let credentials = local_node::credentials(identity.ok_or_else(missing)?)?;
         Ok(Some(Found {
@@ -189,7 +193,7 @@ impl Swarm {
                 return;
             }
             match self.restore(&mut found).await {
-                Ok(()) if found.is_some() => return,
+                Ok(()) if found.is_some() || self.is_locked() => return,
                 Ok(()) => {
                     self.inner.phase.send_replace(Phase::Outside);
                     return;

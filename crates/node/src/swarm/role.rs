@@ -109,11 +109,12 @@ impl Swarm {
         let paths = self.inner.config.paths();
         // Raft IDs are never reused, so any log from an earlier time as a manager belongs to another ID.
         super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
+        super::autolock::prepare(&paths, &identity, &managers).await?;
         let spec = ClusterSpec::default();
         state.raft = Some(RaftState::new(random::number(), false, &spec));
         state.store(&paths).map_err(SwarmError::refused)?;
-        identity
-            .store(&paths.certificates())
+        paths
+            .store_identity(&identity)
             .map_err(SwarmError::refused)?;
         let credentials = Arc::clone(local_node.credentials());
         credentials.replace(identity).map_err(SwarmError::refused)?;

@@ -23,6 +23,9 @@ const RAFT: &str = "raft";
 #[derive(Clone, Debug)]
 pub(super) struct Paths {
     pub(super) dir: PathBuf,
+    /// See [`super::SwarmConfig::standby_dir`].
+    pub(super) standby: Option<PathBuf>,
+    pub(super) keys: super::keys::Keys,
 }
 
 impl Paths {
@@ -198,6 +201,7 @@ pub(super) fn wipe(paths: &Paths) -> io::Result<()> {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
         _ => {}
     }
+    paths.forget_keys()?;
     remove_dir(&paths.dir)
 }
 

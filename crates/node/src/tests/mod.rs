@@ -1,6 +1,7 @@
 //! Managers in this process, on loopback, with real TLS and real disks.
 
 mod agent;
+mod autolock;
 mod certificates;
 mod cluster;
 mod failures;
@@ -32,7 +33,7 @@ struct TestNode {
 impl TestNode {
     async fn new() -> TestNode {
         let dir = tempfile::tempdir().unwrap();
-        let swarm = Swarm::open(SwarmConfig::new(dir.path().join("swarm"))).await;
+        let swarm = Swarm::open(config(&dir)).await;
         TestNode { swarm, dir }
     }
 
@@ -80,7 +81,7 @@ impl TestNode {
         self.swarm.shutdown().await;
         let TestNode { swarm, dir } = self;
         drop(swarm);
-        let swarm = Swarm::open(SwarmConfig::new(dir.path().join("swarm"))).await;
+        let swarm = Swarm::open(config(&dir)).await;
         TestNode { swarm, dir }
     }
 
@@ -114,6 +115,12 @@ impl TestNode {
         let manager = self.swarm.manager();
         manager.is_some_and(|m| m.leadership().borrow().is_leader)
     }
+}
+
+fn config(dir: &TempDir) -> SwarmConfig {
+    let mut config = SwarmConfig::new(dir.path().join("swarm"));
+    config.standby_dir = Some(dir.path().join("standby"));
+    config
 }
 
 /// Any free port.

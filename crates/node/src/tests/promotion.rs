@@ -10,7 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Asks `manager` to give `node` this role.
-async fn request_role(manager: &TestNode, node: &NodeId, role: Role) -> Result<(), ControlError> {
+pub(super) async fn request_role(
+    manager: &TestNode,
+    node: &NodeId,
+    role: Role,
+) -> Result<(), ControlError> {
     let selector = Selector::Id(node.clone());
     let found = manager.swarm.query(Query::Nodes(selector)).await.unwrap();
     let object = &found.nodes[0].node;
@@ -26,7 +30,7 @@ async fn request_role(manager: &TestNode, node: &NodeId, role: Role) -> Result<(
 }
 
 /// Waits until the leader has assigned `node` its role, and passes it to the node as its agent would.
-async fn deliver_role(manager: &TestNode, node: &TestNode, role: Role) {
+pub(super) async fn deliver_role(manager: &TestNode, node: &TestNode, role: Role) {
     let id = node.swarm.info().node.unwrap();
     eventually_some("the role in the state", async || {
         let view = manager.swarm.manager()?;

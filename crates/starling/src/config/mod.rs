@@ -19,6 +19,7 @@ use clap::{Arg, ArgAction, value_parser};
 use engine::{ContainerDefaults, DnsConfig};
 use given::Given;
 use model::task::GenericResource;
+use node::swarm::KeySource;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -70,6 +71,8 @@ pub(crate) struct Config {
     pub(crate) allow_privileged_services: bool,
     /// The default swarm advertise address; may be empty.
     pub(crate) advertise_addr: String,
+    /// Where a locked manager gets its unlock key.
+    pub(crate) unlock_key: Option<KeySource>,
     /// The default settings of containers.
     pub(crate) defaults: ContainerDefaults,
     /// The default bridge and the address pools.
@@ -104,6 +107,8 @@ struct Raw {
     node_generic_resources: Vec<String>,
     allow_privileged_services: bool,
     swarm_default_advertise_addr: String,
+    unlock_key_file: Option<PathBuf>,
+    unlock_key_command: Option<String>,
     log_driver: String,
     log_opts: BTreeMap<String, Value>,
     default_ulimits: BTreeMap<String, Value>,
@@ -249,6 +254,11 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             "absence-limit must be at least {SHORTEST_ABSENCE:?}: a restart of the daemon takes about as long"
         );
     }
+    let unlock_key = match (raw.unlock_key_file, raw.unlock_key_command) {
+        (Some(_), Some(_)) => bail!("give either unlock-key-file or unlock-key-command, not both"),
+        (file @ Some(_), None) => Some(KeySource::File(absolute(file, "", "unlock-key-file")?)),
+        (None, command) => command.map(KeySource::Command),
+    };
     let tcp = tcp::take(&mut hosts, raw.tls, &mut warnings)?;
     let sockets = hosts.iter().map(|host| values::socket(host));
     let sockets: Vec<Option<PathBuf>> = sockets.collect::<Result<_, _>>()?;
@@ -282,6 +292,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
         generic_resources: values::generic_resources(&raw.node_generic_resources)?,
         allow_privileged_services: raw.allow_privileged_services,
         advertise_addr: raw.swarm_default_advertise_addr,
+        unlock_key,
         defaults: ContainerDefaults {
             log: values::log(&raw.log_driver, raw.log_opts, &mut warnings)?,
             ulimits: values::ulimits(raw.default_ulimits)?,

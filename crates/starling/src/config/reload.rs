@@ -72,6 +72,10 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         ),
         ("builder", now.build_cache == next.build_cache),
         ("metrics-addr", now.metrics_addr == next.metrics_addr),
+        (
+            "unlock-key-file or unlock-key-command",
+            now.unlock_key == next.unlock_key,
+        ),
         ("group", now.group == next.group),
         ("absence-limit", now.absence_limit == next.absence_limit),
         ("cgroup-parent", now.cgroup_parent == next.cgroup_parent),
@@ -96,6 +100,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         networks: now.networks.clone(),
         build_cache: now.build_cache,
         metrics_addr: now.metrics_addr.clone(),
+        unlock_key: now.unlock_key.clone(),
         group: now.group.clone(),
         absence_limit: now.absence_limit,
         cgroup_parent: now.cgroup_parent.clone(),

@@ -95,6 +95,16 @@ fn flags_and_file_are_merged_and_checked() {
     );
     check(&[], r#"{"absence-limit":"10"}"#, Err("use for example 90s"));
     check(&[], r#"{"absence-limit":"10ms"}"#, Err("at least 1s"));
+    check(
+        &["--unlock-key-command", "cat /a"],
+        "{}",
+        Ok(|c| c.unlock_key == Some(node::swarm::KeySource::Command("cat /a".into()))),
+    );
+    check(
+        &["--unlock-key-command", "cat /a"],
+        r#"{"unlock-key-file":"/a"}"#,
+        Err("not both"),
+    );
     check(&["--label", "novalue"], "{}", Err("NAME=VALUE"));
     check(
         &["--label", "a=1", "--label", "a=2"],

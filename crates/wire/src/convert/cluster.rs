@@ -6,7 +6,7 @@ use super::network::{parse, port_number};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
-use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
+use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa, UnlockKey};
 use model::{Cluster, ClusterId, ClusterSpec};
 
 impl From<&Cluster> for pb::Cluster {
@@ -84,6 +84,10 @@ impl From<&ClusterSpec> for pb::ClusterSpec {
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
+            autolock: spec
+                .unlock_key
+                .clone()
+                .map(|key| pb::UnlockKey { secret: key.0 }),
             subnet_size: spec.networks.subnet_size.into(),
             data_port: spec.networks.data_port.into(),
             volume_claims: spec.volume_claims,
@@ -110,6 +114,7 @@ impl TryFrom<pb::ClusterSpec> for ClusterSpec {
             volume_claims: spec.volume_claims,
             name: spec.name,
             labels: spec.labels,
+            unlock_key: spec.autolock.map(|key| UnlockKey(key.secret)),
             task_history_limit: spec.task_history_limit,
             snapshot_interval: spec.snapshot_interval,
             keep_old_snapshots: spec.keep_old_snapshots,

@@ -7,13 +7,14 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 11] = [
+const CARRIERS: [(&str, &str); 12] = [
     ("ca", "IssueRequest.token"),
     ("log", "UpdateCluster.worker_token"),
     ("log", "UpdateCluster.manager_token"),
     ("objects", "Cluster.worker_token"),
     ("objects", "Cluster.manager_token"),
     ("objects", "LabelledToken.secret"),
+    ("objects", "UnlockKey.secret"),
     ("objects", "SecretOrConfigSpec.data"),
     ("objects", "RootCa.key_pem"),
     ("raft", "Entry.data"),
@@ -97,6 +98,10 @@ fn objects_and_their_containers_hide_secrets() {
         ..Default::default()
     });
     keeps(&auth());
+    keeps(&objects::ClusterSpec {
+        autolock: Some(objects::UnlockKey { secret: text() }),
+        ..Default::default()
+    });
     keeps(&token());
     keeps(&cluster());
     keeps(&cluster().ca);

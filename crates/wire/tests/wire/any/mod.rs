@@ -496,6 +496,8 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
         any::<(bool, Option<[u8; 32]>, Option<std::net::IpAddr>, bool)>(),
     )
         .prop_map(|d| NodeDescription {
+            unlock_fingerprint: d.0.to_lowercase(),
+            is_locked: d.6 != d.7.0,
             hostname: d.0,
             platform: d.1,
             resources: d.2,
@@ -592,6 +594,7 @@ pub fn cluster_spec() -> BoxedStrategy<ClusterSpec> {
         .prop_map(
             |(name, labels, history, numbers, log_driver, heartbeat_period, node_cert_expiry)| {
                 ClusterSpec {
+                    unlock_key: (history % 3 == 0).then(|| model::cluster::UnlockKey(name.clone())),
                     name,
                     labels,
                     task_history_limit: history,
