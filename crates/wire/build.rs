@@ -33,6 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.UnlockKey",
             ".starling.objects.SecretOrConfigSpec",
             ".starling.objects.RegistryAuth",
+            ".starling.log.JoinSecrets",
             ".starling.objects.RootCa",
             ".starling.log.UpdateCluster",
             // Parts of the store, with all of its secrets.

@@ -132,6 +132,7 @@ impl World {
 
     fn begin(&mut self) {
         let cluster = Cluster {
+            trust: Default::default(),
             id: ClusterId::generate(&mut self.ids),
             meta: Meta::default(),
             spec: ClusterSpec {
@@ -201,6 +202,7 @@ impl World {
             _ => Labels::new(),
         };
         let node = Node {
+            certificate: None,
             id: self.hosts[host].node.clone(),
             meta: Meta::default(),
             spec: NodeSpec {

@@ -23,6 +23,7 @@ mod one_replica;
 mod recovery;
 mod registry_credentials;
 mod released;
+mod rotation;
 mod services_further;
 mod services_in_full;
 mod stacks;

@@ -40,6 +40,7 @@ fn service(id: &str, mode: Mode) -> Change {
 
 fn node(id: &str) -> Change {
     Change::CreateNode(Box::new(Node {
+        certificate: None,
         id: id.into(),
         meta: Meta::default(),
         spec: Default::default(),
@@ -400,6 +401,7 @@ fn subnets_come_from_the_pools_of_the_cluster() {
     };
     let secret = || JoinSecret(String::new());
     let cluster = Cluster {
+        trust: Default::default(),
         id: "c".into(),
         meta: Meta::default(),
         spec,

@@ -165,8 +165,24 @@ go_json! {
         diff: Vec<Difference> = "Diff",
     }
 
-    /// Part of the cluster: join tokens that apply labels to nodes.
+    /// A rotation of the CA that is under way.
+    pub struct CaRotation {
+        /// `trusting`, `issuing` or `reverting`.
+        phase: String = "Phase",
+        skips_absent_nodes: bool = "SkipsAbsentNodes",
+        waiting_for: Vec<AwaitedNode> = "WaitingFor" omitempty,
+    }
+
+    /// A node that a rotation of the CA waits for.
+    pub struct AwaitedNode {
+        id: String = "ID",
+        hostname: String = "Hostname",
+        reason: String = "Reason",
+    }
+
+    /// Part of the cluster: join tokens that apply labels to nodes, and the rotation of the CA.
     pub struct StarlingSwarm {
+        ca_rotation: Option<CaRotation> = "CARotation" omitempty,
         tokens: Vec<Token> = "Tokens" omitempty,
     }
 

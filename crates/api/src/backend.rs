@@ -7,7 +7,7 @@ use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use model::cluster::{Cluster, ClusterSpec, LabelledToken, UnlockKey};
+use model::cluster::{Cluster, ClusterSpec, LabelledToken, RootCa, UnlockKey};
 use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::node::Availability;
@@ -60,8 +60,14 @@ pub trait Swarm: Send + Sync + 'static {
     ) -> Result<SignedUser, ControlError>;
     /// The text of a labelled join token, as a joining host presents it.
     fn labelled_token(&self, cluster: &Cluster, token: &LabelledToken) -> String;
-    /// The cluster's root of trust as clients see it.
-    fn tls_info(&self, cluster: &Cluster) -> TlsInfo;
+    /// The root and the issuer of a node, or those of the cluster, as clients see them.
+    fn tls_info(&self, cluster: &Cluster, node: Option<&model::Node>) -> TlsInfo;
+    /// Checks the operator's root or generates one, and has the cluster's root endorse it.
+    fn next_root(
+        &self,
+        cluster: &Cluster,
+        own: Option<&RootCa>,
+    ) -> Result<(RootCa, model::trust::Endorsement), ControlError>;
 }
 
 /// The options of `swarm init`. The backend chooses addresses that are empty.
@@ -77,6 +83,8 @@ pub struct Init {
     pub data_path_addr: String,
     /// The desired settings of the cluster.
     pub spec: ClusterSpec,
+    /// The operator's own root, not checked yet.
+    pub root: Option<RootCa>,
     /// This node's availability.
     pub availability: Availability,
 }

@@ -15,7 +15,6 @@ const NOT_YET: &[&str] = &[
     "context import",
     "plugin",
     "trust",
-    "ca",
     "volume update",
 ];
 
@@ -112,7 +111,7 @@ fn bad_value(err: &clap::Error) -> Option<String> {
         .then(|| format!("invalid argument {value:?} for \"{flag}\" flag: {why}"))
 }
 
-/// Returns the full command, such as `starling swarm ca`, if it is not implemented yet.
+/// Returns the full command, such as `starling volume update`, if it is not implemented yet.
 fn not_yet(err: &clap::Error) -> Option<String> {
     if err.kind() != ErrorKind::InvalidSubcommand {
         return None;
@@ -234,7 +233,7 @@ mod tests {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())
         };
-        for typed in ["trust nginx", "swarm ca", "builder bake", "volume update"] {
+        for typed in ["trust nginx", "builder bake", "volume update"] {
             let words: Vec<&str> = typed.split(' ').collect();
             let expected = format!("starling {}", typed.trim_end_matches(" nginx"));
             assert_eq!(named(&words), Some(expected));

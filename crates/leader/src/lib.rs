@@ -19,6 +19,7 @@ mod plan;
 mod rebalance;
 mod reports;
 mod requests;
+mod rotation;
 #[cfg(test)]
 mod tests;
 

@@ -110,6 +110,11 @@ impl Leader {
         for changes in decided.proposals {
             self.propose_decision(step, changes);
         }
+        if (dirty.everything || dirty.cluster || !dirty.nodes.is_empty())
+            && let Some(change) = crate::rotation::advance(step.view)
+        {
+            self.propose_decision(step, vec![change]);
+        }
     }
 
     /// Proposes a loop's changes. No loop runs until the outcome is known.

@@ -3,24 +3,39 @@
 use crate::machine::Machine;
 use consensus::Leadership;
 use model::{ClusterId, NodeId, Role, Timestamp};
-use pki::{BACKDATE, NodeCertificate};
+use pki::{BACKDATE, Credentials, NodeCertificate, roots};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use store::Store;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
 /// The peer of a connection.
 #[derive(Debug)]
 pub(crate) struct Caller {
     certificate: Option<NodeCertificate>,
+    /// The root that signed the certificate, in PEM.
+    issuer: String,
     addr: SocketAddr,
+    /// Closes the connection.
+    close: CancellationToken,
 }
 
 impl Caller {
-    pub(crate) fn new(certificate: Option<NodeCertificate>, addr: SocketAddr) -> Caller {
-        Caller { certificate, addr }
+    pub(crate) fn new(
+        certified: Option<(NodeCertificate, String)>,
+        addr: SocketAddr,
+        close: CancellationToken,
+    ) -> Caller {
+        let (certificate, issuer) = certified.unzip();
+        Caller {
+            certificate,
+            issuer: issuer.unwrap_or_default(),
+            addr,
+            close,
+        }
     }
 
     /// The peer that sent `request`.
@@ -44,15 +59,17 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2 * 3600);
 #[derive(Clone)]
 pub(crate) struct Authorizer {
     cluster: ClusterId,
+    credentials: Arc<Credentials>,
     machine: Arc<Machine>,
     /// Set once Raft runs.
     leadership: Arc<OnceLock<watch::Receiver<Leadership>>>,
 }
 
 impl Authorizer {
-    pub(crate) fn new(cluster: ClusterId, machine: Arc<Machine>) -> Authorizer {
+    pub(crate) fn new(credentials: Arc<Credentials>, machine: Arc<Machine>) -> Authorizer {
         Authorizer {
-            cluster,
+            cluster: credentials.get().identity.cluster().clone(),
+            credentials,
             machine,
             leadership: Arc::default(),
         }
@@ -81,6 +98,54 @@ impl Authorizer {
         self.check(&caller, &[Role::Manager])
     }
 
+    /// Whether the caller has only the signature of a root that is being replaced, or was replaced. A thief of that
+    /// root's key can forge it, so such a caller must have the key that is recorded for its node. Real nodes do, and
+    /// therefore keep their connections through a rotation.
+    fn is_revoked(&self, caller: &Caller) -> bool {
+        let Some(certificate) = &caller.certificate else {
+            return false;
+        };
+        let (leads, own) = (self.leads(), self.credentials.get());
+        let recorded = {
+            let view = self.machine.view();
+            let Some(target) = view.cluster().map(|cluster| &cluster.target().cert_pem) else {
+                return false;
+            };
+            // A follower whose state disagrees with its own roots is behind, and must let the leader update it.
+            let is_current =
+                || roots::each(own.identity.root_pem()).last() == Some(target.as_str());
+            if caller.issuer == *target || !(leads || is_current()) {
+                return false;
+            }
+            view.node(&certificate.node).map(|n| n.certificate.clone())
+        };
+        match recorded {
+            Some(record) => {
+                let key = roots::digest(&certificate.public_key);
+                let is_worker = certificate.role == Role::Worker;
+                !record.is_some_and(|r| r.has_key(&key) || (is_worker && r.standby_key == key))
+            }
+            // After a restart, the group may have a member that the state does not have yet.
+            None => {
+                let members = self.machine.members();
+                let members = members.borrow();
+                !members
+                    .iter()
+                    .any(|m| m.node_id == certificate.node.as_str())
+            }
+        }
+    }
+
+    /// Completes when the caller's connection must be closed, with all calls that are open on it.
+    pub(crate) async fn closed(self, caller: Arc<Caller>) {
+        let mut trust = self.machine.trust();
+        let revoked = async {
+            // The machine outlives this future, so the wait cannot fail.
+            while trust.changed().await.is_ok() && !self.is_revoked(&caller) {}
+        };
+        caller.close.run_until_cancelled(revoked).await;
+    }
+
     fn check(&self, caller: &Caller, roles: &[Role]) -> Result<NodeId, Status> {
         let Some(certificate) = &caller.certificate else {
             return Err(Status::unauthenticated(
@@ -90,6 +155,16 @@ impl Authorizer {
         if certificate.cluster != self.cluster {
             return Err(Status::permission_denied(
                 "Permission denied: the certificate belongs to another cluster",
+            ));
+        }
+        if self.is_revoked(caller) {
+            // A real node gets here if it has replaced its key since it connected, or if it was removed.
+            if self.machine.view().was_removed(&certificate.node) {
+                return Err(was_removed(&certificate.node));
+            }
+            caller.close.cancel();
+            return Err(Status::unavailable(
+                "the root of this certificate is being replaced, and its key is not recorded for the node",
             ));
         }
         if !roles.contains(&certificate.role) {

@@ -1,5 +1,7 @@
 //! The CA's gRPC service. Callers need no client certificate, because each request carries its own proof.
 
+mod records;
+
 use crate::control::forward::{self, status};
 use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use crate::dispatcher::Sessions;
@@ -11,7 +13,7 @@ use model::node::NodeStatus;
 use model::{
     Availability, Change, Cluster, Labels, Meta, Node, NodeId, NodeSpec, Refusal, Role, id,
 };
-use pki::{CertificateAuthority, Issued, JoinToken};
+use pki::{CertificateAuthority, Issued, JoinToken, Proof, requested_key, roots};
 use ring::digest::{SHA256, digest};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -37,6 +39,7 @@ impl Ca for CaService {
         let cluster = self.cluster().map_err(|e| status(&e))?;
         Ok(Response::new(pb::RootReply {
             cert_pem: cluster.ca.cert_pem.clone(),
+            endorsements: cluster.endorsements().map(Into::into).collect(),
         }))
     }
 
@@ -83,13 +86,14 @@ impl Ca for CaService {
         &self,
         request: Request<pb::RenewRequest>,
     ) -> Result<Response<pb::IssueReply>, Status> {
-        let request = request.into_inner();
-        let request = &request;
+        let request = &request.into_inner();
+        let proof = Proof::read(&request.csr_pem, &request.cert_pem, &request.approval);
+        let proof = &proof.map_err(|error| status(&unusable(error)))?;
         let attempt = |route| async move {
             match route {
                 Route::Local => {
                     self.catch_up().await?;
-                    self.renew_here(request).map_err(Failed::Final)
+                    self.renew_here(request, proof).await
                 }
                 Route::Remote(_) if request.forwarded => again(),
                 Route::Remote(channel) => {
@@ -103,6 +107,41 @@ impl Ca for CaService {
         };
         let reply = self.leader.ask(LEADER_WAIT, attempt).await;
         reply.map(Response::new).map_err(|e| status(&e))
+    }
+
+    async fn report(
+        &self,
+        request: Request<pb::ReportRequest>,
+    ) -> Result<Response<pb::ReportReply>, Status> {
+        let request = &request.into_inner();
+        let proof = Proof::read(&request.csr_pem, &request.cert_pem, &[]);
+        let proof = &proof.map_err(|error| status(&unusable(error)))?;
+        let attempt = |route| async move {
+            match route {
+                Route::Local => {
+                    self.catch_up().await?;
+                    self.report_here(request, proof).await
+                }
+                Route::Remote(_) if request.forwarded => again(),
+                Route::Remote(channel) => {
+                    let mut request = request.clone();
+                    request.forwarded = true;
+                    let reply = forward::ca(channel).report(request).await;
+                    let reply = reply.map_err(|status| forward::classify_status(&status))?;
+                    Ok(reply.into_inner())
+                }
+            }
+        };
+        let reply = self.leader.ask(LEADER_WAIT, attempt).await;
+        reply.map(Response::new).map_err(|e| status(&e))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<pb::WatchRequest>,
+    ) -> Result<Response<pb::WatchReply>, Status> {
+        self.changed_from(request.into_inner().serial).await?;
+        Ok(Response::new(pb::WatchReply {}))
     }
 }
 
@@ -161,12 +200,21 @@ impl CaService {
         // Check again: the token may have been rotated on the leader.
         let (role, labels) = self.grant_of(&request.token)?;
         let cluster = self.cluster()?;
+        if cluster.trust.rotation.is_some() && !request.reports {
+            return Err(ControlError::FailedPrecondition(
+                "the CA is being rotated, and this node runs a version of starling that does not know CA rotation: upgrade it first".into(),
+            ));
+        }
+        let key = requested_key(&request.csr_pem).map_err(unusable)?;
         let availability = model_availability(request.availability)?;
         // The ID is derived from the request, which is signed with a new key. A joining node that retries after a lost
         // response therefore gets the same ID.
         let node = node_of(&request.csr_pem);
         let reply = self.sign(&cluster, &request.csr_pem, &node, role)?;
         let object = Node {
+            certificate: request
+                .reports
+                .then(|| roots::current_record(&cluster, key)),
             id: node.clone(),
             meta: Meta::default(),
             spec: NodeSpec {
@@ -199,23 +247,6 @@ impl CaService {
         }
     }
 
-    fn renew_here(&self, request: &pb::RenewRequest) -> Result<pb::IssueReply, ControlError> {
-        let cluster = self.cluster()?;
-        let ca = CertificateAuthority::load(&cluster.ca).map_err(unusable)?;
-        let node = ca
-            .check_renewal(&request.csr_pem, &request.cert_pem)
-            .map_err(unusable)?;
-        let role = self.machine.view().node(&node).map(|n| n.role);
-        let Some(role) = role else {
-            let text = crate::auth::was_removed(&node).message().to_owned();
-            return Err(ControlError::FailedPrecondition(text));
-        };
-        if role == Role::Manager && is_standby(&request.cert_pem) {
-            return self.renew_standby(&cluster, &request.csr_pem, &node);
-        }
-        self.sign(&cluster, &request.csr_pem, &node, role)
-    }
-
     /// A standby key is not protected by the unlock key, so it never gets a manager's certificate.
     fn renew_standby(
         &self,
@@ -229,7 +260,7 @@ impl CaService {
             cluster: &cluster.id,
             validity: cluster.spec.node_cert_expiry,
         };
-        let ca = CertificateAuthority::load(&cluster.ca).map_err(unusable)?;
+        let ca = CertificateAuthority::load(cluster.signer()).map_err(unusable)?;
         Ok(pb::IssueReply {
             cert_pem: ca.issue_standby(csr_pem, &issued).map_err(unusable)?,
             ..self.sign(cluster, csr_pem, node, Role::Worker)?
@@ -249,21 +280,16 @@ impl CaService {
             cluster: &cluster.id,
             validity: cluster.spec.node_cert_expiry,
         };
-        let ca = CertificateAuthority::load(&cluster.ca).map_err(unusable)?;
+        let ca = CertificateAuthority::load(cluster.signer()).map_err(unusable)?;
         Ok(pb::IssueReply {
             node: node.to_string(),
             role: wire_role(role),
             cluster: cluster.id.to_string(),
             cert_pem: ca.issue(csr_pem, &issued).map_err(unusable)?,
             managers: self.sessions.managers(),
+            roots_pem: cluster.roots(),
         })
     }
-}
-
-fn is_standby(cert_pem: &str) -> bool {
-    let certificate = pki::Certificate::from_pem(cert_pem);
-    let read = certificate.and_then(|it| pki::NodeCertificate::read(it.der()));
-    read.is_some_and(|it| it.is_standby)
 }
 
 fn wire_role(role: Role) -> i32 {

@@ -67,6 +67,13 @@ const RAFT_BULK: KeepAlive = KeepAlive {
     buffer: None,
     unacknowledged: None,
 };
+/// For a call that waits for a rare event. Each node has one, so its pings must cost next to nothing.
+const IDLE: KeepAlive = KeepAlive {
+    interval: Duration::from_secs(10),
+    timeout: Duration::from_secs(5),
+    buffer: None,
+    unacknowledged: None,
+};
 /// For bulk transfers, which can saturate a link and delay ping responses.
 const BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(10),
@@ -111,7 +118,8 @@ impl Connector {
         Connector { own, ..self }
     }
 
-    fn shortcut(&self, addr: &str) -> Option<String> {
+    /// The address at which this node reaches its own manager, if `addr` is that manager's and does not lead there.
+    pub fn shortcut(&self, addr: &str) -> Option<String> {
         let (advertised, mut listen) = self.own?;
         if addr.parse() != Ok(advertised) || is_local(advertised.ip()) {
             return None;
@@ -139,6 +147,16 @@ impl Connector {
     /// As [`Connector::channel`].
     pub async fn session_channel(&self, addr: &str) -> io::Result<Channel> {
         self.open(addr, MANAGER_UNIT, SESSION).await
+    }
+
+    /// Connects without a client certificate, which may expire meanwhile, for a call that is idle for a long time.
+    ///
+    /// # Errors
+    /// As [`Connector::channel`].
+    pub async fn idle_channel(&self, addr: &str) -> io::Result<Channel> {
+        let config = pki::tls::anonymous(self.credentials.get().identity.root_pem());
+        let config = config.map_err(io::Error::other)?;
+        connect(addr, MANAGER_UNIT, IDLE, move || Arc::clone(&config)).await
     }
 
     /// The certificate that is presented to managers, in PEM.

@@ -60,6 +60,8 @@ pub(crate) struct Machine {
     news: broadcast::Sender<Arc<EventBatch>>,
     started: Timestamp,
     members: watch::Sender<Vec<Member>>,
+    /// The serial number of the cluster's trust.
+    trust: watch::Sender<u64>,
     /// Set when an entry could not be decoded. From then on the state does not match the log.
     broken: watch::Sender<Option<Arc<str>>>,
 }
@@ -74,6 +76,7 @@ impl Machine {
             news: broadcast::Sender::new(EVENT_BACKLOG),
             started: wall(),
             members: watch::Sender::default(),
+            trust: watch::Sender::default(),
             broken: watch::Sender::default(),
         };
         (Arc::new(machine), receiver)
@@ -106,6 +109,11 @@ impl Machine {
         self.members.subscribe()
     }
 
+    /// Watches the serial number of the cluster's trust, which changes with each step of a CA rotation.
+    pub(crate) fn trust(&self) -> watch::Receiver<u64> {
+        self.trust.subscribe()
+    }
+
     /// The reason this manager cannot continue, if any.
     pub(crate) fn broken(&self) -> Option<Arc<str>> {
         self.broken.borrow().clone()
@@ -120,6 +128,11 @@ impl Machine {
         let text = format!("log entry {index} cannot be applied: {error}");
         self.broken.send_replace(Some(text.into()));
     }
+}
+
+fn publish_trust(trust: &watch::Sender<u64>, store: &Store) {
+    let serial = store.cluster().map_or(0, |cluster| cluster.trust.serial);
+    trust.send_if_modified(|known| std::mem::replace(known, serial) != serial);
 }
 
 impl consensus::StateMachine for Machine {
@@ -142,7 +155,9 @@ impl consensus::StateMachine for Machine {
             .unwrap_or_default();
         let applied = {
             let mut store = self.store.write().expect("no entry was partly applied");
-            store.apply(index, &entry.proposals)
+            let applied = store.apply(index, &entry.proposals);
+            publish_trust(&self.trust, &store);
+            applied
         };
         let events = Arc::new(EventBatch {
             index,
@@ -181,10 +196,12 @@ impl consensus::StateMachine for Machine {
         let snapshot = wire::log::decode_snapshot(snapshot).map_err(io::Error::other)?;
         let new = Store::restore(snapshot);
         let (events, store) = (Arc::clone(&self.events), Arc::clone(&self.store));
+        let trust = self.trust.clone();
         Ok(Box::new(move || {
             events.skip_to(new.index());
             let mut store = store.write().unwrap_or_else(PoisonError::into_inner);
             let old = std::mem::replace(&mut *store, new);
+            publish_trust(&trust, &store);
             drop(store);
             // Freeing a large state takes a while, so do it after releasing the lock.
             drop(old);
@@ -208,6 +225,7 @@ mod tests {
 
     fn entry(batch: u64, at: Timestamp) -> Vec<u8> {
         let node = model::Node {
+            certificate: None,
             id: NodeId::from("n"),
             meta: model::Meta::default(),
             spec: model::NodeSpec::default(),

@@ -101,7 +101,7 @@ impl Manager {
         raft_config.reads = wire::log::formats::NEWEST;
         let connector = Connector::new(Arc::clone(&credentials));
         let (machine, applied) = Machine::new();
-        let authorizer = Authorizer::new(identity.cluster().clone(), Arc::clone(&machine));
+        let authorizer = Authorizer::new(Arc::clone(&credentials), Arc::clone(&machine));
         let state_machine: Arc<dyn consensus::StateMachine> = Arc::clone(&machine) as _;
         let start = Raft::start(raft_config, state_machine, Arc::new(connector.clone()));
         let started = crate::consensus_runtime::handle().spawn(start).await;
@@ -148,7 +148,8 @@ impl Manager {
         let manager = Manager {
             inner: Arc::new(inner),
         };
-        let server = NodeServer::start(listener, credentials, manager.routes(&authorizer));
+        let routes = manager.routes(&authorizer);
+        let server = NodeServer::start(listener, credentials, authorizer, routes);
         let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
         let roles = tokio::spawn(roles::reconcile(here, node));
         *manager.inner.running.lock().await = Some(Running {

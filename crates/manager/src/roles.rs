@@ -148,6 +148,7 @@ mod tests {
     /// The role to apply to a node with this desired role, current role and Raft ID.
     fn mismatch(desired: Role, role: Role, member: Option<u64>) -> Option<Role> {
         let node = Node {
+            certificate: None,
             id: "n".into(),
             meta: Meta::default(),
             spec: NodeSpec {

@@ -2,11 +2,13 @@
 //!
 //! Client certificates are optional at this level, since a node that joins has none; [`crate::auth`] checks each call.
 
-use crate::auth::Caller;
+use crate::auth::{Authorizer, Caller};
 use crate::connector::{CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::consensus_runtime;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Fuse, FusedFuture};
 use pki::Credentials;
-use pki::NodeCertificate;
+use pki::{Certificate, NodeCertificate, roots};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -20,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
@@ -70,6 +72,7 @@ impl NodeServer {
     pub(crate) fn start(
         listener: TcpListener,
         credentials: Arc<Credentials>,
+        authorizer: Authorizer,
         routes: Routes,
     ) -> NodeServer {
         let stop = CancellationToken::new();
@@ -79,6 +82,7 @@ impl NodeServer {
             tokio::spawn(accept(
                 listener,
                 credentials,
+                authorizer,
                 Ready { raft, others },
                 stop.clone(),
             )),
@@ -141,6 +145,7 @@ async fn is_for_raft(tcp: &TcpStream, credentials: &Credentials) -> io::Result<b
 async fn accept(
     listener: TcpListener,
     credentials: Arc<Credentials>,
+    authorizer: Authorizer,
     ready: Ready,
     stop: CancellationToken,
 ) {
@@ -160,6 +165,7 @@ async fn accept(
             },
         };
         let (credentials, ready, stop) = (Arc::clone(&credentials), ready.clone(), stop.clone());
+        let authorizer = authorizer.clone();
         tokio::spawn(async move {
             let handshake = async {
                 let (mut tcp, mut server) = (tcp, ready.others);
@@ -169,7 +175,8 @@ async fn accept(
                     let _entered = runtime.enter();
                     (tcp, server) = (TcpStream::from_std(plain)?, ready.raft);
                 }
-                let stream = NodeStream::handshake(tcp, addr, &credentials, stop).await?;
+                let stream =
+                    NodeStream::handshake(tcp, addr, &credentials, authorizer, stop).await?;
                 Ok::<_, io::Error>((stream, server))
             };
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
@@ -185,11 +192,11 @@ async fn accept(
     }
 }
 
-/// An accepted connection and its peer's identity. It is aborted when the server stops.
+/// An accepted connection and its peer's identity. It is aborted when the server stops or the peer is revoked.
 struct NodeStream {
     tls: TlsStream<TcpStream>,
     caller: Arc<Caller>,
-    stop: Pin<Box<WaitForCancellationFutureOwned>>,
+    stop: Fuse<BoxFuture<'static, ()>>,
 }
 
 impl NodeStream {
@@ -197,33 +204,45 @@ impl NodeStream {
         tcp: TcpStream,
         addr: SocketAddr,
         credentials: &Credentials,
+        authorizer: Authorizer,
         stop: CancellationToken,
     ) -> io::Result<NodeStream> {
         tcp.set_nodelay(true)?;
-        let config = Arc::clone(&credentials.get().server);
+        let own = credentials.get();
+        let config = Arc::clone(&own.server);
         let tls = TlsAcceptor::from(config).accept(tcp).await?;
         let certificate = tls.get_ref().1.peer_certificates();
         let certificate = certificate.and_then(|chain| chain.first());
         let certificate = match certificate {
             None => None,
             Some(der) => Some(
-                NodeCertificate::read(der)
+                identify(der, own.identity.root_pem())
                     .ok_or_else(|| io::Error::other("the certificate does not identify a node"))?,
             ),
         };
+        let caller = Arc::new(Caller::new(certificate, addr, stop.child_token()));
         Ok(NodeStream {
-            caller: Arc::new(Caller::new(certificate, addr)),
-            stop: Box::pin(stop.cancelled_owned()),
+            stop: authorizer.closed(Arc::clone(&caller)).boxed().fuse(),
+            caller,
             tls,
         })
     }
 
     fn check_stopped(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        match self.stop.as_mut().poll(cx) {
-            Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
-            Poll::Pending => Ok(()),
+        if self.stop.is_terminated() || self.stop.poll_unpin(cx).is_ready() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
         }
+        Ok(())
     }
+}
+
+/// The node and the issuer of a certificate that TLS has verified against `roots_pem`.
+fn identify(der: &[u8], roots_pem: &str) -> Option<(NodeCertificate, String)> {
+    let issuer = match roots::each(roots_pem).count() {
+        1 => roots_pem,
+        _ => roots::issuer(&Certificate::from_der(der)?, roots::each(roots_pem))?,
+    };
+    Some((NodeCertificate::read(der)?, issuer.to_owned()))
 }
 
 impl Connected for NodeStream {

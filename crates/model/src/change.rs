@@ -4,11 +4,12 @@
 //! on every manager. It omits data that can be looked up in the store at that index, such as a task's spec.
 
 use crate::audit::AuditRecord;
-use crate::cluster::{JoinSecret, LabelledToken};
+use crate::cluster::{JoinSecret, LabelledToken, RootCa};
 use crate::network::{Attachment, Endpoint, HostEndpoint, StandaloneContainer};
 use crate::node::{ManagerStatus, Role};
 use crate::service::{RevisionCause, ServiceSpec, UpdateStatus};
 use crate::task::{DesiredState, GenericResource, ReplaceReason, TaskStatus};
+use crate::trust::{CertificateRecord, JoinSecrets, Trust};
 use crate::{
     Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, Node, NodeDescription, NodeId,
     NodeSpec, NodeStatus, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, Timestamp,
@@ -66,6 +67,15 @@ pub enum Change {
         if_version: u64,
         /// The complete new list, with its CA.
         users: Box<crate::user::Users>,
+    },
+    /// Starts, advances or ends a rotation of the CA.
+    SetTrust {
+        /// Refused unless its serial number is the next one.
+        trust: Box<Trust>,
+        /// The new root, at the end of a rotation.
+        ca: Option<RootCa>,
+        /// New join secrets, at the start of a rotation. Only they change the cluster's version.
+        secrets: Option<Box<JoinSecrets>>,
     },
     /// Replaces a service's spec. The old spec becomes the previous one, and stays in the history if a new revision
     /// starts. A job starts a new run.
@@ -202,6 +212,13 @@ pub enum Change {
         id: NodeId,
         /// The role.
         role: Role,
+    },
+    /// Records a node's key and certificate.
+    SetNodeCertificate {
+        /// Which node.
+        id: NodeId,
+        /// The record.
+        record: CertificateRecord,
     },
     /// Sets a node's membership in the Raft group.
     SetNodeManager {

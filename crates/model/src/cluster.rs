@@ -1,5 +1,6 @@
 //! The cluster object.
 
+use crate::trust::Trust;
 use crate::{ClusterId, Driver, Labels, Meta, Role};
 use ipnet::IpNet;
 use std::fmt;
@@ -18,10 +19,12 @@ pub struct Cluster {
     pub meta: Meta,
     /// Written by the API.
     pub spec: ClusterSpec,
-    /// Certificate authority. Written at `swarm init`.
+    /// Certificate authority. Written at `swarm init`, and by the leader at the end of a rotation.
     pub ca: RootCa,
     /// The users and their CA. Written by the API. A Starling extension.
     pub users: crate::user::Users,
+    /// The rotations of the certificate authority. Written by the leader.
+    pub trust: Trust,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.
     pub worker_token: JoinSecret,
     /// Secret part of the join token of managers. Written at `swarm init` and on rotation.

@@ -197,6 +197,7 @@ mod tests {
 
     fn node() -> Node {
         Node {
+            certificate: None,
             id: NodeId::from("n1"),
             meta: Meta::default(),
             spec: NodeSpec {

@@ -4,6 +4,7 @@ use crate::audit::AuditRecord;
 use crate::change::RequestId;
 use crate::doctor::Diagnosis;
 use crate::plan::WritePlan;
+use crate::trust::CaChange;
 use crate::{
     Actor, Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId,
     NodeSpec, Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
@@ -126,6 +127,15 @@ pub enum Write {
     },
     /// Creates, changes or removes a user. Answers [`Written::Done`].
     User(Box<crate::user::UserWrite>),
+    /// Starts or changes a rotation of the CA. Answers [`Written::Done`].
+    RotateCa {
+        /// The version of the cluster that the client read.
+        version: u64,
+        /// What to do.
+        change: CaChange,
+        /// Whether the rotation stops waiting for absent nodes.
+        skip_absent: bool,
+    },
     /// Removes a labelled join token. Nodes that joined with it stay. Answers [`Written::Done`].
     RemoveToken {
         /// Its name.

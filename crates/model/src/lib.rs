@@ -27,6 +27,7 @@ pub mod snapshot;
 pub mod stack;
 pub mod task;
 pub mod time;
+pub mod trust;
 pub mod user;
 pub mod validate;
 

@@ -2,6 +2,7 @@
 
 use crate::network::TunnelKey;
 use crate::task::{GenericResource, Platform, Resources};
+use crate::trust::CertificateRecord;
 use crate::{Labels, Meta, NodeId, Timestamp};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -21,6 +22,8 @@ pub struct Node {
     pub description: Option<NodeDescription>,
     /// Liveness. Written by the leader.
     pub status: NodeStatus,
+    /// Its key and certificate; `None` for a node up to 0.2.0. Written by the CA from the node's reports.
+    pub certificate: Option<CertificateRecord>,
     /// Set while it is a member of the Raft group. Written by the leader when membership changes.
     pub manager: Option<ManagerStatus>,
 }

@@ -4,6 +4,7 @@
 
 mod address;
 mod announce;
+mod ca;
 mod claims;
 pub mod events;
 mod executor;

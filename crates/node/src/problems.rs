@@ -14,6 +14,15 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
         tokio::join!(engine.network_problems(), lost_address(swarm, &info));
     problems.extend(address);
     problems.extend(swarm.user_port_problem());
+    if let Some(leader) = swarm
+        .manager()
+        .filter(|m| m.leadership().borrow().is_leader)
+    {
+        problems.extend(leader.local(|view| {
+            view.cluster()?
+                .rotation_problem(view.nodes().map(|node| &**node))
+        }));
+    }
     if let Some(obstacle) = sandbox::overlay_obstacle(&host.settings().data_root) {
         problems.push(Problem::severe(
             "host",

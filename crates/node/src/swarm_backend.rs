@@ -9,19 +9,17 @@ use api::backend::{self, Init, Join, Local};
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use executor::Tasks;
 use futures_util::stream::BoxStream;
-use model::cluster::LabelledToken;
+use model::cluster::{LabelledToken, RootCa};
 use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
-use model::{Cluster, NodeId};
+use model::trust::Endorsement;
+use model::{Cluster, Node, NodeId};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use x509_parser::pem::parse_x509_pem;
 
 /// The swarm, and the tasks to remove when the node leaves it.
 pub struct SwarmBackend {
@@ -77,9 +75,14 @@ impl backend::Swarm for SwarmBackend {
             advertise_addr,
             data_path_addr,
             spec,
+            root,
             availability,
         } = request;
         if force_new_cluster && let Some(known) = self.swarm.addresses()? {
+            if root.is_some() {
+                let text = "a recovery keeps the CA: rotate it afterwards with `starling swarm ca --rotate`";
+                return Err(ControlError::InvalidArgument(text.into()));
+            }
             if !data_path_addr.is_empty() {
                 let text = "the data path address is changed with 'starling swarm change-address': omit --data-path-addr";
                 return Err(ControlError::InvalidArgument(text.into()));
@@ -100,6 +103,7 @@ impl backend::Swarm for SwarmBackend {
             advertise,
             data_path: address::data_path(&data_path_addr).await?.or(named),
             spec,
+            root,
             availability,
         };
         Ok(self.swarm.init(init).await?)
@@ -260,19 +264,15 @@ impl backend::Swarm for SwarmBackend {
         swarm::labelled_token(cluster, token)
     }
 
-    /// Clients compare these texts to see whether a node has a certificate of the cluster's root.
-    fn tls_info(&self, cluster: &Cluster) -> TlsInfo {
-        let root = &cluster.ca.cert_pem;
-        let mut info = TlsInfo {
-            trust_root: root.clone(),
-            ..Default::default()
-        };
-        if let Ok((_, pem)) = parse_x509_pem(root.as_bytes())
-            && let Ok(certificate) = pem.parse_x509()
-        {
-            info.cert_issuer_subject = STANDARD.encode(certificate.subject().as_raw());
-            info.cert_issuer_public_key = STANDARD.encode(certificate.public_key().raw);
-        }
-        info
+    fn tls_info(&self, cluster: &Cluster, node: Option<&Node>) -> TlsInfo {
+        crate::ca::tls_info(cluster, node)
+    }
+
+    fn next_root(
+        &self,
+        cluster: &Cluster,
+        own: Option<&RootCa>,
+    ) -> Result<(RootCa, Endorsement), ControlError> {
+        crate::ca::next_root(cluster, own)
     }
 }

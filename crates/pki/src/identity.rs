@@ -1,17 +1,13 @@
 //! This node's identity: its key, its certificate and the cluster's root certificate, on disk and in memory.
 
 use super::wrapping::{self, WrappingKey};
-use super::{Certificate, NodeCertificate};
+use super::{Certificate, NodeCertificate, files, roots};
 use model::{ClusterId, NodeId, Role};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// File names as in Docker Swarm.
-const ROOT_FILE: &str = "swarm-root-ca.crt";
-const CERTIFICATE_FILE: &str = "swarm-node.crt";
-const KEY_FILE: &str = "swarm-node.key";
 /// The fraction of its validity after which a certificate is renewed. A range, so that nodes that joined together do
 /// not renew together.
 const RENEWAL: std::ops::Range<f64> = 0.5..0.8;
@@ -20,6 +16,7 @@ const RENEWAL: std::ops::Range<f64> = 0.5..0.8;
 #[derive(Clone)]
 pub struct Identity {
     root_pem: String,
+    issuer_pem: String,
     certificate_pem: String,
     key_pem: String,
     certificate: NodeCertificate,
@@ -86,12 +83,10 @@ impl Identity {
     ) -> Result<Identity, IdentityError> {
         let refuse = IdentityError::Certificate;
         let key = KeyPair::from_pem(&key_pem).map_err(IdentityError::Key)?;
-        let root = Certificate::from_pem(&root_pem)
-            .ok_or(refuse("the root certificate cannot be parsed"))?;
         let read = Certificate::from_pem(&certificate_pem).ok_or(refuse("it cannot be parsed"))?;
-        if !read.is_signed_by(&root) {
-            return Err(refuse("it was not issued by the stored root certificate"));
-        }
+        let issuer_pem = roots::issuer(&read, roots::each(&root_pem))
+            .ok_or(refuse("it was not issued by the stored root certificate"))?
+            .to_owned();
         let certificate =
             NodeCertificate::read(read.der()).ok_or(refuse("it does not identify a node"))?;
         if certificate.public_key != key.public_key_raw() {
@@ -99,6 +94,7 @@ impl Identity {
         }
         Ok(Identity {
             root_pem,
+            issuer_pem,
             certificate_pem,
             key_pem,
             certificate,
@@ -121,21 +117,14 @@ impl Identity {
         dir: &Path,
         wrapping: Option<&WrappingKey>,
     ) -> Result<Option<Identity>, IdentityError> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            disk::read_if_exists(&path).map_err(|source| IdentityError::Io { path, source })
+        let Some([roots, key, certificate]) = files::read(dir)? else {
+            return Ok(None);
         };
-        match (read(ROOT_FILE)?, read(CERTIFICATE_FILE)?, read(KEY_FILE)?) {
-            (Some(root), Some(certificate), Some(key)) => {
-                let key = wrapping::key_pem(key, wrapping).ok_or(IdentityError::Wrapped)?;
-                Identity::new(root, certificate, key).map(Some)
-            }
-            (_, None, _) => Ok(None),
-            _ => Err(IdentityError::Certificate("its key or its root is missing")),
-        }
+        let key = wrapping::key_pem(key, wrapping).ok_or(IdentityError::Wrapped)?;
+        Identity::new(roots, certificate, key).map(Some)
     }
 
-    /// Writes the identity to `dir`. The certificate is written last and marks the identity as complete.
+    /// Writes the identity to `dir`. After a crash, the directory has either the previous identity or this one.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -153,24 +142,10 @@ impl Identity {
         wrapping: Option<&WrappingKey>,
     ) -> Result<(), IdentityError> {
         let key = wrapping::key_file(&self.key_pem, wrapping);
-        let io = |path: &Path, source| IdentityError::Io {
-            path: path.to_owned(),
-            source,
-        };
-        disk::create_private_dir(dir).map_err(|e| io(dir, e))?;
-        for (name, mode, content) in [
-            (ROOT_FILE, 0o644, &self.root_pem),
-            (KEY_FILE, 0o600, &key),
-            (CERTIFICATE_FILE, 0o644, &self.certificate_pem),
-        ] {
-            let path = dir.join(name);
-            let written = match name {
-                KEY_FILE => disk::replace_key(&path, content),
-                _ => disk::replace(&path, mode).write(content),
-            };
-            written.map_err(|e| io(&path, e))?;
-        }
-        Ok(())
+        files::write(
+            dir,
+            &[self.root_pem.clone(), key, self.certificate_pem.clone()],
+        )
     }
 
     /// The same node and key with a newer certificate.
@@ -178,7 +153,20 @@ impl Identity {
     /// # Errors
     /// When the certificate is not this node's.
     pub fn renewed(&self, certificate_pem: String) -> Result<Identity, IdentityError> {
-        let renewed = Identity::new(self.root_pem.clone(), certificate_pem, self.key_pem.clone())?;
+        self.succeeded_by(self.root_pem.clone(), certificate_pem, self.key_pem.clone())
+    }
+
+    /// The same node with other roots, another certificate or another key.
+    ///
+    /// # Errors
+    /// When the parts do not match, or the certificate is not this node's.
+    pub fn succeeded_by(
+        &self,
+        root_pem: String,
+        certificate_pem: String,
+        key_pem: String,
+    ) -> Result<Identity, IdentityError> {
+        let renewed = Identity::new(root_pem, certificate_pem, key_pem)?;
         if renewed.node() != self.node() || renewed.cluster() != self.cluster() {
             return Err(IdentityError::Certificate("it belongs to another node"));
         }
@@ -209,7 +197,15 @@ impl Identity {
     pub fn cluster(&self) -> &ClusterId {
         &self.certificate.cluster
     }
-    /// The cluster's root certificate in PEM.
+    /// The root that signed the node's certificate, in PEM.
+    pub fn issuer_pem(&self) -> &str {
+        &self.issuer_pem
+    }
+    /// The digest of the node's public key, as in its record.
+    pub fn key_digest(&self) -> String {
+        roots::digest(&self.certificate.public_key)
+    }
+    /// The roots that the node trusts, in PEM: the cluster's, and a second one during a rotation.
     pub fn root_pem(&self) -> &str {
         &self.root_pem
     }

@@ -5,9 +5,13 @@
 #![forbid(unsafe_code)]
 
 mod credentials;
+mod files;
 mod identity;
+pub mod own_root;
+mod proof;
 pub mod random;
 mod root;
+pub mod roots;
 pub mod tls;
 mod token;
 pub mod users;
@@ -17,6 +21,7 @@ mod x509;
 pub use credentials::{Credentials, Current};
 pub use identity::{Identity, IdentityError};
 pub use identity::{new_key, signing_request};
+pub use proof::{Proof, approve_key, requested_key};
 pub use root::BACKDATE;
 pub use root::{CaError, CertificateAuthority, Issued};
 pub use token::{InvalidToken, JoinToken};

@@ -1,13 +1,13 @@
 //! The certificate authority itself.
 
-use super::{Certificate, NodeCertificate, ROOT_NAME, unit};
+use super::{Certificate, ROOT_NAME, unit};
 use crate::random;
 use model::cluster::RootCa;
 use model::{ClusterId, NodeId, Role};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    PKCS_ECDSA_P256_SHA256, PublicKeyData, SerialNumber,
+    PKCS_ECDSA_P256_SHA256, SerialNumber,
 };
 use std::time::{Duration, SystemTime};
 
@@ -37,11 +37,15 @@ pub enum CaError {
     /// The request is not signed with the key of the previous certificate.
     #[error("the certificate to be renewed belongs to another key")]
     OtherKey,
+    /// The previous certificate is for a key that is not recorded for its node.
+    #[error(
+        "the key of the certificate is not the one that the cluster has recorded for this node"
+    )]
+    UnknownKey,
 }
 
 /// Signs certificates of nodes.
 pub struct CertificateAuthority {
-    root: Certificate,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -87,7 +91,7 @@ impl CertificateAuthority {
         let unreadable = CaError::Authority(rcgen::Error::CouldNotParseCertificate);
         let root = Certificate::from_pem(&ca.cert_pem).ok_or(unreadable)?;
         let issuer = Issuer::from_ca_cert_der(root.der(), key).map_err(CaError::Authority)?;
-        Ok(CertificateAuthority { root, issuer })
+        Ok(CertificateAuthority { issuer })
     }
 
     /// Issues a certificate for the key in a signing request. The request's subject and names are ignored.
@@ -134,25 +138,6 @@ impl CertificateAuthority {
         ];
         let certificate = params.signed_by(&request.public_key, &self.issuer);
         Ok(certificate.map_err(CaError::Make)?.pem())
-    }
-
-    /// Authenticates a renewal request and returns the node's ID. The proof is the previous certificate, which may have
-    /// expired, and a request signed with its key.
-    ///
-    /// # Errors
-    /// Fails if the proof is invalid.
-    pub fn check_renewal(&self, csr_pem: &str, cert_pem: &str) -> Result<NodeId, CaError> {
-        let request =
-            CertificateSigningRequestParams::from_pem(csr_pem).map_err(CaError::Request)?;
-        let last = Certificate::from_pem(cert_pem).ok_or(CaError::Foreign)?;
-        if !last.is_signed_by(&self.root) {
-            return Err(CaError::Foreign);
-        }
-        let last = NodeCertificate::read(last.der()).ok_or(CaError::Foreign)?;
-        if last.public_key != request.public_key.der_bytes() {
-            return Err(CaError::OtherKey);
-        }
-        Ok(last.node)
     }
 }
 

@@ -36,9 +36,19 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 pub(crate) fn roots(root_pem: &str) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
-    let root = CertificateDer::from_pem_slice(root_pem.as_bytes()).map_err(failed)?;
-    roots.add(root).map_err(failed)?;
+    for root in CertificateDer::pem_slice_iter(root_pem.as_bytes()) {
+        roots.add(root.map_err(failed)?).map_err(failed)?;
+    }
     Ok(Arc::new(roots))
+}
+
+/// Verifies a node's certificate as a server does.
+pub(crate) fn verify(certificate_pem: &str, root_pem: &str) -> Result<(), TlsError> {
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(root_pem)?, provider());
+    let verifier = verifier.build().map_err(failed)?;
+    let certificate = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(failed)?;
+    let verified = verifier.verify_client_cert(&certificate, &[], UnixTime::now());
+    verified.map(drop).map_err(failed)
 }
 
 type Chain = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -89,7 +99,7 @@ pub fn anonymous(root_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
 }
 
 /// A client that does not verify the server. Use it only to fetch the root certificate, which is then checked against
-/// the digest in a join token.
+/// the digest in a join token, and endorsements, which are signed.
 pub fn unverified() -> Result<Arc<ClientConfig>, TlsError> {
     let config = client_builder()?
         .dangerous()

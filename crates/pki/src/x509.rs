@@ -45,6 +45,19 @@ impl Certificate {
         &self.der
     }
 
+    /// Parses a certificate in DER.
+    pub fn from_der(der: &[u8]) -> Option<Certificate> {
+        X509Certificate::from_der(der).ok()?;
+        let der = der.to_vec().into();
+        Some(Certificate { der })
+    }
+
+    /// Its raw public key.
+    pub fn public_key(&self) -> Option<Vec<u8>> {
+        let (_, certificate) = X509Certificate::from_der(&self.der).ok()?;
+        Some(certificate.public_key().subject_public_key.data.to_vec())
+    }
+
     /// Whether `root` signed this certificate. Does not check the validity period.
     pub fn is_signed_by(&self, root: &Certificate) -> bool {
         let (Ok((_, certificate)), Ok((_, root))) = (

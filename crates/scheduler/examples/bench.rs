@@ -109,6 +109,7 @@ fn node(n: u64) -> Change {
         "x86_64"
     };
     Change::CreateNode(Box::new(Node {
+        certificate: None,
         id: id(1, n).into(),
         meta: Meta::default(),
         spec: NodeSpec {

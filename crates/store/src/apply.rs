@@ -165,6 +165,7 @@ impl Run<'_> {
                 self.change_cluster(change)
             }
             Change::SetUsers { .. } => self.change_cluster(change),
+            Change::SetTrust { .. } => self.change_cluster(change),
             Change::CreateService { .. }
             | Change::UpdateService { .. }
             | Change::SetUpdateStatus { .. }
@@ -185,6 +186,7 @@ impl Run<'_> {
             | Change::SetNodeDescription { .. }
             | Change::SetNodeStatus { .. }
             | Change::SetNodeRole { .. }
+            | Change::SetNodeCertificate { .. }
             | Change::SetNodeManager { .. }
             | Change::RemoveNode { .. } => self.change_node(change),
             Change::CreateSecretOrConfig(_)

@@ -46,6 +46,7 @@ pub(crate) fn heavy(name: &str, memory: i64) -> Arc<ServiceSpec> {
 
 pub(crate) fn node(id: &str) -> Node {
     Node {
+        certificate: None,
         id: id.into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),
@@ -217,6 +218,7 @@ impl Fixture {
 /// The change that creates the cluster.
 pub(crate) fn cluster() -> Change {
     Change::CreateCluster(Box::new(Cluster {
+        trust: Default::default(),
         id: "c".into(),
         meta: Meta::default(),
         spec: ClusterSpec::default(),

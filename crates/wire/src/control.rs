@@ -109,6 +109,15 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             rotate_worker_token: *rotate_worker_token,
             rotate_manager_token: *rotate_manager_token,
         }),
+        Write::RotateCa {
+            version,
+            change,
+            skip_absent,
+        } => Kind::RotateCa(pb::RotateCa {
+            version: *version,
+            change: Some(change.into()),
+            skip_absent: *skip_absent,
+        }),
         Write::CreateToken { name, role, labels } => Kind::CreateToken(pb::CreateToken {
             name: name.clone(),
             role: role.to_wire(),
@@ -168,6 +177,11 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             spec: need("the spec of the cluster", update.spec)?.try_into()?,
             rotate_worker_token: update.rotate_worker_token,
             rotate_manager_token: update.rotate_manager_token,
+        },
+        Kind::RotateCa(rotate) => Write::RotateCa {
+            version: rotate.version,
+            change: need("a change of the CA (or it is unknown)", rotate.change)?.try_into()?,
+            skip_absent: rotate.skip_absent,
         },
         Kind::CreateToken(create) => Write::CreateToken {
             name: create.name,

@@ -98,6 +98,12 @@ impl Debug for objects::RegistryAuth {
     }
 }
 
+impl Debug for log::JoinSecrets {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("JoinSecrets").finish_non_exhaustive()
+    }
+}
+
 impl Debug for objects::RootCa {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("RootCa").finish_non_exhaustive()

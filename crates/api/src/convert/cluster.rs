@@ -11,6 +11,8 @@ use model::cluster::{Cluster, ClusterSpec, NetworkDefaults, SUBNET_SIZE};
 /// The cluster as clients see it, without its tokens.
 pub(crate) fn cluster_info(cluster: &Cluster, tls: json::TlsInfo) -> json::ClusterInfo {
     let networks = &cluster.spec.networks;
+    let mut spec = spec_out(&cluster.spec);
+    spec.ca_config.force_rotate = cluster.trust.force_rotate;
     json::ClusterInfo {
         id: cluster.id.to_string(),
         version: Version {
@@ -18,9 +20,9 @@ pub(crate) fn cluster_info(cluster: &Cluster, tls: json::TlsInfo) -> json::Clust
         },
         created_at: timestamp(cluster.meta.created_at),
         updated_at: timestamp(cluster.meta.updated_at),
-        spec: spec_out(&cluster.spec),
+        spec,
         tls_info: tls,
-        root_rotation_in_progress: false,
+        root_rotation_in_progress: cluster.trust.rotation.is_some(),
         default_addr_pool: Some(networks.pools().iter().map(ToString::to_string).collect()),
         subnet_size: networks.subnet_size().into(),
         data_path_port: networks.data_port().into(),
@@ -42,12 +44,15 @@ pub(crate) fn swarm(
         updated_at: info.updated_at,
         spec: info.spec,
         tls_info: info.tls_info,
-        root_rotation_in_progress: false,
+        root_rotation_in_progress: info.root_rotation_in_progress,
         default_addr_pool: info.default_addr_pool,
         subnet_size: info.subnet_size,
         data_path_port: info.data_path_port,
         join_tokens: json::JoinTokens { worker, manager },
-        starling: (!labelled.is_empty()).then_some(StarlingSwarm { tokens: labelled }),
+        starling: (!labelled.is_empty()).then_some(StarlingSwarm {
+            tokens: labelled,
+            ..Default::default()
+        }),
     }
 }
 
@@ -193,8 +198,5 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
 
 fn refuse_certificates(spec: &json::Spec) -> Result<(), ApiError> {
     let ca = &spec.ca_config;
-    unless(!ca.external_cas.is_empty(), "CAConfig.ExternalCAs")?;
-    unless(!ca.signing_ca_cert.is_empty(), "CAConfig.SigningCACert")?;
-    unless(!ca.signing_ca_key.is_empty(), "CAConfig.SigningCAKey")?;
-    unless(ca.force_rotate != 0, "CAConfig.ForceRotate")
+    unless(!ca.external_cas.is_empty(), "CAConfig.ExternalCAs")
 }

@@ -61,7 +61,7 @@ const PLUGINS: [(&str, &str); 3] = [
 ];
 
 /// A node.
-pub(crate) fn node(found: &FoundNode, tls: &json::TlsInfo) -> json::Node {
+pub(crate) fn node(found: &FoundNode, tls: json::TlsInfo) -> json::Node {
     let node = &found.node;
     let description = node.description.clone().unwrap_or_default();
     let reachability = if found.reachable {
@@ -94,7 +94,7 @@ pub(crate) fn node(found: &FoundNode, tls: &json::TlsInfo) -> json::Node {
                     })
                     .collect(),
             },
-            tls_info: tls.clone(),
+            tls_info: tls,
             csi_info: Vec::new(),
         },
         status: json::NodeStatus {

@@ -13,12 +13,15 @@ use serde_json::Value;
 
 const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 
-async fn tls(call: &Call) -> Result<TlsInfo, ApiError> {
-    let found = call.api.swarm.query(Query::Cluster).await?;
-    Ok(found
-        .cluster
-        .map(|c| call.api.swarm.tls_info(&c))
-        .unwrap_or_default())
+/// Returns the function that gives each node's root and issuer.
+async fn tls(api: &Api) -> Result<impl Fn(&FoundNode) -> TlsInfo, ApiError> {
+    let cluster = api.swarm.query(Query::Cluster).await?.cluster;
+    Ok(move |found: &FoundNode| {
+        let info = cluster
+            .as_ref()
+            .map(|c| api.swarm.tls_info(c, Some(&found.node)));
+        info.unwrap_or_default()
+    })
 }
 
 pub(crate) async fn find(api: &Api, reference: &str) -> Result<FoundNode, ApiError> {
@@ -46,7 +49,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     one_of(&filters, "membership", ["accepted", "pending"])?;
     one_of(&filters, "role", ["manager", "worker"])?;
     let found = call.api.swarm.query(Query::Nodes(Selector::All)).await?;
-    let tls = tls(&call).await?;
+    let tls = tls(&call.api).await?;
     let none = Labels::new();
     let nodes: Vec<_> = found
         .nodes
@@ -63,15 +66,15 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
                 && filters.any("role", |role| role == f.node.spec.role.name())
                 && filters.any("membership", |m| m == "accepted")
         })
-        .map(|f| convert::node(f, &tls))
+        .map(|f| convert::node(f, tls(f)))
         .collect();
     Ok(json(&nodes))
 }
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let node = find(&call.api, id).await?;
-    let tls = tls(&call).await?;
-    Ok(json(&convert::node(&node, &tls)))
+    let tls = tls(&call.api).await?;
+    Ok(json(&convert::node(&node, tls(&node))))
 }
 
 pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {

@@ -1,5 +1,6 @@
 //! `/swarm`.
 
+use super::swarm_ca;
 use crate::backend::{Init, Join};
 use crate::body::{self, Body, json, json_with, malformed, read_json};
 use crate::router::Call;
@@ -10,6 +11,7 @@ use http::{Response, StatusCode};
 use model::cluster::LabelledToken;
 use model::control::{ControlError, Query, Write};
 use model::node::Availability;
+use model::trust::CaChange;
 use model::{Cluster, ClusterSpec};
 use serde_json::Value;
 use std::sync::Arc;
@@ -33,12 +35,16 @@ pub(crate) async fn inspect(call: Call) -> Result<Response<Body>, ApiError> {
     let cluster = cluster(&call.api).await?;
     let swarm = &call.api.swarm;
     let labelled = cluster.tokens.iter().map(|t| token(&call.api, &cluster, t));
-    Ok(json(&convert::swarm(
+    let mut answer = convert::swarm(
         &cluster,
-        swarm.tls_info(&cluster),
+        swarm.tls_info(&cluster, None),
         swarm.join_tokens(&cluster),
         labelled.collect(),
-    )))
+    );
+    if let Some(rotation) = swarm_ca::progress(&call.api, &cluster).await? {
+        answer.starling.get_or_insert_default().ca_rotation = Some(rotation);
+    }
+    Ok(json(&answer))
 }
 
 fn token(api: &Api, cluster: &Cluster, token: &LabelledToken) -> Token {
@@ -140,12 +146,14 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     let autolock = request.spec.encryption_config.auto_lock_managers;
     set_autolock(&call.api, &mut spec, autolock, false);
     model::validate::cluster(&spec).map_err(wrong)?;
+    let root = swarm_ca::own_root(&request.spec.ca_config)?;
     // A recovered cluster keeps its settings. The request overrides only the ones that it sets.
     let requested = request.force_new_cluster.then_some(request.spec);
     let init = Init {
         force_new_cluster: request.force_new_cluster,
         availability: availability(&request.availability)?,
         spec,
+        root,
         listen_addr: request.listen_addr,
         advertise_addr: request.advertise_addr,
         data_path_addr: request.data_path_addr,
@@ -222,8 +230,9 @@ pub(crate) async fn leave(call: Call) -> Result<Response<Body>, ApiError> {
 }
 
 pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
-    let version = call.query.version("swarm")?;
+    let mut version = call.query.version("swarm")?;
     let rotate_unlock_key = call.query.boolean("rotateManagerUnlockKey")?;
+    let skip_absent = call.query.boolean("skipAbsentNodes")?;
     let rotate_worker_token = call.query.boolean("rotateWorkerToken")?;
     let rotate_manager_token = call.query.boolean("rotateManagerToken")?;
     let sent: Value = read_json(&call.headers, call.body).await?;
@@ -240,12 +249,29 @@ pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
         let text = "cannot rotate because autolock is not turned on";
         return Err(ApiError::bad_request(text));
     }
+    let ca_config = sent.ca_config.clone();
     let mut spec = convert::cluster_spec(sent, &current.spec)?;
     set_autolock(&call.api, &mut spec, autolock, rotate_unlock_key);
     if keeps_labels {
         spec.labels.clone_from(&current.spec.labels);
     }
     model::validate::cluster(&spec).map_err(wrong)?;
+    let change = swarm_ca::requested(&call.api, &current, &ca_config)?;
+    let skips = skip_absent && current.trust.rotation.is_some();
+    if let Some(change) = change.or(skips.then_some(CaChange::Continue)) {
+        // This comes first, because the leader may refuse it.
+        let rotate = Write::RotateCa {
+            version,
+            change,
+            skip_absent,
+        };
+        call.api.write(rotate).await?;
+        let now = cluster(&call.api).await?;
+        // Otherwise another client has changed the spec meanwhile, and the update below is out of sequence.
+        if now.spec == current.spec {
+            version = now.meta.version;
+        }
+    }
     let write = Write::UpdateCluster {
         version,
         spec,

@@ -130,9 +130,16 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                     Err(error) => info.error = error.to_string(),
                 }
             }
+            let all = nodes.nodes.iter().map(|found| &*found.node);
+            let rotation = cluster
+                .cluster
+                .as_ref()
+                .and_then(|c| c.rotation_problem(all));
+            info.warnings
+                .extend(rotation.map(|problem| format!("WARNING: {problem}")));
             info.cluster = cluster
                 .cluster
-                .map(|c| convert::cluster_info(&c, call.api.swarm.tls_info(&c)));
+                .map(|c| convert::cluster_info(&c, call.api.swarm.tls_info(&c, None)));
             if info.managers == 2 {
                 info.warnings.push(TWO_MANAGERS.into());
             }

@@ -77,6 +77,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
 fn initial_state() -> FakeState {
     let secret = |text: &str| JoinSecret(text.into());
     let cluster = Cluster {
+        trust: Default::default(),
         id: ClusterId::from("cluster"),
         meta: meta(3),
         spec: ClusterSpec::default(),
@@ -113,6 +114,7 @@ fn node(id: &str, hostname: &str, role: Role) -> FoundNode {
     let is_manager = role == Role::Manager;
     FoundNode {
         node: Arc::new(Node {
+            certificate: None,
             id: NodeId::from(id),
             meta: meta(5),
             spec: NodeSpec {
@@ -549,7 +551,14 @@ impl Swarm for Fake {
     fn labelled_token(&self, _: &Cluster, token: &LabelledToken) -> String {
         format!("SWMTKN-{}", token.secret.0)
     }
-    fn tls_info(&self, cluster: &Cluster) -> TlsInfo {
+    fn next_root(
+        &self,
+        _: &Cluster,
+        _: Option<&RootCa>,
+    ) -> Result<(RootCa, model::trust::Endorsement), ControlError> {
+        Err(ControlError::InvalidArgument("no new root".into()))
+    }
+    fn tls_info(&self, cluster: &Cluster, _: Option<&Node>) -> TlsInfo {
         TlsInfo {
             trust_root: cluster.ca.cert_pem.clone(),
             ..Default::default()

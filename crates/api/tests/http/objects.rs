@@ -272,9 +272,9 @@ async fn the_cluster_and_its_tokens() {
         ),
         (
             "CAConfig",
-            json!({"ForceRotate": 1}),
-            501,
-            "CAConfig.ForceRotate",
+            json!({"SigningCAKey": "key"}),
+            400,
+            "the signing CA cert must also be provided",
         ),
         (
             "CAConfig",

@@ -1,6 +1,7 @@
 //! `swarm`: manages the swarm.
 
 mod address;
+mod ca;
 mod doctor;
 mod token;
 mod unlock;
@@ -47,6 +48,9 @@ pub enum SwarmCommand {
     Join(JoinArgs),
     /// Display or rotate the join tokens
     JoinToken(JoinTokenArgs),
+    /// Display or rotate the root CA
+    #[command(after_help = ca::HELP)]
+    Ca(ca::CaArgs),
     /// Manage named join tokens that assign node labels
     Token {
         /// The subcommand
@@ -324,6 +328,7 @@ pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
         SwarmCommand::Init(args) => init(session, args).await,
         SwarmCommand::Join(args) => join(session, args).await,
         SwarmCommand::JoinToken(args) => join_token(session, args).await,
+        SwarmCommand::Ca(args) => ca::run(session, args).await,
         SwarmCommand::Token { command } => token::run(session, command).await,
         SwarmCommand::Doctor(args) => doctor::run(session, args).await,
         SwarmCommand::Unlock => unlock::unlock(session).await,

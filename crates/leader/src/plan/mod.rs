@@ -99,6 +99,7 @@ impl Subject {
             | Write::UpdateCluster { .. }
             | Write::CreateToken { .. }
             | Write::User(_)
+            | Write::RotateCa { .. }
             | Write::RemoveToken { .. } => Err(ControlError::InvalidArgument(
                 "a dry run is only supported for creating, updating and rolling back services, for updating nodes, for rebalancing, and for creating networks, secrets and configs".into(),
             )),

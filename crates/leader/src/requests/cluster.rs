@@ -6,7 +6,7 @@ use model::control::Written;
 use model::{Change, ClusterSpec, IdSource, id, validate};
 
 /// The secret part of a new join token.
-pub(super) fn new_secret(ids: &mut dyn IdSource) -> JoinSecret {
+pub(crate) fn new_secret(ids: &mut dyn IdSource) -> JoinSecret {
     JoinSecret(id::encode(ids.next_id()))
 }
 

@@ -2,7 +2,7 @@
 
 mod audit;
 mod claims;
-mod cluster;
+pub(crate) mod cluster;
 mod networks;
 mod nodes;
 mod secrets_and_configs;
@@ -81,21 +81,21 @@ impl From<validate::Invalid> for Rejected {
 /// The changes of a request, and its answer when they are committed.
 pub(crate) type Planned = Result<(Vec<Change>, Written), Rejected>;
 
-fn precondition<T>(text: impl Into<String>) -> Result<T, Rejected> {
+pub(crate) fn precondition<T>(text: impl Into<String>) -> Result<T, Rejected> {
     Err(Rejected(ControlError::FailedPrecondition(text.into())))
 }
 
-fn invalid<T>(text: impl Into<String>) -> Result<T, Rejected> {
+pub(crate) fn invalid<T>(text: impl Into<String>) -> Result<T, Rejected> {
     Err(Rejected(ControlError::InvalidArgument(text.into())))
 }
 
-fn not_found<T>(kind: &str, id: &str) -> Result<T, Rejected> {
+pub(crate) fn not_found<T>(kind: &str, id: &str) -> Result<T, Rejected> {
     Err(Rejected(ControlError::NotFound(format!(
         "{kind} {id} not found"
     ))))
 }
 
-fn in_sequence(is: u64, read: u64) -> Result<(), Rejected> {
+pub(crate) fn in_sequence(is: u64, read: u64) -> Result<(), Rejected> {
     if is == read {
         Ok(())
     } else {
@@ -212,6 +212,8 @@ fn names_no_version(write: &Write) -> bool {
             | Write::CreateService(_)
             | Write::CreateToken { .. }
             | Write::User(_)
+            // The version does not cover the phases, which the leader may advance meanwhile.
+            | Write::RotateCa { .. }
             | Write::RemoveToken { .. }
             | Write::RestartTasks(_)
             | Write::Rebalance(_)
@@ -256,6 +258,11 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         ),
         Write::CreateToken { name, role, labels } => tokens::create(context, name, role, labels),
         Write::User(write) => users::write(context, *write),
+        Write::RotateCa {
+            version,
+            change,
+            skip_absent,
+        } => crate::rotation::request(context, version, change, skip_absent),
         Write::RemoveToken { name } => tokens::remove(context, &name),
         Write::ReleaseClaim(volume) => claims::release(context, volume),
     }

@@ -10,6 +10,7 @@ mod plan;
 mod rebalance;
 mod refusals;
 mod requests;
+mod rotation;
 mod slow;
 mod successors;
 mod users;
@@ -187,6 +188,7 @@ struct Harness {
 
 fn cluster() -> Cluster {
     Cluster {
+        trust: Default::default(),
         id: "c".into(),
         meta: Meta::default(),
         spec: ClusterSpec::default(),
@@ -217,6 +219,7 @@ fn description(id: &str) -> NodeDescription {
 
 fn node(id: &str) -> Node {
     Node {
+        certificate: None,
         id: id.into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),

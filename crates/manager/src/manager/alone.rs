@@ -85,6 +85,7 @@ mod tests {
 
     fn node(id: &str, desired: Role, role: Role) -> Node {
         Node {
+            certificate: None,
             id: id.into(),
             meta: Meta::default(),
             spec: NodeSpec {

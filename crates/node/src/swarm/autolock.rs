@@ -44,7 +44,7 @@ impl Swarm {
     async fn follow_cluster(&self, local_node: &Arc<LocalNode>, manager: &Manager) {
         let mut events = manager.all_events();
         // The standby certificate depends on the CA.
-        let inputs = |cluster: &Cluster| (cluster.spec.unlock_key.clone(), cluster.ca.clone());
+        let inputs = |cluster: &Cluster| (cluster.spec.unlock_key.clone(), cluster.trust.serial);
         let mut applied = None;
         loop {
             let seen = manager.local(|view| view.cluster().map(|cluster| inputs(cluster)));
@@ -92,6 +92,11 @@ impl Swarm {
         }
         let (paths, raft) = (&local_node.paths, manager.raft());
         let before = paths.fingerprint();
+        if cluster.spec.unlock_key.is_some() {
+            // The CA must know the standby key before this manager depends on it.
+            paths.issue_standby(&cluster, &local_node.node())?;
+            local_node.report().await?;
+        }
         if lock(paths, &cluster, &local_node.node())? {
             let stored = paths.store_identity(&local_node.identity());
             stored.map_err(SwarmError::refused)?;

@@ -1,10 +1,10 @@
 //! Node enrollment: fetch the root certificate, verify its digest, and request a node certificate.
 
 use super::SwarmError;
-use manager::connect_with;
+use manager::{Connector, connect_with};
 use model::{Availability, Role};
 use pki::tls;
-use pki::{Identity, JoinToken, new_key, signing_request};
+use pki::{Identity, JoinToken, approve_key, new_key, roots, signing_request};
 use std::time::Duration;
 use tonic::transport::Channel;
 use wire::pb::ca as pb;
@@ -44,23 +44,36 @@ async fn connect_to_ca(
     token: &str,
 ) -> Result<CaConnection, SwarmError> {
     let refused = |e: std::io::Error| SwarmError::refused(e);
-    // The server is not trusted yet, so send nothing secret.
-    let config = tls::unverified().map_err(SwarmError::refused)?;
-    let channel = connect_with(remote, config).await.map_err(refused)?;
-    let root = CaClient::new(channel)
-        .root(timed(pb::RootRequest {}))
-        .await?;
-    let root_pem = root.into_inner().cert_pem;
-    parsed.check_root(&root_pem).map_err(SwarmError::Refused)?;
-    // From here on, the server must have a certificate signed by this root.
-    let config = tls::anonymous(&root_pem).map_err(SwarmError::refused)?;
-    let channel = connect_with(remote, config).await.map_err(refused)?;
+    let root = unverified_root(remote).await?;
+    parsed
+        .check_root(&root.cert_pem)
+        .map_err(SwarmError::Refused)?;
+    // From here on, the server must have a certificate signed by this root or by its successor.
+    let root_pem = roots::follow(
+        &root.cert_pem,
+        root.endorsements.into_iter().map(Into::into),
+    );
+    let channel = connect(remote, &root_pem).await.map_err(refused)?;
     Ok(CaConnection {
         remote: remote.into(),
         root_pem,
         channel,
         token: token.into(),
     })
+}
+
+/// The server is not trusted yet, so this sends nothing secret.
+async fn unverified_root(remote: &str) -> Result<pb::RootReply, SwarmError> {
+    let config = tls::unverified().map_err(SwarmError::refused)?;
+    let channel = connect_with(remote, config).await;
+    let mut ca = CaClient::new(channel.map_err(SwarmError::refused)?);
+    Ok(ca.root(timed(pb::RootRequest {})).await?.into_inner())
+}
+
+/// Connects without a client certificate, because the node has none or it may no longer be valid.
+async fn connect(remote: &str, roots_pem: &str) -> std::io::Result<Channel> {
+    let config = tls::anonymous(roots_pem).map_err(std::io::Error::other)?;
+    connect_with(remote, config).await
 }
 
 fn timed<T>(message: T) -> tonic::Request<T> {
@@ -105,13 +118,15 @@ impl CaConnection {
                 Availability::Pause => Wire::Pause.into(),
                 Availability::Drain => Wire::Drain.into(),
             },
+            reports: true,
             ..Default::default()
         };
         let reply = CaClient::new(self.channel.clone())
             .issue(timed(request))
             .await?;
         let reply = reply.into_inner();
-        let identity = Identity::new(self.root_pem.clone(), reply.cert_pem, key_pem);
+        let roots_pem = or_known(reply.roots_pem, &self.root_pem);
+        let identity = Identity::new(roots_pem, reply.cert_pem, key_pem);
         let mut managers = reply.managers;
         if !managers.contains(&self.remote) {
             managers.push(self.remote.clone());
@@ -120,34 +135,131 @@ impl CaConnection {
     }
 }
 
+/// Managers up to 0.2.0 send no roots.
+fn or_known(sent: String, known: &str) -> String {
+    if sent.is_empty() { known.into() } else { sent }
+}
+
 /// Renews a certificate through one of `managers`, by proving possession of the key.
 pub(super) async fn renew(
     identity: &Identity,
     managers: &[String],
 ) -> Result<Identity, SwarmError> {
+    renew_with(identity, None, managers).await
+}
+
+/// As [`renew`], and changes to `new_key` if it is given.
+pub(super) async fn renew_with(
+    identity: &Identity,
+    new_key: Option<String>,
+    managers: &[String],
+) -> Result<Identity, SwarmError> {
+    let key_pem = new_key.unwrap_or_else(|| identity.key_pem().into());
+    let csr_pem = signing_request(&key_pem).map_err(SwarmError::refused)?;
+    let approval = approve_key(identity.key_pem(), &csr_pem).map_err(SwarmError::refused)?;
+    let request = &pb::RenewRequest {
+        csr_pem,
+        cert_pem: identity.certificate_pem().into(),
+        approval: approval.into(),
+        forwarded: false,
+    };
+    let call = |mut ca: CaClient<Channel>| async move { ca.renew(timed(request.clone())).await };
+    let reply = ask(identity, managers, call).await?;
+    let roots_pem = or_known(reply.roots_pem, identity.root_pem());
+    let renewed = identity.succeeded_by(roots_pem, reply.cert_pem, key_pem);
+    renewed.map_err(SwarmError::refused)
+}
+
+/// Tells the CA what the node has. Returns the serial number of the cluster's trust, or `None` if the node must renew.
+pub(super) async fn report(
+    identity: &Identity,
+    standby: Option<&Identity>,
+    managers: &[String],
+) -> Result<Option<u64>, SwarmError> {
+    let request = &pb::ReportRequest {
+        csr_pem: identity.signing_request().map_err(SwarmError::refused)?,
+        cert_pem: identity.certificate_pem().into(),
+        roots_pem: identity.root_pem().into(),
+        standby_key: standby.map(Identity::key_digest).unwrap_or_default(),
+        forwarded: false,
+    };
+    let call = |mut ca: CaClient<Channel>| async move { ca.report(timed(request.clone())).await };
+    let reply = ask(identity, managers, call).await?;
+    Ok(reply.current.then_some(reply.serial))
+}
+
+/// Waits at each manager in turn for a change of the cluster's trust. Returns `false` when all of them have failed.
+pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u64) -> bool {
+    for manager in managers {
+        if let Ok(channel) = connector.idle_channel(manager).await
+            && CaClient::new(channel)
+                .watch(pb::WatchRequest { serial })
+                .await
+                .is_ok()
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Confirms each step of a rotation that needs no renewal, and completes at the first that does.
+pub(super) async fn until_outdated(
+    identity: &Identity,
+    connector: &Connector,
+    managers: &[String],
+) {
+    loop {
+        match report(identity, None, managers).await {
+            Ok(None) => return,
+            Ok(Some(serial)) if watch(connector, managers, serial).await => {}
+            Ok(Some(_)) | Err(_) => tokio::time::sleep(super::restore::RETRY).await,
+        }
+    }
+}
+
+/// Whether a status with this code is the leader's refusal of the node, which every manager would repeat.
+pub(super) fn is_final(code: &str) -> bool {
+    matches!(code, "FailedPrecondition" | "InvalidArgument")
+}
+
+/// Makes a call to the first of `managers` that answers it.
+async fn ask<T, F: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
+    identity: &Identity,
+    managers: &[String],
+    call: impl Fn(CaClient<Channel>) -> F,
+) -> Result<T, SwarmError> {
     let mut failure = SwarmError::Refused("no manager is known".into());
     for manager in managers {
-        match renew_at(identity, manager).await {
-            Ok(identity) => return Ok(identity),
-            Err(error) => failure = error,
+        let error = match reach(identity, manager).await {
+            Ok(channel) => match call(CaClient::new(channel)).await {
+                Ok(reply) => return Ok(reply.into_inner()),
+                Err(status) => status.into(),
+            },
+            Err(error) => error,
+        };
+        // The address may belong to another swarm by now, so go on, but keep the more telling error.
+        if !matches!(&failure, SwarmError::Remote { code, .. } if is_final(code)) {
+            failure = error;
         }
     }
     Err(failure)
 }
 
-async fn renew_at(identity: &Identity, manager: &str) -> Result<Identity, SwarmError> {
-    // Connect without a client certificate, because ours may have expired.
-    let config = tls::anonymous(identity.root_pem()).map_err(SwarmError::refused)?;
-    let channel = connect_with(manager, config)
-        .await
-        .map_err(SwarmError::refused)?;
-    let request = pb::RenewRequest {
-        csr_pem: identity.signing_request().map_err(SwarmError::refused)?,
-        cert_pem: identity.certificate_pem().into(),
-        forwarded: false,
-    };
-    let reply = CaClient::new(channel).renew(timed(request)).await?;
-    identity
-        .renewed(reply.into_inner().cert_pem)
-        .map_err(SwarmError::refused)
+/// Connects to a manager, even if the CA was rotated while this node was absent.
+async fn reach(identity: &Identity, manager: &str) -> Result<Channel, SwarmError> {
+    match connect(manager, identity.root_pem()).await {
+        Ok(channel) => return Ok(channel),
+        Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
+            return Err(SwarmError::refused(error));
+        }
+        Err(_) => {}
+    }
+    let endorsements = unverified_root(manager).await?.endorsements;
+    let roots_pem = roots::follow(
+        identity.root_pem(),
+        endorsements.into_iter().map(Into::into),
+    );
+    let channel = connect(manager, &roots_pem).await;
+    channel.map_err(SwarmError::refused)
 }

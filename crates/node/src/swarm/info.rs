@@ -61,6 +61,9 @@ impl Swarm {
         };
         info.node = Some(local_node.node());
         info.role = Some(local_node.role());
+        if info.error.is_empty() {
+            info.error.clone_from(&local_node.refusal.borrow());
+        }
         {
             let state = local_node.state();
             let host = state.advertise_addr.rsplit_once(':');

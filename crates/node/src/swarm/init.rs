@@ -10,7 +10,7 @@ use model::{
     id, validate,
 };
 use pki::random::{self, OsIds};
-use pki::{CertificateAuthority, Identity, Issued, new_key, signing_request};
+use pki::{CertificateAuthority, Identity, Issued, new_key, own_root, roots, signing_request};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -26,6 +26,8 @@ pub struct Init {
     pub data_path: Option<IpAddr>,
     /// The cluster's settings.
     pub spec: ClusterSpec,
+    /// The operator's own root, not checked yet. Without it, a root is generated.
+    pub root: Option<RootCa>,
     /// This node's availability.
     pub availability: Availability,
 }
@@ -40,10 +42,17 @@ impl Swarm {
         Self::uninterrupted(async move { swarm.init_now(request).await }).await
     }
 
-    async fn init_now(&self, request: Init) -> Result<NodeId, SwarmError> {
+    async fn init_now(&self, mut request: Init) -> Result<NodeId, SwarmError> {
         let _turn = self.inner.changing.lock().await;
         self.must_be_outside()?;
         validate::cluster(&request.spec).map_err(|e| SwarmError::Invalid(e.to_string()))?;
+        let root = request
+            .root
+            .take()
+            .map(|own| own_root::read(&own, [].into_iter()));
+        request.root = root
+            .transpose()
+            .map_err(|e| SwarmError::Invalid(e.to_string()))?;
         // Bind before creating anything, so that a port in use changes nothing.
         let listener = manager::listen(&request.listen.to_string())
             .await
@@ -87,7 +96,7 @@ impl Swarm {
         let config = &self.inner.config;
         let paths = config.paths();
         state::wipe(&paths).map_err(SwarmError::refused)?;
-        let founding = InitialCredentials::new(&request.spec)?;
+        let founding = InitialCredentials::new(&request.spec, request.root)?;
         if let Some(key) = super::autolock::unlock_key(&request.spec)? {
             paths.set_lock(&key)?;
         }
@@ -110,8 +119,10 @@ impl Swarm {
         .await?;
         let manager = local_node.manager.clone();
         let manager = manager.expect("the founder's certificate is a manager's");
-        let node = founding.node(request.availability, manager_status);
+        let mut node = founding.node(request.availability, manager_status);
+        let key = founding.identity.key_digest();
         let cluster = founding.cluster(request.spec);
+        node.certificate = Some(roots::current_record(&cluster, key));
         let founded = manager.initialize(cluster, node).await;
         let founded = founded.map_err(SwarmError::refused);
         // Writing the state file commits the node to the swarm.
@@ -142,8 +153,9 @@ struct InitialCredentials {
 }
 
 impl InitialCredentials {
-    fn new(spec: &ClusterSpec) -> Result<InitialCredentials, SwarmError> {
-        let ca = CertificateAuthority::create().map_err(SwarmError::refused)?;
+    fn new(spec: &ClusterSpec, own: Option<RootCa>) -> Result<InitialCredentials, SwarmError> {
+        let ca = own.map_or_else(CertificateAuthority::create, Ok);
+        let ca = ca.map_err(SwarmError::refused)?;
         let authority = CertificateAuthority::load(&ca).map_err(SwarmError::refused)?;
         let key = new_key().map_err(SwarmError::refused)?;
         let request = signing_request(&key).map_err(SwarmError::refused)?;
@@ -166,6 +178,7 @@ impl InitialCredentials {
     fn cluster(self, spec: ClusterSpec) -> Cluster {
         let secret = || JoinSecret(id::encode(OsIds.next_id()));
         Cluster {
+            trust: Default::default(),
             id: self.identity.cluster().clone(),
             meta: Meta::default(),
             spec,
@@ -179,6 +192,7 @@ impl InitialCredentials {
 
     fn node(&self, availability: Availability, manager: ManagerStatus) -> Node {
         Node {
+            certificate: None,
             id: self.identity.node().clone(),
             meta: Meta::default(),
             spec: NodeSpec {

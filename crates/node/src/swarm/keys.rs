@@ -164,7 +164,7 @@ impl Paths {
             Ok(Some(known)) => known.key_pem().to_owned(),
             Ok(None) | Err(_) => pki::new_key().map_err(SwarmError::refused)?,
         };
-        let ca = CertificateAuthority::load(&cluster.ca).map_err(SwarmError::refused)?;
+        let ca = CertificateAuthority::load(cluster.signer()).map_err(SwarmError::refused)?;
         let request = pki::signing_request(&key).map_err(SwarmError::refused)?;
         let issued = Issued {
             node,
@@ -174,7 +174,7 @@ impl Paths {
         };
         let certificate = ca.issue_standby(&request, &issued);
         let certificate = certificate.map_err(SwarmError::refused)?;
-        let identity = Identity::new(cluster.ca.cert_pem.clone(), certificate, key);
+        let identity = Identity::new(cluster.roots(), certificate, key);
         self.store_standby(&identity.map_err(SwarmError::refused)?)
     }
 }

@@ -1,5 +1,6 @@
 //! The running swarm node: its credentials, its manager if it has one, and the background tasks that maintain both.
 
+use super::renew::Renewals;
 use super::state::{Paths, RaftState, State};
 use super::{SwarmConfig, SwarmError};
 use consensus::Member;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 use store::Event;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use wire::pb::membership::{JoinRequest, LeaveRequest};
@@ -34,7 +36,10 @@ pub(super) fn credentials(identity: Identity) -> Result<Arc<Credentials>, SwarmE
 pub(super) struct LocalNode {
     pub(super) paths: Paths,
     credentials: Arc<Credentials>,
-    connector: Connector,
+    pub(super) renewals: tokio::sync::Mutex<Renewals>,
+    /// Why the CA refuses this node, or an empty string.
+    pub(super) refusal: watch::Sender<String>,
+    pub(super) connector: Connector,
     pub(super) manager: Option<Manager>,
     state: Mutex<State>,
     taken: Instant,
@@ -76,6 +81,8 @@ impl LocalNode {
         let local_node = Arc::new(LocalNode {
             paths: config.paths(),
             connector: state.connector(&credentials),
+            renewals: Default::default(),
+            refusal: watch::Sender::default(),
             credentials,
             manager,
             state: Mutex::new(state),
@@ -86,8 +93,8 @@ impl LocalNode {
     }
 
     /// Spawns the tasks that keep the certificate and the state file up to date.
-    pub(super) fn keep(self: &Arc<Self>) {
-        self.spawn(Arc::clone(self).keep_renewing());
+    pub(super) fn keep(self: &Arc<Self>, role: watch::Sender<Option<Role>>) {
+        self.spawn(Arc::clone(self).keep_renewing(role));
         if let Some(manager) = &self.manager {
             self.spawn(Arc::clone(self).remember(manager.clone()));
             self.spawn(Arc::clone(self).join_until_joined());
@@ -102,6 +109,7 @@ impl LocalNode {
         let stop = self.stop.clone();
         tokio::spawn(async move {
             tokio::select! {
+                biased;
                 () = stop.cancelled() => {}
                 () = work => {}
             }

@@ -174,16 +174,21 @@ impl Swarm {
         Err(failure)
     }
 
-    /// Renews the standby certificate when that is due or the node was demoted, until the CA issues a worker's.
+    /// Renews the standby certificate when that is due, the CA is rotated or the node was demoted, until the CA issues a worker's.
     async fn keep_standby(&self, credentials: &Arc<Credentials>, mut state: State) {
         state.managers.retain(|addr| *addr != state.advertise_addr);
         let mut role = self.inner.role.subscribe();
         loop {
             let identity = credentials.get().identity.clone();
             let due = identity.renew_in(SystemTime::now(), 0.0);
-            if !due.is_zero() && *role.borrow_and_update() != Some(Role::Worker) {
-                drop(timeout(due.min(MAX_CHECK_INTERVAL), role.changed()).await);
-                continue;
+            let is_due = due.is_zero() || *role.borrow_and_update() == Some(Role::Worker);
+            if !is_due {
+                let connector = state.connector(credentials);
+                let until_due = timeout(due.min(MAX_CHECK_INTERVAL), role.changed());
+                tokio::select! {
+                    () = enter::until_outdated(&identity, &connector, &state.managers) => {}
+                    _ = until_due => continue,
+                }
             }
             let renewed = enter::renew(&identity, &state.managers).await;
             let kept = match renewed {
@@ -194,6 +199,9 @@ impl Swarm {
                 }
                 Err(error) => Err(error),
             };
+            if kept.is_ok() && !is_due {
+                continue;
+            }
             if let Err(error) = kept {
                 tracing::warn!(%error, "the standby certificate was not renewed; trying again");
             }

@@ -176,7 +176,7 @@ enum Phase {
 impl Swarm {
     /// Makes a started node the active one.
     fn enter(&self, local_node: Arc<LocalNode>) {
-        local_node.keep();
+        local_node.keep(self.inner.role.clone());
         let before = self
             .inner
             .phase
@@ -356,6 +356,11 @@ impl Swarm {
             } => Arc::clone(local_node),
             _ => panic!("in no swarm"),
         };
-        local_node.renew().await
+        local_node.renew(None).await
+    }
+
+    /// Replaces the node's key.
+    pub(crate) async fn renew_key_now(&self) -> Result<(), SwarmError> {
+        self.local_node().expect("in a swarm").renew_key().await
     }
 }

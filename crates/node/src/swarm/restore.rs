@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, watch};
 
 /// The initial delay before retrying a node that failed to start (its port is in use, its address does not exist yet,
 /// or the disk is full). It doubles with each attempt.
-const RETRY: Duration = Duration::from_secs(2);
+pub(super) const RETRY: Duration = Duration::from_secs(2);
 /// The maximum delay, which bounds how long an operator waits after fixing the cause.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// A manager that ran for longer than this before it stopped is restarted after the initial delay.

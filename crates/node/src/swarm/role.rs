@@ -93,6 +93,7 @@ impl Swarm {
     }
 
     async fn become_manager(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
+        let _renewals = local_node.renewals.lock().await;
         let managers = local_node.state().managers.clone();
         let identity = enter::renew(&local_node.identity(), &managers).await?;
         must_be(&identity, Role::Manager)?;
@@ -144,6 +145,7 @@ impl Swarm {
     }
 
     async fn become_worker(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
+        let _renewals = local_node.renewals.lock().await;
         let others = local_node.other_managers();
         let identity = enter::renew(&local_node.identity(), &others).await?;
         must_be(&identity, Role::Worker)?;
@@ -188,6 +190,7 @@ impl Swarm {
                 if !self.is_taken(local_node) {
                     return true;
                 }
+                let _renewals = local_node.renewals.lock().await;
                 let others = local_node.other_managers();
                 match enter::renew(&local_node.identity(), &others).await {
                     Ok(identity) if identity.role() == Role::Worker => {

@@ -2,7 +2,7 @@
 
 use model::cluster::RootCa;
 use model::{ClusterId, NodeId, Role};
-use pki::{CaError, CertificateAuthority, Identity, Issued, new_key, signing_request};
+use pki::{CaError, CertificateAuthority, Identity, Issued, Proof, new_key, signing_request};
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
@@ -70,30 +70,26 @@ fn mismatched_parts_are_not_a_valid_identity() {
 #[test]
 fn renewal_needs_the_last_certificate_and_its_key() {
     let ca = CertificateAuthority::create().unwrap();
-    let authority = CertificateAuthority::load(&ca).unwrap();
+    let check = |request: &str, certificate: &str| {
+        let proof = Proof::read(request, certificate, &[])?;
+        proof.check(&"c1uster".into(), &ca, None)?;
+        Ok::<_, CaError>(proof.node)
+    };
     let mine = identity(&ca, Role::Worker);
     let request = mine.signing_request().unwrap();
-    let node = authority
-        .check_renewal(&request, mine.certificate_pem())
-        .unwrap();
+    let node = check(&request, mine.certificate_pem()).unwrap();
     assert_eq!(node.as_str(), "n0de");
 
     let thief = signing_request(&new_key().unwrap()).unwrap();
-    let error = authority
-        .check_renewal(&thief, mine.certificate_pem())
-        .unwrap_err();
+    let error = check(&thief, mine.certificate_pem()).unwrap_err();
     assert!(matches!(error, CaError::OtherKey), "{error}");
 
     let foreign = identity(&CertificateAuthority::create().unwrap(), Role::Manager);
     let request = foreign.signing_request().unwrap();
-    let error = authority
-        .check_renewal(&request, foreign.certificate_pem())
-        .unwrap_err();
+    let error = check(&request, foreign.certificate_pem()).unwrap_err();
     assert!(matches!(error, CaError::Foreign), "{error}");
 
-    let error = authority
-        .check_renewal("no request", mine.certificate_pem())
-        .unwrap_err();
+    let error = check("no request", mine.certificate_pem()).unwrap_err();
     assert!(matches!(error, CaError::Request(_)), "{error}");
 }
 

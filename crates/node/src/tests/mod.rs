@@ -11,6 +11,7 @@ mod logs;
 mod promotion;
 mod recovery;
 mod roles;
+mod rotation;
 mod session;
 mod standalone_containers;
 mod tunnel;
@@ -131,6 +132,7 @@ fn loopback() -> Init {
         listen: LOOPBACK,
         advertise: LOOPBACK,
         spec: ClusterSpec::default(),
+        root: None,
         availability: Availability::default(),
         data_path: None,
     }

@@ -157,7 +157,7 @@ async fn a_removed_nodes_certificate_is_refused() {
     let renew = RenewRequest {
         csr_pem: identity.signing_request().unwrap(),
         cert_pem: identity.certificate_pem().into(),
-        forwarded: false,
+        ..Default::default()
     };
     let error = CaClient::new(channel).renew(renew).await.unwrap_err();
     assert!(
@@ -179,7 +179,7 @@ async fn a_certificate_is_renewed_with_proof_of_the_key() {
     let renew = RenewRequest {
         csr_pem: identity.signing_request().unwrap(),
         cert_pem: identity.certificate_pem().into(),
-        forwarded: false,
+        ..Default::default()
     };
     // Without a client certificate, as a node does whose certificate has expired.
     let channel = connect_with(&first_manager.addr(), tls::anonymous(&root).unwrap())

@@ -96,6 +96,7 @@ impl World {
             invariants: Invariants::default(),
         };
         let cluster = Cluster {
+            trust: Default::default(),
             id: ClusterId::from("c"),
             meta: Meta::default(),
             spec: ClusterSpec::default(),
@@ -344,6 +345,7 @@ impl World {
         let mut words = text.split_whitespace();
         let name = words.next().expect("a name");
         let mut node = Node {
+            certificate: None,
             id: NodeId::from(name),
             meta: Meta::default(),
             spec: NodeSpec::default(),

@@ -39,6 +39,7 @@ fn generic(kind: &str, value: GenericValue) -> GenericResource {
 pub(super) fn node(line: &str) -> Node {
     let mut words = line.split_whitespace();
     let mut node = Node {
+        certificate: None,
         id: words.next().expect("an id").into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),

@@ -45,6 +45,23 @@ impl Run<'_> {
                 self.write_spec(&mut new.meta);
                 self.put(new);
             }
+            Change::SetTrust { trust, ca, secrets } => {
+                let mut new = Cluster::clone(&*self.tables.known_cluster()?);
+                version(new.trust.serial + 1, trust.serial)?;
+                new.trust.clone_from(trust);
+                if let Some(ca) = ca {
+                    new.ca = ca.clone();
+                }
+                if let Some(secrets) = secrets {
+                    version(new.meta.version, secrets.if_version)?;
+                    tokens_are_valid(&secrets.labelled)?;
+                    new.worker_token = secrets.worker.clone();
+                    new.manager_token = secrets.manager.clone();
+                    new.tokens.clone_from(&secrets.labelled);
+                    self.write_spec(&mut new.meta);
+                }
+                self.put(new);
+            }
             Change::SetTokens { if_version, tokens } => {
                 let old = self.tables.known_cluster()?;
                 version(old.meta.version, *if_version)?;

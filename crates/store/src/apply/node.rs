@@ -35,6 +35,9 @@ impl Run<'_> {
                 self.write_node(id, |node| node.status = status.clone())
             }
             Change::SetNodeRole { id, role } => self.write_node(id, |node| node.role = *role),
+            Change::SetNodeCertificate { id, record } => {
+                self.write_node(id, |node| node.certificate = Some(record.clone()))
+            }
             Change::SetNodeManager { id, manager } => {
                 self.write_node(id, |node| node.manager = manager.clone())
             }

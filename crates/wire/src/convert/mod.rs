@@ -12,6 +12,7 @@ mod node;
 mod secret_or_config;
 mod service;
 mod task;
+mod trust;
 mod user;
 
 use crate::DecodeError;

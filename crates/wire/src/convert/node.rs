@@ -19,6 +19,7 @@ impl From<&Node> for pb::Node {
             role: node.role.to_wire(),
             description: node.description.as_ref().map(Into::into),
             status: Some((&node.status).into()),
+            certificate: node.certificate.as_ref().map(Into::into),
             manager: node.manager.as_ref().map(Into::into),
         }
     }
@@ -34,6 +35,7 @@ impl TryFrom<pb::Node> for Node {
             role: Enumeration::from_wire(node.role)?,
             description: maybe(node.description)?,
             status: need("the status of a node", node.status)?.try_into()?,
+            certificate: node.certificate.map(Into::into),
             manager: node.manager.map(Into::into),
         })
     }

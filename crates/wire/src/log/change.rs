@@ -138,6 +138,17 @@ fn write(change: &Change) -> Kind {
             id: id.as_str().into(),
             status: Some(status.into()),
         }),
+        Change::SetTrust { trust, ca, secrets } => Kind::SetTrust(pb::SetTrust {
+            trust: Some(trust.as_ref().into()),
+            ca: ca.as_ref().map(Into::into),
+            secrets: secrets.as_deref().map(Into::into),
+        }),
+        Change::SetNodeCertificate { id, record } => {
+            Kind::SetNodeCertificate(pb::SetNodeCertificate {
+                id: id.as_str().into(),
+                record: Some(record.into()),
+            })
+        }
         Change::SetNodeRole { id, role } => Kind::SetNodeRole(pb::SetNodeRole {
             id: id.as_str().into(),
             role: role.to_wire(),
@@ -282,6 +293,15 @@ impl TryFrom<pb::Change> for Change {
             Kind::SetNodeStatus(set) => Ok(Change::SetNodeStatus {
                 id: set.id.into(),
                 status: need("the status of a node", set.status)?.try_into()?,
+            }),
+            Kind::SetTrust(set) => Ok(Change::SetTrust {
+                trust: Box::new(need("the trust of the cluster", set.trust)?.try_into()?),
+                ca: set.ca.map(Into::into),
+                secrets: maybe(set.secrets)?.map(Box::new),
+            }),
+            Kind::SetNodeCertificate(set) => Ok(Change::SetNodeCertificate {
+                id: set.id.into(),
+                record: need("the record of a certificate", set.record)?.into(),
             }),
             Kind::SetNodeRole(set) => Ok(Change::SetNodeRole {
                 id: set.id.into(),

@@ -96,6 +96,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("volume claims".into(), true);
             return Some(News { what, is_vital });
         }
+        Request::RotateCa(_) => {
+            let (what, is_vital) = ("CA rotation".into(), true);
+            return Some(News { what, is_vital });
+        }
         Request::CreateNetwork(spec) => (NETWORK_SPEC, spec.encode_to_vec()),
         Request::RemoveService(_)
         | Request::RollbackService(_)

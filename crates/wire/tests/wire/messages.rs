@@ -40,6 +40,7 @@ fn change() -> BoxedStrategy<Change> {
         (any::<u64>(), users().prop_map(Box::new))
             .prop_map(|(if_version, users)| Change::SetUsers { if_version, users }),
         (id(), of(replace_reason())).prop_map(|(id, reason)| Change::SetReplace { id, reason }),
+        trust_change(),
         (id(), role()).prop_map(|(id, role)| Change::SetNodeRole { id, role }),
         secret_or_config().prop_map(|p| Change::CreateSecretOrConfig(Box::new(p))),
         (id(), any::<u64>(), labels()).prop_map(|(id, if_version, labels)| {
@@ -271,6 +272,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
         }),
         user_write().prop_map(|write| Write::User(Box::new(write))),
         (text(), text()).prop_map(|(action, object)| Write::Record { action, object }),
+        rotate_ca(),
         text().prop_map(|name| Write::RemoveToken { name }),
         text().prop_map(Write::ReleaseClaim),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),

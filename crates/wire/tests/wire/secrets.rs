@@ -7,8 +7,10 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 12] = [
+const CARRIERS: [(&str, &str); 14] = [
     ("ca", "IssueRequest.token"),
+    ("log", "JoinSecrets.worker_token"),
+    ("log", "JoinSecrets.manager_token"),
     ("log", "UpdateCluster.worker_token"),
     ("log", "UpdateCluster.manager_token"),
     ("objects", "Cluster.worker_token"),
@@ -27,6 +29,8 @@ const OPEN: &[(&str, &str)] = &[
     ("dispatcher", "LogFrame.data"),
     ("dispatcher", "MemberFact.tunnel_key"),
     ("logs", "Message.data"),
+    ("ca", "RenewRequest.approval"),
+    ("objects", "Endorsement.signature"),
     ("objects", "NodeDescription.tunnel_key"),
     ("objects", "Seccomp.custom"),
     ("objects", "UserCertificate.fingerprint"),
@@ -136,6 +140,11 @@ fn log_entries_and_raft_messages_hide_secrets() {
     keeps(&log::UpdateCluster {
         worker_token: Some(text()),
         manager_token: Some(text()),
+        ..Default::default()
+    });
+    keeps(&log::JoinSecrets {
+        worker_token: text(),
+        manager_token: text(),
         ..Default::default()
     });
     keeps(&log::SetTokens {

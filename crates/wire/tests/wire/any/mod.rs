@@ -4,10 +4,12 @@
 
 mod container;
 mod networks;
+mod trust;
 mod users;
 
 pub use container::container_spec;
 pub use networks::*;
+pub use trust::*;
 pub use users::{user_write, users};
 
 use model::change::RequestId;
@@ -550,10 +552,11 @@ pub fn node() -> BoxedStrategy<Node> {
         role(),
         of(description()),
         node_status(),
-        of(manager_status()),
+        (of(manager_status()), of(certificate_record())),
     )
         .prop_map(
-            |(id, meta, spec, role, description, status, manager)| Node {
+            |(id, meta, spec, role, description, status, (manager, certificate))| Node {
+                certificate,
                 id,
                 meta,
                 spec,
@@ -635,11 +638,12 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
         tokens(),
     )
         .prop_map(
-            |(id, meta, spec, (cert_pem, key_pem), worker, manager, tokens)| Cluster {
+            |(id, meta, spec, (ca, trust), worker, manager, tokens)| Cluster {
                 id,
                 meta,
                 spec,
-                ca: RootCa { cert_pem, key_pem },
+                ca,
+                trust,
                 users: Default::default(),
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
@@ -650,8 +654,8 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
         .prop_map(|(cluster, users)| Cluster { users, ..cluster })
         .boxed()
 }
-fn any_ca() -> impl Strategy<Value = (String, String)> {
-    (text(), text())
+fn any_ca() -> impl Strategy<Value = (RootCa, model::trust::Trust)> {
+    (root_ca(), cluster_trust())
 }
 pub fn tokens() -> impl Strategy<Value = Vec<LabelledToken>> {
     let token =

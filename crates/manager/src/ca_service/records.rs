@@ -1,0 +1,146 @@
+//! Renewals and reports of nodes, which prove their keys against the records in the state.
+
+use super::{CaService, unusable};
+use crate::control::Failed;
+use crate::driver::ProposalError;
+use model::control::ControlError;
+use model::trust::CertificateRecord;
+use model::{Change, Cluster, Node, Role};
+use pki::{Proof, roots};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::Status;
+use wire::pb::ca as pb;
+
+/// How long a manager without a leader keeps a watch open. An election takes about a second, so after this the manager
+/// is probably cut off and would miss a change.
+const LEADERLESS_LIMIT: Duration = Duration::from_secs(5);
+
+impl CaService {
+    fn authenticate(&self, proof: &Proof) -> Result<(Arc<Cluster>, Arc<Node>), ControlError> {
+        let cluster = self.cluster()?;
+        let Some(node) = self.machine.view().node(&proof.node).cloned() else {
+            let text = crate::auth::was_removed(&proof.node).message().to_owned();
+            return Err(ControlError::FailedPrecondition(text));
+        };
+        let checked = proof.check(&cluster.id, &cluster.ca, node.certificate.as_ref());
+        checked.map_err(unusable)?;
+        Ok((cluster, node))
+    }
+
+    async fn record(&self, node: &Node, record: CertificateRecord) -> Result<(), Failed> {
+        if node.certificate.as_ref() == Some(&record) {
+            return Ok(());
+        }
+        let id = node.id.clone();
+        let changes = vec![Change::SetNodeCertificate { id, record }];
+        let proposed = self.driver.propose(changes).await;
+        proposed.map_err(|error| match error {
+            ProposalError::Lost => Failed::Again(error.to_string()),
+            ProposalError::Refused(_) => {
+                Failed::Final(ControlError::Unimplemented(error.to_string()))
+            }
+        })
+    }
+
+    pub(super) async fn renew_here(
+        &self,
+        request: &pb::RenewRequest,
+        proof: &Proof,
+    ) -> Result<pb::IssueReply, Failed> {
+        let (cluster, node) = self.authenticate(proof).map_err(Failed::Final)?;
+        if proof.is_standby(node.certificate.as_ref()) {
+            if proof.requested_key != proof.key {
+                return Err(Failed::Final(unusable(pki::CaError::OtherKey)));
+            }
+            if node.role == Role::Manager {
+                let reply = self.renew_standby(&cluster, &request.csr_pem, &node.id);
+                return reply.map_err(Failed::Final);
+            }
+        }
+        if let Some(record) = &node.certificate
+            && proof.requested_key != proof.key
+        {
+            // Both keys count until the node reports the new one, because it may never get or store this response.
+            let record = CertificateRecord {
+                key: proof.key.clone(),
+                next_key: proof.requested_key.clone(),
+                ..record.clone()
+            };
+            self.record(&node, record).await?;
+        }
+        let reply = self.sign(&cluster, &request.csr_pem, &node.id, node.role);
+        reply.map_err(Failed::Final)
+    }
+
+    pub(super) async fn report_here(
+        &self,
+        request: &pb::ReportRequest,
+        proof: &Proof,
+    ) -> Result<pb::ReportReply, Failed> {
+        let (cluster, node) = self.authenticate(proof).map_err(Failed::Final)?;
+        let signer = std::iter::once(cluster.signer().cert_pem.as_str());
+        let current = request.roots_pem == cluster.roots()
+            && roots::issuer(&proof.certificate, signer).is_some();
+        let (old, key) = (node.certificate.as_ref(), proof.key.clone());
+        // An outdated node is about to renew, so a record of its roots would only cost a log entry.
+        let fresh = current.then(|| roots::current_record(&cluster, key.clone()));
+        let record = fresh.or_else(|| old.cloned());
+        let record = match (record, old) {
+            // A locked manager confirms the phases with its standby identity, and its own key stays on record.
+            (record, old) if node.role == Role::Manager && proof.is_standby(old) => {
+                record.zip(old).map(|(record, old)| CertificateRecord {
+                    key: old.key.clone(),
+                    next_key: old.next_key.clone(),
+                    standby_key: key,
+                    ..record
+                })
+            }
+            (record, old) => record.map(|record| CertificateRecord {
+                next_key: old
+                    .filter(|old| old.key == key)
+                    .map(|old| old.next_key.clone())
+                    .unwrap_or_default(),
+                standby_key: request.standby_key.clone(),
+                key,
+                ..record
+            }),
+        };
+        if let Some(record) = record {
+            self.record(&node, record).await?;
+        }
+        let serial = cluster.trust.serial;
+        Ok(pb::ReportReply { current, serial })
+    }
+
+    /// Waits until the cluster's trust has changed from the one with this serial number.
+    pub(super) async fn changed_from(&self, serial: u64) -> Result<(), Status> {
+        let (mut trust, mut leadership) = (self.machine.trust(), self.raft.leadership());
+        let stopped = || Status::unavailable("this manager is shutting down");
+        loop {
+            let (leads, has_leader) = {
+                let state = leadership.borrow_and_update();
+                (state.is_leader, state.leader.is_some())
+            };
+            // A follower may be behind the caller. The leader is behind only after a recovery from older state.
+            let known = *trust.borrow_and_update();
+            if known > serial || (leads && known != serial) {
+                return Ok(());
+            }
+            let event = async {
+                tokio::select! {
+                    changed = trust.changed() => changed,
+                    changed = leadership.changed() => changed,
+                }
+            };
+            let changed = match has_leader {
+                true => event.await,
+                false => timeout(LEADERLESS_LIMIT, event)
+                    .await
+                    .map_err(|_| Status::unavailable(ControlError::NO_LEADER))?,
+            };
+            changed.map_err(|_| stopped())?;
+        }
+    }
+}
