@@ -34,6 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.SecretOrConfigSpec",
             ".starling.objects.RegistryAuth",
             ".starling.log.JoinSecrets",
+            ".starling.objects.S3Access",
             ".starling.objects.RootCa",
             ".starling.log.UpdateCluster",
             // Parts of the store, with all of its secrets.

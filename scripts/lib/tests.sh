@@ -18,7 +18,7 @@ run_tests() {
 
 # The programs that tests drive, and Docker's clients that Debian does not have.
 install_test_tools() {
-    need busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
+    need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser iptables
     need prometheus promtool
     if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
@@ -28,12 +28,16 @@ install_test_tools() {
     if [ -z "${STARLING_DOCKER_PLUGINS:-}" ] && [ ! -x "$target/docker-plugins/bin/docker-buildx" ] && have micromamba; then
         run micromamba create -y -q -p "$target/docker-plugins" -c conda-forge docker-compose=5.5.1 docker-buildx=0.34.1
     fi
+    if [ -z "${STARLING_WEED:-}" ] && [ ! -x "$target/seaweedfs/bin/weed" ] && have micromamba; then
+        run micromamba create -y -q -p "$target/seaweedfs" -c conda-forge seaweedfs=4.18
+    fi
 }
 
 # Exports the paths of those tools and of the released versions, unless the caller has set them.
 export_test_tools() {
     [ ! -x "$target/python/bin/python" ] || export STARLING_PYTHON="${STARLING_PYTHON:-$target/python/bin/python}"
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
+    [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"
     [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
 }
 

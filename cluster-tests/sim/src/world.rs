@@ -145,6 +145,7 @@ impl World {
                 key_pem: String::new(),
             },
             users: Default::default(),
+            backups: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),
             tokens: Vec::new(),

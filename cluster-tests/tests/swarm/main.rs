@@ -3,6 +3,7 @@
 mod addresses;
 mod audit;
 mod autolock;
+mod backup;
 mod bad_input;
 mod command_lines;
 mod doctor;

@@ -38,6 +38,8 @@ const NO_ACK_SEQUENCE: u64 = 0;
 pub struct AgentConfig {
     /// This node's ID, for logging. The leader sends it again.
     pub node: NodeId,
+    /// The stored value of [`AgentStatus::epoch`].
+    pub epoch: u64,
     /// Initial manager addresses, as `host:port`.
     pub managers: Vec<String>,
     /// Opens connections to managers.
@@ -132,12 +134,13 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
     let (events, inbox) = mpsc::channel(EVENT_QUEUE);
     let status = watch::Sender::new(AgentStatus {
         managers: config.managers,
+        epoch: config.epoch,
         ..AgentStatus::default()
     });
     let leave = watch::Sender::new(Leave::No);
     let end = CancellationToken::new();
     let worker = Worker::new(records);
-    let (resume, resumed) = watch::channel(Resume::of(&worker));
+    let (resume, resumed) = watch::channel(Resume::between_sessions(&worker));
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let actions = Actions::new(
         Arc::clone(&config.executor),
@@ -242,6 +245,8 @@ impl Driver {
                 pending.need_complete = false;
                 self.blocked.forget_reported();
                 self.step(Input::SessionDown, pending);
+                self.resume
+                    .send_replace(Resume::between_sessions(&self.worker));
             }
             Event::Assignments(assignments) => match Assignments::try_from(assignments) {
                 Ok(assignments) => {

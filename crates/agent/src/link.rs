@@ -156,7 +156,8 @@ impl Link {
         if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
             return;
         }
-        let resume = self.resume.borrow().clone();
+        let mut resume = self.resume.borrow().clone();
+        resume.epoch = self.status.borrow().epoch;
         let facts = facts.map(Summary::message);
         let attempt = session::open(&*self.connector, &*self.executor, resume, facts, addr);
         attempts.push(Box::pin(attempt));
@@ -175,6 +176,7 @@ impl Link {
         self.status.send_modify(|status| {
             status.leader = Some(addr.clone());
             status.hears_leave = welcome.hears_leave;
+            status.epoch = welcome.epoch;
             status.error.clear();
             status.refused = false;
         });
@@ -268,7 +270,7 @@ impl Link {
                 self.status.send_modify(|status| status.left = true);
                 return Some(String::new());
             }
-            ToAgent::Welcome(_) => return None,
+            ToAgent::Welcome(_) | ToAgent::NeedInventory(_) => return None,
         };
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(event).await;

@@ -3,7 +3,8 @@
 use crate::executor::Executor;
 use crate::worker::Worker;
 use async_trait::async_trait;
-use model::assignment::HeldAssignments;
+use model::assignment::{HeldAssignments, Inventory};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -69,6 +70,10 @@ pub fn endpoint(addr: &str) -> Result<Endpoint, tonic::transport::Error> {
 pub(crate) struct Resume {
     index: u64,
     held: Option<HeldAssignments>,
+    /// Present between sessions, which is when a restored cluster may ask for it.
+    inventory: Option<Arc<Inventory>>,
+    /// The highest epoch that this node has seen.
+    pub(crate) epoch: u64,
 }
 
 impl Resume {
@@ -76,6 +81,16 @@ impl Resume {
         Resume {
             index: worker.index(),
             held: worker.held(),
+            inventory: None,
+            epoch: 0,
+        }
+    }
+
+    /// As [`Resume::of`], with the inventory, which is too costly to copy at each change.
+    pub(crate) fn between_sessions(worker: &Worker) -> Resume {
+        Resume {
+            inventory: Some(Arc::new(worker.inventory())),
+            ..Resume::of(worker)
         }
     }
 }
@@ -98,6 +113,10 @@ pub(crate) enum SessionError {
     Timeout { addr: String },
     #[error("{addr} is not the leader")]
     NotLeader { addr: String, leader: String },
+    #[error("{addr} was restored from a backup and asks for this node's tasks")]
+    NeedsInventory { addr: String },
+    #[error("{addr} has a state from before the swarm was restored")]
+    Outdated { addr: String },
     #[error("{addr} refused this node: {message}")]
     Refused { addr: String, message: String },
     #[error("{addr} aborted the session: {message}")]
@@ -124,7 +143,15 @@ pub(crate) async fn open(
     facts: Option<pb::FactsSummary>,
     addr: String,
 ) -> Result<Session, SessionError> {
-    let attempt = handshake(connector, executor, resume, facts, &addr);
+    let attempt = async {
+        match handshake(connector, executor, &resume, facts.clone(), None, &addr).await {
+            Err(SessionError::NeedsInventory { .. }) => {
+                let inventory = resume.inventory.as_deref();
+                handshake(connector, executor, &resume, facts, inventory, &addr).await
+            }
+            opened => opened,
+        }
+    };
     match tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
         Ok(result) => result,
         Err(_) => Err(SessionError::Timeout { addr }),
@@ -134,8 +161,9 @@ pub(crate) async fn open(
 async fn handshake(
     connector: &dyn Connector,
     executor: &dyn Executor,
-    resume: Resume,
+    resume: &Resume,
     facts: Option<pb::FactsSummary>,
+    inventory: Option<&Inventory>,
     addr: &str,
 ) -> Result<Session, SessionError> {
     let broken = |status: Status| broken(addr, &status);
@@ -150,6 +178,10 @@ async fn handshake(
     let hello = message(ToManager::Hello(pb::Hello {
         description: Some((&executor.describe()).into()),
         last_index: resume.index,
+        epoch: resume.epoch,
+        // Without a journal, a task that is missing here may still have a container.
+        has_inventory: resume.index > 0,
+        inventory: inventory.map(Into::into),
         held: resume.held.as_ref().map(Into::into),
         absence_limit: executor.absence_limit().map(Into::into),
         presence_port: executor.presence_port().map_or(0, u32::from),
@@ -165,6 +197,10 @@ async fn handshake(
     let mut inbound = response.map_err(broken)?.into_inner();
     let first = inbound.message().await.map_err(broken)?;
     match first.and_then(|first| first.message) {
+        Some(ToAgent::Welcome(welcome)) if welcome.epoch < resume.epoch => {
+            Err(SessionError::Outdated { addr: addr.into() })
+        }
+        Some(ToAgent::NeedInventory(_)) => Err(SessionError::NeedsInventory { addr: addr.into() }),
         Some(ToAgent::Welcome(welcome)) => Ok(Session {
             addr: addr.into(),
             welcome,

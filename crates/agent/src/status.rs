@@ -9,6 +9,8 @@ pub struct AgentStatus {
     pub leader: Option<String>,
     /// The last known addresses of all managers, to be used after a restart.
     pub managers: Vec<String>,
+    /// The highest [epoch](model::backup::Recovery::epoch) that this node has seen, to be stored for the next start.
+    pub epoch: u64,
     /// Why there is no session; empty while there is one.
     pub error: String,
     /// The last known desired role of this node, which its certificate should carry. `None` before the first session

@@ -121,6 +121,17 @@ impl Worker {
         })
     }
 
+    /// The tasks that this node has, without their registry credentials.
+    pub fn inventory(&self) -> model::assignment::Inventory {
+        let tasks = self.entries.iter().map(|(id, entry)| {
+            let mut task = entry.task.clone();
+            task.registry_auth = None;
+            (id.clone(), (task, entry.status.clone()))
+        });
+        let tasks = tasks.collect();
+        model::assignment::Inventory { tasks }
+    }
+
     /// The current status of every known task.
     pub fn statuses(&self) -> impl Iterator<Item = (&TaskId, &TaskStatus)> {
         self.entries.iter().map(|(id, entry)| (id, &entry.status))

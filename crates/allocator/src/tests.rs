@@ -410,6 +410,7 @@ fn subnets_come_from_the_pools_of_the_cluster() {
             key_pem: String::new(),
         },
         users: Default::default(),
+        backups: Default::default(),
         worker_token: secret(),
         manager_token: secret(),
         tokens: vec![],

@@ -13,6 +13,7 @@ mod macros;
 mod zero;
 
 pub mod audit;
+pub mod backup;
 pub mod container;
 pub mod events;
 pub mod exec;

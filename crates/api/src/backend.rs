@@ -40,6 +40,12 @@ pub trait Swarm: Send + Sync + 'static {
     fn reveal_unlock_key(&self, key: &UnlockKey) -> String;
     /// This host's swarm membership, from local memory.
     fn local(&self) -> Local;
+    /// The cluster's state as an unencrypted archive. With `stale` it is this manager's copy, which needs no quorum.
+    async fn backup(&self, stale: bool) -> Result<Vec<u8>, ControlError>;
+    /// Checks a schedule's recipients, and that this manager can use its destination.
+    async fn check_schedule(&self, schedule: &model::backup::Schedule) -> Result<(), ControlError>;
+    /// Creates a cluster from a backup, with this host as its only manager.
+    async fn restore(&self, request: Restore) -> Result<api_types::backup::Restored, ControlError>;
     /// Streams task logs from all hosts. An `Err` item reports logs that were unavailable, and comes last.
     async fn logs(
         &self,
@@ -98,6 +104,26 @@ pub struct SignedUser {
     pub pem: String,
     /// Its fingerprint.
     pub fingerprint: model::user::Fingerprint,
+}
+
+/// The options of `swarm restore`.
+pub struct Restore {
+    /// The decrypted backup.
+    pub archive: Vec<u8>,
+    /// Whether to make a separate cluster, rather than to recover the one that was lost.
+    pub clone: bool,
+    /// Whether to stop before anything changes.
+    pub dry_run: bool,
+    /// As in [`Init`].
+    pub listen_addr: String,
+    /// As in [`Init`].
+    pub advertise_addr: String,
+    /// As in [`Init`].
+    pub data_path_addr: String,
+    /// This node's availability.
+    pub availability: Availability,
+    /// How long a recovery waits for its nodes before it replaces their tasks.
+    pub node_wait: std::time::Duration,
 }
 
 /// The options of `swarm join`.

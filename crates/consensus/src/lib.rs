@@ -29,6 +29,7 @@ mod quorum;
 mod raft;
 mod rekey;
 mod seal;
+mod seed;
 mod snapshot;
 mod start;
 mod state_machine;
@@ -46,6 +47,7 @@ pub use leadership::{Halt, Leadership};
 pub use machine::{Restored, SnapshotEncoder, StateMachine};
 pub use member::{Connector, Member};
 pub use raft::{Applied, Raft};
+pub use seed::seed_group;
 pub use transport::service::RaftService;
 
 #[cfg(test)]

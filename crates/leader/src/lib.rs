@@ -17,6 +17,7 @@ mod loops;
 mod members;
 mod plan;
 mod rebalance;
+pub mod recovery;
 mod reports;
 mod requests;
 mod rotation;
@@ -243,6 +244,7 @@ impl Leader {
         // While a decision is in flight, its outcome triggers the next step.
         let loops = [self.due.values().min().copied(), self.rebalance.due()];
         let loops = loops.into_iter().flatten().min();
+        let loops = recovery::wait_until(step.view).or(loops);
         let loops = loops.filter(|_| self.deciding.is_empty());
         let due = [
             loops,

@@ -85,7 +85,7 @@ pub(crate) fn mark_due(
 impl Leader {
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
-        if !self.deciding.is_empty() {
+        if !self.deciding.is_empty() || self.awaits_nodes(step) {
             return;
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);

@@ -1,6 +1,7 @@
 //! A running manager.
 
 mod alone;
+mod current;
 
 use crate::auth::Authorizer;
 use crate::ca_service::CaService;
@@ -189,6 +190,7 @@ impl Manager {
             raft: raft.clone(),
             sessions: Arc::clone(&inner.sessions),
             driver: driver.clone(),
+            adopting: Arc::default(),
             logs: Arc::clone(&inner.logs),
             doctor,
         };

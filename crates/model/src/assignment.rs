@@ -3,7 +3,7 @@
 use crate::network::{Attachment, Port};
 use crate::service::RegistryAuth;
 use crate::task::{DesiredState, GenericResource, TaskSpec};
-use crate::{Claim, Labels, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId};
+use crate::{Claim, Labels, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -72,6 +72,13 @@ pub struct HeldAssignments {
     pub tasks: BTreeMap<TaskId, DesiredState>,
     /// Its secrets and configs.
     pub secrets_and_configs: BTreeSet<SecretOrConfigId>,
+}
+
+/// The tasks that a node has, in full. It tells them once to a cluster that was restored from a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// Each task with its status.
+    pub tasks: BTreeMap<TaskId, (AssignedTask, TaskStatus)>,
 }
 
 /// Digest of a set of assignments: FNV-1a over the tasks' ids and desired states in the order of the ids, then

@@ -278,6 +278,10 @@ pub enum Change {
     },
     /// Records who requested this proposal. The revisions that it creates name that user.
     Audit(Arc<AuditRecord>),
+    /// Changes the schedule of backups or its progress.
+    Backup(crate::backup::BackupChange),
+    /// A step of a recovery from a backup.
+    Recovery(crate::backup::RecoveryChange),
     /// Creates a claim. Refused if claims are disabled or its node does not exist.
     CreateClaim(Box<Claim>),
     /// Records that a claimed volume exists and carries the claim's mark.

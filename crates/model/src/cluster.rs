@@ -25,6 +25,8 @@ pub struct Cluster {
     pub users: crate::user::Users,
     /// The rotations of the certificate authority. Written by the leader.
     pub trust: Trust,
+    /// The schedule of backups, and the state of a recovery.
+    pub backups: crate::backup::Backups,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.
     pub worker_token: JoinSecret,
     /// Secret part of the join token of managers. Written at `swarm init` and on rotation.

@@ -67,6 +67,8 @@ pub enum Write {
         /// The name of its object.
         object: String,
     },
+    /// Changes the schedule of backups or its progress. Answers [`Written::Done`].
+    Backup(crate::backup::BackupChange),
     /// Answers [`Written::Network`].
     CreateNetwork(Arc<NetworkSpec>),
     /// Answers [`Written::Done`].

@@ -7,6 +7,7 @@
 pub mod actor;
 pub mod assignment;
 pub mod audit;
+pub mod backup;
 pub mod change;
 pub mod claim;
 pub mod cluster;

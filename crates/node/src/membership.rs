@@ -258,6 +258,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     );
     let managers = membership.connector.clone();
     let agent = agent::run(AgentConfig {
+        epoch: membership.epoch,
         node: membership.node.clone(),
         managers: membership.managers,
         connector: Arc::new(ManagerConnector {
@@ -312,6 +313,7 @@ async fn watch_agent(swarm: Swarm, mut status: tokio::sync::watch::Receiver<agen
         if now.refused {
             swarm.note_removed(&now.error);
         }
+        swarm.note_epoch(now.epoch);
         if let Some(role) = now.role {
             swarm.note_role(role);
         }

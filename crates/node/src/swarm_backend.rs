@@ -16,7 +16,7 @@ use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::trust::Endorsement;
 use model::{Cluster, Node, NodeId};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -46,6 +46,24 @@ impl SwarmBackend {
             host,
             agent_runs,
         }
+    }
+
+    /// The listen, advertise and data path addresses of a swarm's first manager.
+    async fn first_addresses(
+        &self,
+        listen_addr: &str,
+        advertise_addr: String,
+        data_path_addr: &str,
+    ) -> Result<(SocketAddr, SocketAddr, Option<IpAddr>), ControlError> {
+        let advertise_addr = self.advertised(advertise_addr);
+        let (listen, advertise) = address::at_init(listen_addr, &advertise_addr).await?;
+        // An explicit advertise address also carries overlay traffic, unless it belongs to a router.
+        let is_own = |own: &IpAddr| {
+            !advertise_addr.is_empty() && !own.is_loopback() && network::is_local(*own)
+        };
+        let named = Some(advertise.ip()).filter(is_own);
+        let data_path = address::data_path(data_path_addr).await?.or(named);
+        Ok((listen, advertise, data_path))
     }
 
     /// The advertise address from the request, or else from the daemon's configuration.
@@ -91,17 +109,12 @@ impl backend::Swarm for SwarmBackend {
             return Ok(self.swarm.force_new_cluster(recover).await?);
         }
         self.swarm.must_be_outside()?;
-        let advertise_addr = self.advertised(advertise_addr);
-        let (listen, advertise) = address::at_init(&listen_addr, &advertise_addr).await?;
-        // An explicit advertise address also carries overlay traffic, unless it belongs to a router.
-        let is_own = |own: &IpAddr| {
-            !advertise_addr.is_empty() && !own.is_loopback() && network::is_local(*own)
-        };
-        let named = Some(advertise.ip()).filter(is_own);
+        let addresses = self.first_addresses(&listen_addr, advertise_addr, &data_path_addr);
+        let (listen, advertise, data_path) = addresses.await?;
         let init = swarm::Init {
             listen,
             advertise,
-            data_path: address::data_path(&data_path_addr).await?.or(named),
+            data_path,
             spec,
             root,
             availability,
@@ -222,6 +235,35 @@ impl backend::Swarm for SwarmBackend {
             control_available: info.control_available,
             managers: info.managers,
         }
+    }
+
+    async fn backup(&self, stale: bool) -> Result<Vec<u8>, ControlError> {
+        self.swarm.backup(stale).await
+    }
+
+    async fn check_schedule(&self, schedule: &model::backup::Schedule) -> Result<(), ControlError> {
+        self.swarm.check_schedule(schedule).await
+    }
+
+    async fn restore(
+        &self,
+        request: backend::Restore,
+    ) -> Result<api_types::backup::Restored, ControlError> {
+        self.swarm.must_be_outside()?;
+        let (listen, data_path) = (&request.listen_addr, &request.data_path_addr);
+        let addresses = self.first_addresses(listen, request.advertise_addr, data_path);
+        let (listen, advertise, data_path) = addresses.await?;
+        let restore = swarm::Restore {
+            archive: request.archive,
+            clone: request.clone,
+            dry_run: request.dry_run,
+            listen,
+            advertise,
+            data_path,
+            availability: request.availability,
+            node_wait: request.node_wait,
+        };
+        Ok(self.swarm.restore_backup(restore).await?)
     }
 
     async fn logs(

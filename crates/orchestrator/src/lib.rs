@@ -113,6 +113,9 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
     let mut moves = Moves::default();
     let mut capacity = CapacityCache::default();
     for id in dirty::services(view, dirty) {
+        if view.is_frozen(&id) {
+            continue;
+        }
         if decision.changes.len() >= ctx.limits.changes_per_decision {
             decision.postponed.push(id);
             continue;

@@ -1,5 +1,6 @@
 //! Applies log entries, each proposal atomically. The submodules handle the changes to each kind of object.
 
+mod backup;
 mod claim;
 mod cluster;
 mod network;
@@ -166,12 +167,16 @@ impl Run<'_> {
             }
             Change::SetUsers { .. } => self.change_cluster(change),
             Change::SetTrust { .. } => self.change_cluster(change),
+            Change::Backup(change) => self.change_backups(change),
+            Change::Recovery(change) => self.change_recovery(change),
+            Change::UpdateService { id, .. } | Change::RemoveService { id } => {
+                self.change_service(change)?;
+                self.unfreeze(id)
+            }
             Change::CreateService { .. }
-            | Change::UpdateService { .. }
             | Change::SetUpdateStatus { .. }
             | Change::ReleaseService { .. }
-            | Change::SetEndpoint { .. }
-            | Change::RemoveService { .. } => self.change_service(change),
+            | Change::SetEndpoint { .. } => self.change_service(change),
             Change::CreateTask(_)
             | Change::SetDesired { .. }
             | Change::SetReplace { .. }

@@ -227,6 +227,7 @@ pub(crate) fn cluster() -> Change {
             key_pem: String::new(),
         },
         users: Default::default(),
+        backups: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
         tokens: vec![],

@@ -118,6 +118,7 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             change: Some(change.into()),
             skip_absent: *skip_absent,
         }),
+        Write::Backup(change) => Kind::Backup(change.into()),
         Write::CreateToken { name, role, labels } => Kind::CreateToken(pb::CreateToken {
             name: name.clone(),
             role: role.to_wire(),
@@ -183,6 +184,7 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             change: need("a change of the CA (or it is unknown)", rotate.change)?.try_into()?,
             skip_absent: rotate.skip_absent,
         },
+        Kind::Backup(change) => Write::Backup(change.try_into()?),
         Kind::CreateToken(create) => Write::CreateToken {
             name: create.name,
             role: Enumeration::from_wire(create.role)?,

@@ -9,7 +9,7 @@ use crate::error::need;
 use crate::pb::dispatcher as pb;
 use crate::pb::dispatcher::assignment_change::Change as Kind;
 use crate::template::{Reader, Writer};
-use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments};
+use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, Inventory};
 use model::{Role, TaskId, TaskStatus};
 use std::sync::Arc;
 
@@ -104,6 +104,45 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
         }
         Kind::RemoveSecretOrConfig(id) => AssignmentChange::RemoveSecretOrConfig(id.into()),
     })
+}
+
+impl From<&Inventory> for pb::Inventory {
+    fn from(inventory: &Inventory) -> Self {
+        let (changes, statuses): (Vec<_>, Vec<_>) = (inventory.tasks.iter())
+            .map(|(id, (task, status))| {
+                (
+                    AssignmentChange::Put(task.clone()),
+                    (id.clone(), status.clone()),
+                )
+            })
+            .unzip();
+        let tasks = Assignments {
+            index: 0,
+            complete: true,
+            changes,
+            digest: 0,
+        };
+        pb::Inventory {
+            tasks: Some((&tasks).into()),
+            statuses: Some(report(0, &statuses)),
+        }
+    }
+}
+
+impl TryFrom<pb::Inventory> for Inventory {
+    type Error = DecodeError;
+    fn try_from(inventory: pb::Inventory) -> Result<Self, DecodeError> {
+        let tasks = Assignments::try_from(need("the tasks of a node", inventory.tasks)?)?;
+        let statuses = reported(need("the statuses of tasks", inventory.statuses)?)?;
+        let pairs = tasks.changes.into_iter().zip(statuses);
+        let tasks = pairs.filter_map(|(change, (_, status))| match change {
+            AssignmentChange::Put(task) => Some((task.id.clone(), (task, status))),
+            _ => None,
+        });
+        Ok(Inventory {
+            tasks: tasks.collect(),
+        })
+    }
 }
 
 impl From<&HeldAssignments> for pb::HeldAssignments {

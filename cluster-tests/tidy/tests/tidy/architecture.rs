@@ -128,6 +128,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "disk",
             "notation",
             "rooted",
+            "backup",
             "api-types",
             "client",
             "commands",
@@ -148,6 +149,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("pki", &["disk", "model"]),
+    ("backup", &["disk", "notation"]),
     (
         "node",
         &[
@@ -160,6 +162,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "consensus",
             "leader",
             "pki",
+            "backup",
             "manager",
             "agent",
             "rooted",

@@ -156,6 +156,7 @@ impl Manager {
         };
         session
             .send(ToAgentKind::Welcome(Welcome {
+                epoch: 0,
                 node: "node1".into(),
                 managers: vec![self.addr.clone()],
                 heartbeat_period: Some(Duration::from_millis(50).into()),

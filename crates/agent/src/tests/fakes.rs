@@ -275,6 +275,7 @@ pub(super) struct Node {
 impl Node {
     pub(super) async fn start(&self, managers: &[&str]) -> AgentHandle {
         let config = AgentConfig {
+            epoch: 0,
             node: "node1".into(),
             managers: managers.iter().map(|addr| (*addr).to_owned()).collect(),
             connector: Arc::new(PlainConnector),

@@ -1,6 +1,7 @@
 //! Every route of the API. The first route that matches a request handles it.
 
 use super::route::{Access, Action, Resource, Route};
+use crate::routes::backup;
 use crate::routes::users;
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
@@ -11,6 +12,7 @@ use crate::routes::{
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
+use model::backup::BackupChange::{RemoveSchedule, RunNow, Saved};
 
 macro_rules! routes {
     ($($method:ident $path:literal $name:literal $action:ident $resource:ident $access:ident
@@ -138,6 +140,14 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/swarm/address"       "swarm.change_address" Write Swarm Client |call| swarm::change_address(call).await;
     POST   "/swarm/leave"         "swarm.leave"        Write Swarm Client |call| swarm::leave(call).await;
     POST   "/swarm/update"        "swarm.update"       Write Swarm Client |call| swarm::update(call).await;
+    POST   "/swarm/backup"              "swarm.backup"          Write Swarm Client |call| backup::create(call).await;
+    POST   "/swarm/backup/saved"        "swarm.backup_saved"    Write Swarm Client |call| backup::change(call, Saved).await;
+    GET    "/swarm/backup/schedule"     "swarm.backup_schedule" Read  Swarm Client |call| backup::schedule(call).await;
+    POST   "/swarm/backup/schedule"     "swarm.schedule_backup" Write Swarm Client |call| backup::set_schedule(call).await;
+    DELETE "/swarm/backup/schedule"     "swarm.remove_schedule" Write Swarm Client |call| backup::change(call, RemoveSchedule).await;
+    POST   "/swarm/backup/schedule/run" "swarm.run_backup"      Write Swarm Client |call| backup::change(call, RunNow).await;
+    POST   "/swarm/restore"             "swarm.restore"         Write Swarm Client |call| backup::restore(call).await;
+    GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
     GET    "/swarm/unlockkey"     "swarm.unlock_key"   Read  Swarm Client |call| swarm::unlock_key(call).await;
     POST   "/swarm/unlock"        "swarm.unlock"       Write Swarm Client |call| swarm::unlock(call).await;

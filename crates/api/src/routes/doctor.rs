@@ -25,6 +25,12 @@ pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
         Ok(findings) => diagnosis.findings.extend(findings),
         Err(error) => diagnosis.unchecked.push(format!("volume claims: {error}")),
     }
+    match super::backup::state(&call.api).await {
+        Ok((cluster, nodes)) => {
+            (diagnosis.findings).extend(super::backup::findings(&cluster, &nodes))
+        }
+        Err(error) => diagnosis.unchecked.push(format!("backups: {error}")),
+    }
     Ok(json(&convert(diagnosis)))
 }
 

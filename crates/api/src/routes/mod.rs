@@ -2,6 +2,7 @@
 
 pub(crate) mod attach;
 pub(crate) mod audit;
+pub(crate) mod backup;
 pub(crate) mod claims;
 pub(crate) mod commit;
 pub(crate) mod container_files;

@@ -23,7 +23,7 @@ pub(super) async fn cluster(api: &Api) -> Result<Arc<Cluster>, ApiError> {
         .ok_or_else(|| ControlError::NotFound("cluster not found".into()).into())
 }
 
-fn availability(text: &str) -> Result<Availability, ApiError> {
+pub(super) fn availability(text: &str) -> Result<Availability, ApiError> {
     if text.is_empty() {
         return Ok(Availability::Active);
     }

@@ -137,6 +137,11 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                 .and_then(|c| c.rotation_problem(all));
             info.warnings
                 .extend(rotation.map(|problem| format!("WARNING: {problem}")));
+            let backups = cluster.cluster.iter();
+            for found in backups.flat_map(|c| super::backup::findings(c, &nodes.nodes)) {
+                let warning = format!("WARNING: {}; {}", found.problem, found.remedy);
+                info.warnings.push(warning);
+            }
             info.cluster = cluster
                 .cluster
                 .map(|c| convert::cluster_info(&c, call.api.swarm.tls_info(&c, None)));

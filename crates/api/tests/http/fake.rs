@@ -86,6 +86,7 @@ fn initial_state() -> FakeState {
             key_pem: "the CA's key".into(),
         },
         users: Default::default(),
+        backups: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),
         tokens: Vec::new(),
@@ -483,6 +484,18 @@ impl Swarm for Fake {
     }
     async fn init(&self, _: Init) -> Result<NodeId, ControlError> {
         Ok(NodeId::from("n1"))
+    }
+    async fn backup(&self, _: bool) -> Result<Vec<u8>, ControlError> {
+        Err(ControlError::FailedPrecondition("no backups".into()))
+    }
+    async fn check_schedule(&self, _: &model::backup::Schedule) -> Result<(), ControlError> {
+        Ok(())
+    }
+    async fn restore(
+        &self,
+        _: api::backend::Restore,
+    ) -> Result<api_types::backup::Restored, ControlError> {
+        Err(ControlError::FailedPrecondition("no backups".into()))
     }
     async fn join(&self, _: Join) -> Result<(), ControlError> {
         Ok(())

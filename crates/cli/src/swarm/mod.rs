@@ -1,6 +1,7 @@
 //! `swarm`: manages the swarm.
 
 mod address;
+mod backup;
 mod ca;
 mod doctor;
 mod token;
@@ -57,6 +58,12 @@ pub enum SwarmCommand {
         #[command(subcommand)]
         command: token::TokenCommand,
     },
+    /// Save the swarm's state to an encrypted file, once or by schedule
+    #[command(after_help = backup::HELP)]
+    Backup(backup::BackupArgs),
+    /// Recover or clone a swarm from a backup
+    #[command(after_help = backup::restore::HELP)]
+    Restore(backup::restore::RestoreArgs),
     /// Diagnose problems between hosts, such as closed ports and packet loss, and suggest fixes
     #[command(after_help = DOCTOR_HELP)]
     Doctor(doctor::DoctorArgs),
@@ -330,6 +337,8 @@ pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
         SwarmCommand::JoinToken(args) => join_token(session, args).await,
         SwarmCommand::Ca(args) => ca::run(session, args).await,
         SwarmCommand::Token { command } => token::run(session, command).await,
+        SwarmCommand::Backup(args) => backup::run(session, args).await,
+        SwarmCommand::Restore(args) => backup::restore::run(session, args).await,
         SwarmCommand::Doctor(args) => doctor::run(session, args).await,
         SwarmCommand::Unlock => unlock::unlock(session).await,
         SwarmCommand::UnlockKey(args) => unlock::unlock_key(session, args).await,

@@ -92,6 +92,7 @@ impl Subject {
             Write::RemoveService(_)
             | Write::RestartTasks(_)
             | Write::Record { .. }
+            | Write::Backup(_)
             | Write::ReleaseClaim(_)
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)

@@ -3,6 +3,7 @@
 
 use super::{Planned, RequestContext, precondition};
 use model::audit::{AuditRecord, FORMAT_WITH_AUDIT, OLDER_MANAGERS, object_name};
+use model::backup::BackupChange;
 use model::control::{Write, WriteRequest, Written};
 use model::{Change, NodeId, SecretOrConfigId, ServiceId};
 use std::sync::Arc;
@@ -45,6 +46,16 @@ fn describe(view: &Store, write: &Write) -> (String, String) {
         found.map_or_else(|| id.to_string(), |it| it.spec.name.clone())
     };
     let (kind, verb, object) = match write {
+        Write::Backup(change) => {
+            let action = match change {
+                BackupChange::SetSchedule(_) => "swarm.schedule_backup",
+                BackupChange::RemoveSchedule => "swarm.remove_schedule",
+                BackupChange::RunNow => "swarm.run_backup",
+                BackupChange::Ran(_) => "swarm.scheduled_backup",
+                BackupChange::Saved => "swarm.backup_saved",
+            };
+            return (action.into(), String::new());
+        }
         Write::Record { action, object } => return (action.clone(), object.clone()),
         Write::CreateService(spec) => ("service", "create", spec.name.clone()),
         Write::UpdateService { id, .. } => ("service", "update", service(id)),

@@ -8,6 +8,7 @@ mod facts;
 mod liveness;
 mod plan;
 mod rebalance;
+mod recovery;
 mod refusals;
 mod requests;
 mod rotation;
@@ -197,6 +198,7 @@ fn cluster() -> Cluster {
             key_pem: String::new(),
         },
         users: Default::default(),
+        backups: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
         tokens: Vec::new(),

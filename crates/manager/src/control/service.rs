@@ -51,6 +51,17 @@ impl Control for ControlService {
         Ok(Response::new((&result).into()))
     }
 
+    async fn barrier(
+        &self,
+        request: Request<pb::BarrierRequest>,
+    ) -> Result<Response<pb::BarrierReply>, Status> {
+        self.authorizer.manager(&request)?;
+        let passed = self.here.raft.read_barrier().await;
+        passed.map_err(|error| Status::unavailable(error.to_string()))?;
+        let index = self.here.machine.view().index();
+        Ok(Response::new(pb::BarrierReply { index }))
+    }
+
     async fn format(
         &self,
         request: Request<pb::FormatRequest>,

@@ -3,6 +3,7 @@
 mod claims;
 mod images;
 mod probe;
+mod recovery;
 mod service;
 mod sessions;
 mod unsent;

@@ -8,7 +8,7 @@ use crate::logs::LogBroker;
 use crate::machine::Machine;
 use consensus::Raft;
 use leader::{Input, SessionId, silence};
-use model::assignment::HeldAssignments;
+use model::assignment::{HeldAssignments, Inventory};
 use model::node::Away;
 use model::{NodeDescription, NodeId};
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub(crate) struct DispatcherService {
     pub(crate) raft: Raft,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) driver: DriverHandle,
+    /// Held while the tasks of a node are adopted, because those of two nodes may create the same service.
+    pub(crate) adopting: Arc<tokio::sync::Mutex<()>>,
     pub(crate) logs: Arc<LogBroker>,
     pub(crate) doctor: Arc<Doctor>,
 }
@@ -70,6 +72,9 @@ impl Dispatcher for DispatcherService {
         }
         let Hello {
             description,
+            epoch,
+            has_inventory,
+            inventory,
             absence_limit,
             presence_port,
             examines,
@@ -79,6 +84,18 @@ impl Dispatcher for DispatcherService {
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
             .await
             .map_err(|_| Status::deadline_exceeded("a session must start with Hello"))??;
+        if epoch > self.epoch() {
+            let text = "this node belongs to a later restore of the swarm than this manager";
+            return Err(Status::failed_precondition(text));
+        }
+        if self.is_unheard(&node) {
+            if has_inventory && inventory.is_none() {
+                let ask = ToAgentMessage::NeedInventory(Default::default());
+                return Ok(Response::new(only(ask)));
+            }
+            self.hear(&node, inventory).await?;
+        }
+        let epoch = self.epoch();
         let Some(role) = known_role() else {
             return Err(was_removed(&node));
         };
@@ -91,6 +108,7 @@ impl Dispatcher for DispatcherService {
         let opened = self.sessions.open(&node, capabilities, facts, |managers| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
+                epoch,
                 managers: managers.to_vec(),
                 heartbeat_period: Some(HEARTBEAT_PERIOD.min(silence / HEARTBEATS).into()),
                 role: wire::dispatcher::role(role),
@@ -156,8 +174,13 @@ impl Dispatcher for DispatcherService {
 }
 
 fn not_leader(leader: String) -> Outgoing {
+    only(ToAgentMessage::NotLeader(NotLeader { leader }))
+}
+
+/// A stream that ends after one message.
+fn only(answer: ToAgentMessage) -> Outgoing {
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
-    let answer = message(ToAgentMessage::NotLeader(NotLeader { leader }));
+    let answer = message(answer);
     sender
         .try_send(Ok(answer))
         .expect("an empty queue has room for one message");
@@ -166,6 +189,9 @@ fn not_leader(leader: String) -> Outgoing {
 
 struct Hello {
     description: NodeDescription,
+    epoch: u64,
+    has_inventory: bool,
+    inventory: Option<Inventory>,
     absence_limit: Option<Duration>,
     presence_port: Option<u16>,
     examines: bool,
@@ -185,6 +211,9 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
     let absence_limit = hello.absence_limit.map(Duration::try_from);
     Ok(Hello {
         description: NodeDescription::try_from(description).map_err(invalid)?,
+        epoch: hello.epoch,
+        has_inventory: hello.has_inventory,
+        inventory: (hello.inventory.map(Inventory::try_from).transpose()).map_err(invalid)?,
         absence_limit: absence_limit.transpose().map_err(invalid)?,
         presence_port: wire::dispatcher::port_or_none(hello.presence_port).map_err(invalid)?,
         examines: hello.examines,

@@ -147,22 +147,34 @@ pub(super) fn with_port(mut advertise: SocketAddr, listen: SocketAddr) -> Socket
 }
 
 /// The CA and the first identity of a new cluster.
-struct InitialCredentials {
-    ca: RootCa,
-    identity: Identity,
+pub(super) struct InitialCredentials {
+    pub(super) ca: RootCa,
+    pub(super) identity: Identity,
 }
 
 impl InitialCredentials {
-    fn new(spec: &ClusterSpec, own: Option<RootCa>) -> Result<InitialCredentials, SwarmError> {
+    pub(super) fn new(
+        spec: &ClusterSpec,
+        own: Option<RootCa>,
+    ) -> Result<InitialCredentials, SwarmError> {
         let ca = own.map_or_else(CertificateAuthority::create, Ok);
         let ca = ca.map_err(SwarmError::refused)?;
+        InitialCredentials::under(ca, &ClusterId::generate(&mut OsIds), spec)
+    }
+
+    /// A new manager of the cluster that has this CA and ID.
+    pub(super) fn under(
+        ca: RootCa,
+        cluster: &ClusterId,
+        spec: &ClusterSpec,
+    ) -> Result<InitialCredentials, SwarmError> {
         let authority = CertificateAuthority::load(&ca).map_err(SwarmError::refused)?;
         let key = new_key().map_err(SwarmError::refused)?;
         let request = signing_request(&key).map_err(SwarmError::refused)?;
         let issued = Issued {
             node: &NodeId::generate(&mut OsIds),
             role: Role::Manager,
-            cluster: &ClusterId::generate(&mut OsIds),
+            cluster,
             validity: spec.node_cert_expiry,
         };
         let certificate = authority
@@ -184,13 +196,14 @@ impl InitialCredentials {
             spec,
             ca: self.ca,
             users: Default::default(),
+            backups: Default::default(),
             worker_token: secret(),
             manager_token: secret(),
             tokens: Vec::new(),
         }
     }
 
-    fn node(&self, availability: Availability, manager: ManagerStatus) -> Node {
+    pub(super) fn node(&self, availability: Availability, manager: ManagerStatus) -> Node {
         Node {
             certificate: None,
             id: self.identity.node().clone(),

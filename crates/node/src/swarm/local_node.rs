@@ -99,6 +99,7 @@ impl LocalNode {
             self.spawn(Arc::clone(self).remember(manager.clone()));
             self.spawn(Arc::clone(self).join_until_joined());
             self.spawn(Arc::clone(self).settle_alone());
+            self.spawn(super::backups::keep_schedule(manager.clone()));
             for deposed in self.state().deposed.clone() {
                 self.spawn(Arc::clone(self).dismiss(manager.clone(), deposed));
             }
@@ -292,7 +293,7 @@ impl LocalNode {
     }
 }
 
-fn raft_config(
+pub(super) fn raft_config(
     config: &SwarmConfig,
     identity: &Identity,
     addr: &str,

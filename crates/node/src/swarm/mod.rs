@@ -2,9 +2,11 @@
 
 mod addr;
 mod autolock;
+mod backups;
 mod change_address;
 mod enter;
 mod error;
+mod from_backup;
 mod info;
 mod init;
 mod join;
@@ -25,6 +27,7 @@ mod user_port;
 
 pub use api::backend::LocalState;
 pub use error::SwarmError;
+pub use from_backup::Restore;
 pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;
@@ -119,6 +122,8 @@ pub struct Membership {
     pub role: Role,
     /// The cluster's ID.
     pub cluster: ClusterId,
+    /// The highest epoch that the node has seen.
+    pub epoch: u64,
     /// The initial managers, as `host:port`.
     pub managers: Vec<String>,
     /// Opens connections to managers.
@@ -243,6 +248,7 @@ impl Swarm {
             node: identity.node().clone(),
             role: identity.role(),
             cluster: identity.cluster().clone(),
+            epoch: state.epoch,
             managers: state.managers.clone(),
             connector: state.connector(credentials),
         }));
@@ -311,6 +317,20 @@ impl Swarm {
         {
             local_node.update(|state| state.managers = addrs);
         }
+    }
+
+    /// Stores the agent's epoch for the next start.
+    pub fn note_epoch(&self, epoch: u64) {
+        if let Some(local_node) = self.local_node() {
+            local_node.update(|state| state.epoch = state.epoch.max(epoch));
+        }
+        // An agent that is started again takes its epoch from here. This is not a reason to start it again.
+        self.inner.membership.send_if_modified(|membership| {
+            if let Some(membership) = membership {
+                membership.epoch = membership.epoch.max(epoch);
+            }
+            false
+        });
     }
 
     /// Records that the managers have permanently refused this node because it was removed from the swarm.

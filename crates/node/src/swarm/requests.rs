@@ -16,7 +16,7 @@ const RECOVERY_HINT: &str = "If they are permanently lost, run `docker swarm ini
 
 impl Swarm {
     /// This node's manager, or the reason it has none, with Docker's text where one exists.
-    fn control(&self) -> Result<Manager, ControlError> {
+    pub(super) fn control(&self) -> Result<Manager, ControlError> {
         let text = match &*self.inner.phase.borrow() {
             Phase::Inside(local_node) => match &local_node.manager {
                 Some(manager) => return Ok(manager.clone()),

@@ -53,6 +53,9 @@ pub(super) struct State {
     pub(super) data_path: Option<IpAddr>,
     /// Managers that are known, `host:port`.
     pub(super) managers: Vec<String>,
+    /// The highest [epoch](model::backup::Recovery::epoch) that the agent has seen.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) epoch: u64,
     /// Managers only.
     pub(super) raft: Option<RaftState>,
     /// This manager has forced a new cluster, and the others may still be managers in the state.
@@ -61,6 +64,10 @@ pub(super) struct State {
     /// The managers that were left out of the forced cluster and have not been notified yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) deposed: Vec<Deposed>,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A member of the Raft group that was lost.
@@ -157,6 +164,7 @@ impl State {
             advertise_addr: advertise,
             data_path: None,
             managers,
+            epoch: 0,
             raft: None,
             alone: false,
             deposed: Vec::new(),

@@ -105,6 +105,7 @@ impl World {
                 key_pem: String::new(),
             },
             users: Default::default(),
+            backups: Default::default(),
             worker_token: cluster::JoinSecret(String::new()),
             manager_token: cluster::JoinSecret(String::new()),
             tokens: Vec::new(),

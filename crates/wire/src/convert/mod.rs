@@ -2,6 +2,7 @@
 
 mod actor;
 pub(crate) mod audit;
+mod backup;
 pub(crate) mod claim;
 mod cluster;
 mod container;

@@ -40,6 +40,8 @@ fn write(change: &Change) -> Kind {
             if_version: *if_version,
             users: Some(users.as_ref().into()),
         }),
+        Change::Backup(change) => Kind::Backup(change.into()),
+        Change::Recovery(change) => Kind::Recovery(change.into()),
         Change::CreateService { id, spec } => Kind::CreateService(pb::CreateService {
             id: id.as_str().into(),
             spec: Some(spec.as_ref().into()),
@@ -226,6 +228,8 @@ impl TryFrom<pb::Change> for Change {
                 if_version: set.if_version,
                 users: Box::new(need("the users", set.users)?.try_into()?),
             }),
+            Kind::Backup(change) => Ok(Change::Backup(change.try_into()?)),
+            Kind::Recovery(change) => Ok(Change::Recovery(change.try_into()?)),
             Kind::CreateService(create) => Ok(Change::CreateService {
                 id: create.id.into(),
                 spec: Arc::new(need("the spec of a service", create.spec)?.try_into()?),

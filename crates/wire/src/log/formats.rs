@@ -84,6 +84,11 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("the audit log".into(), true);
             return (format < model::audit::FORMAT_WITH_AUDIT).then_some(News { what, is_vital });
         }
+        Request::Backup(_) => {
+            let (what, is_vital) = ("backups".into(), true);
+            return (format < model::backup::FORMAT_WITH_BACKUPS)
+                .then_some(News { what, is_vital });
+        }
         Request::CreateNetwork(_) | Request::RemoveNetwork(_) if format < WITH_NETWORKS => {
             let (what, is_vital) = ("networks".into(), true);
             return Some(News { what, is_vital });

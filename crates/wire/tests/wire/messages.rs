@@ -41,6 +41,8 @@ fn change() -> BoxedStrategy<Change> {
             .prop_map(|(if_version, users)| Change::SetUsers { if_version, users }),
         (id(), of(replace_reason())).prop_map(|(id, reason)| Change::SetReplace { id, reason }),
         trust_change(),
+        backups::backup_change().prop_map(Change::Backup),
+        backups::recovery_change().prop_map(Change::Recovery),
         (id(), role()).prop_map(|(id, role)| Change::SetNodeRole { id, role }),
         secret_or_config().prop_map(|p| Change::CreateSecretOrConfig(Box::new(p))),
         (id(), any::<u64>(), labels()).prop_map(|(id, if_version, labels)| {
@@ -265,6 +267,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             .prop_map(|(id, kind)| Write::RemoveSecretOrConfig { id, kind }),
         network_spec().prop_map(|s| Write::CreateNetwork(Arc::new(s))),
         id().prop_map(Write::RemoveNetwork),
+        backups::backup_change().prop_map(Write::Backup),
         (text(), role(), labels()).prop_map(|(name, role, labels)| Write::CreateToken {
             name,
             role,

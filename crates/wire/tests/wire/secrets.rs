@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 14] = [
+const CARRIERS: [(&str, &str); 15] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -18,6 +18,7 @@ const CARRIERS: [(&str, &str); 14] = [
     ("objects", "LabelledToken.secret"),
     ("objects", "UnlockKey.secret"),
     ("objects", "SecretOrConfigSpec.data"),
+    ("objects", "S3Access.secret_key"),
     ("objects", "RootCa.key_pem"),
     ("raft", "Entry.data"),
     ("raft", "SnapshotRequest.chunk"),
@@ -149,6 +150,11 @@ fn log_entries_and_raft_messages_hide_secrets() {
     });
     keeps(&log::SetTokens {
         tokens: vec![token()],
+        ..Default::default()
+    });
+    keeps(&objects::S3Access {
+        access_key: text(),
+        secret_key: text(),
         ..Default::default()
     });
     keeps(&log::CreateService {

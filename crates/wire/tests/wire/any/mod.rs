@@ -2,6 +2,7 @@
 //! each variant.
 #![allow(missing_docs, unreachable_pub)]
 
+pub mod backups;
 mod container;
 mod networks;
 mod trust;
@@ -632,19 +633,20 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
         id(),
         meta(),
         cluster_spec(),
-        any_ca(),
+        (any_ca(), backups::backups()),
         text(),
         text(),
         tokens(),
     )
         .prop_map(
-            |(id, meta, spec, (ca, trust), worker, manager, tokens)| Cluster {
+            |(id, meta, spec, ((ca, trust), backups), worker, manager, tokens)| Cluster {
                 id,
                 meta,
                 spec,
                 ca,
                 trust,
                 users: Default::default(),
+                backups,
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,

@@ -1,0 +1,264 @@
+//! `swarm backup` and `swarm restore`. Needs root, Docker's CLI and the programs `age` and `age-keygen`.
+
+mod schedule;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::service::{SERVE_PAGES, Service, force_update, ids, serves, settled};
+use cluster_tests::hosts::visitors::Visitors;
+use cluster_tests::hosts::writers::{Writers, service_names};
+use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use serde_json::{Value, json};
+use test_support::DEADLINE;
+
+const PUBLISHED: u16 = 8080;
+const WORKERS: [&str; 2] = ["w1", "w2"];
+
+/// A directory with a key that `age-keygen` made.
+struct Files {
+    dir: tempfile::TempDir,
+    recipient: String,
+}
+
+fn program(name: &str, args: &[&str]) -> Result<Vec<u8>> {
+    let output = Command::new(name).args(args).output();
+    let output = output.with_context(|| format!("cannot run {name}"))?;
+    ensure!(output.status.success(), "{name}: {output:?}");
+    Ok(output.stdout)
+}
+
+impl Files {
+    fn new() -> Result<Files> {
+        let dir = tempfile::tempdir_in("/var/tmp")?;
+        let key = dir.path().join("key").display().to_string();
+        program("age-keygen", &["-o", &key])?;
+        let recipient = String::from_utf8(program("age-keygen", &["-y", &key])?)?;
+        let recipient = recipient.trim().to_owned();
+        Ok(Files { dir, recipient })
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
+    }
+
+    /// The arguments that open a backup.
+    fn open(&self, name: &str) -> String {
+        format!("{} --identity {}", self.path(name), self.path("key"))
+    }
+
+    fn back_up(&self, host: &Host, name: &str, flags: &str) -> Result<String> {
+        let line = format!("swarm backup {flags} --recipient {}", self.recipient);
+        host.cli_words(&line, &["--output", &self.path(name)])
+    }
+}
+
+fn has(text: &str, part: &str) -> Result<()> {
+    ensure!(text.contains(part), "{part:?} is not in: {text}");
+    Ok(())
+}
+
+#[test]
+fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
+    let story = Story::begin("backup");
+    let files = Files::new()?;
+    let cluster = story.step("three managers, two workers, a service", begin)?;
+    let workers = || WORKERS.map(|name| cluster.host(name));
+    let (m1, fresh) = (cluster.host("m1"), cluster.host("w3"));
+    let original = m1.api().get("/swarm")?;
+    let (saved, writers) = story.step("a follower makes a backup while clients write", || {
+        let saved = Writers::start(&cluster, "early");
+        files.back_up(cluster.follower()?, "first", "")?;
+        let (saved, writers) = (saved.stop()?, Writers::start(&cluster, "late"));
+        files.back_up(cluster.follower()?, "swarm", "")?;
+        Ok((saved, writers))
+    })?;
+    let web = story.step("tasks are replaced, and a service is created", || {
+        let api = m1.api();
+        let before = ids(&settled(&api, "web", 2, DEADLINE)?);
+        let first = before.first().context("no task")?;
+        m1.cli_words("service restart --detach web --task", &[first])?;
+        on_workers("newer").replicas(2).create(&api)?;
+        serves(&api, "newer", 2, DEADLINE)?;
+        eventually("a newer task", DEADLINE, || {
+            let now = ids(&settled(&api, "web", 2, DEADLINE)?);
+            ensure!(!now.contains(first), "{now:?}");
+            Ok(now)
+        })
+    })?;
+    let containers = || workers().map(containers_of);
+    let before = containers();
+    let visitors = Visitors::start(&cluster, workers().into_iter(), PUBLISHED)?;
+    story.step("a recovery is refused while a manager runs", || {
+        let line = format!("swarm restore {}", files.open("swarm"));
+        let address = fresh.address().to_string();
+        let refusal = fresh.cli_refuses(&line, &["--advertise-addr", &address])?;
+        has(&refusal, "a manager of this swarm is running at")
+    })?;
+    story.step(
+        "the managers are destroyed; the last saves its copy",
+        || {
+            cluster.host("m2").crash()?;
+            cluster.host("m3").crash()?;
+            has(
+                &files.back_up(m1, "stale", "--stale")?,
+                "stale: it may lack",
+            )?;
+            m1.crash()?;
+            writers.stop()
+        },
+    )?;
+    story.step("damaged files and wrong keys are refused", || {
+        refusals(fresh, &files)
+    })?;
+    story.step("a clone at a manager's address gets no worker", || {
+        clone(m1, &files, &original)
+    })?;
+    story.step("a fresh host recovers the swarm", || {
+        let line = format!("swarm restore {}", files.open("swarm"));
+        let line = format!("{line} --advertise-addr {}", fresh.address());
+        has(&fresh.cli_words(&line, &["--dry-run"])?, "would recover")?;
+        is_outside(fresh)?;
+        let output = fresh.cli_words(&line, &[])?;
+        has(&output, "Volumes and images are not in the backup")?;
+        has(&output, "service newer was created after the backup")?;
+        let (api, swarm) = (fresh.api(), fresh.api().get("/swarm")?);
+        ensure!(swarm["ID"] == original["ID"] && swarm["TLSInfo"] == original["TLSInfo"]);
+        ensure!(swarm["JoinTokens"]["Worker"] != original["JoinTokens"]["Worker"]);
+        ensure!(service_names(&api)?.is_superset(&saved), "a write is lost");
+        has(&fresh.docker_words("secret ls", &[])?, "key")?;
+        ensure!(ids(&settled(&api, "web", 2, DEADLINE)?) == web);
+        serves(&api, "newer", 2, DEADLINE)
+    })?;
+    story.step("two old managers return together, as workers", || {
+        let old = ["m2", "m3"].map(|name| cluster.host(name));
+        old.iter().try_for_each(|host| host.launch())?;
+        old.iter().try_for_each(|host| is_worker_of(fresh, host))
+    })?;
+    let visits = visitors.stop()?;
+    ensure!(visits.failed == 0 && visits.answered > 0, "{visits:?}");
+    ensure!(
+        containers() == before,
+        "{before:?}, then {:?}",
+        containers()
+    );
+    story.step("the recovered swarm takes changes", || {
+        has(
+            &fresh.docker_words("info", &[])?,
+            "service newer was created",
+        )?;
+        fresh.docker_words("service rm newer", &[])?;
+        force_update(&fresh.api(), "web")?;
+        eventually("new containers only", DEADLINE, || {
+            let mut pairs = containers().into_iter().zip(&before);
+            ensure!(pairs.all(|(now, before)| now.is_disjoint(before)));
+            serves(&fresh.api(), "web", 2, DEADLINE)
+        })
+    })?;
+    cluster.take_down()
+}
+
+fn on_workers(name: &str) -> Service {
+    Service::named(name)
+        .constraint("node.labels.runs==services")
+        .with("/TaskTemplate/ContainerSpec/Init", json!(true))
+        .with("/TaskTemplate/Networks", json!([{"Target": "shop"}]))
+}
+
+fn begin() -> Result<Cluster> {
+    let cluster = Cluster::builder().managers(3).workers(3).start()?;
+    let m1 = cluster.host("m1");
+    cluster.host("w3").docker_words("swarm leave", &[])?;
+    m1.docker_words("node rm --force w3", &[])?;
+    for worker in WORKERS {
+        m1.docker_words("node update --label-add runs=services", &[worker])?;
+    }
+    m1.docker_words("network create --driver overlay shop", &[])?;
+    let secret = json!({"Name": "key", "Data": "c2VjcmV0"});
+    m1.api().post("/secrets/create", &secret)?;
+    let ports = json!({"Ports": [{"TargetPort": 80, "PublishedPort": PUBLISHED}]});
+    let web = on_workers("web").replicas(2).runs(SERVE_PAGES);
+    web.with("/EndpointSpec", ports).create(&m1.api())?;
+    settled(&m1.api(), "web", 2, DEADLINE)?;
+    Ok(cluster)
+}
+
+/// Pid and start of the programs of the services.
+fn containers_of(host: &Host) -> BTreeSet<(i32, u64)> {
+    let all = host.container_processes().into_iter();
+    all.filter(|it| it.args.contains("hostname >") || it.args.contains("& wait"))
+        .map(|process| (process.id.pid, process.id.start_time))
+        .collect()
+}
+
+fn is_outside(host: &Host) -> Result<()> {
+    let state = &host.api().get("/info")?["Swarm"]["LocalNodeState"];
+    ensure!(state == "inactive", "{state}");
+    Ok(())
+}
+
+fn is_worker_of(manager: &Host, host: &Host) -> Result<()> {
+    eventually("a former manager is a worker", DEADLINE, || {
+        let node = manager.api().get(&format!("/nodes/{}", host.name()))?;
+        ensure!(node["Status"]["State"] == "ready", "{}", node["Status"]);
+        let swarm = &host.api().get("/info")?["Swarm"];
+        let is_worker = swarm["LocalNodeState"] == "active" && swarm["ControlAvailable"] == false;
+        ensure!(is_worker, "{swarm}");
+        Ok(())
+    })
+}
+
+fn refusals(host: &Host, files: &Files) -> Result<()> {
+    let file = fs::read(files.path("swarm"))?;
+    fs::write(files.path("cut"), &file[..file.len() - 1])?;
+    let mut changed = file.clone();
+    changed[file.len() / 2] ^= 1;
+    fs::write(files.path("changed"), changed)?;
+    let mut plain = program(
+        "age",
+        &["-d", "-i", &files.path("key"), &files.path("swarm")],
+    )?;
+    ensure!(plain.starts_with(b"starling-backup 1\n"));
+    let encrypt = |name: &str, plain: &[u8]| {
+        let (from, to) = (files.path("plain"), files.path(name));
+        fs::write(&from, plain)?;
+        program("age", &["-r", &files.recipient, "-o", &to, &from])
+    };
+    encrypt("by-age", &plain)?;
+    let inspect = format!("swarm backup inspect {}", files.open("by-age"));
+    has(&host.cli_words(&inspect, &[])?, "The backup is intact")?;
+    encrypt("short", &plain[..plain.len() - 1])?;
+    plain["starling-backup ".len()] = b'2';
+    encrypt("newer", &plain)?;
+    let other = Files::new()?;
+    fs::copy(files.path("swarm"), other.path("swarm"))?;
+    for (open, why) in [
+        (files.open("cut"), "incomplete or was changed"),
+        (files.open("changed"), "incomplete or was changed"),
+        (files.open("short"), "its checksum does not match"),
+        (files.open("newer"), "it has format 2"),
+        (files.open("key"), "not a backup"),
+        (other.open("swarm"), "not encrypted to this key"),
+    ] {
+        for command in ["swarm backup inspect", "swarm restore"] {
+            has(&host.cli_refuses(&format!("{command} {open}"), &[])?, why)?;
+        }
+    }
+    is_outside(host)
+}
+
+/// Makes a clone on an emptied manager, whose address the workers keep calling.
+fn clone(host: &Host, files: &Files, original: &Value) -> Result<()> {
+    fs::remove_dir_all(host.dir().join("data/swarm"))?;
+    host.start()?;
+    let line = format!("swarm restore --clone {}", files.open("swarm"));
+    host.cli_words(&line, &["--advertise-addr", &host.address().to_string()])?;
+    let (api, swarm) = (host.api(), host.api().get("/swarm")?);
+    ensure!(swarm["ID"] != original["ID"] && swarm["TLSInfo"] != original["TLSInfo"]);
+    host.docker_words("node update --label-add runs=services", &[host.name()])?;
+    serves(&api, "web", 2, DEADLINE)?;
+    ensure!(host.docker_words("node ls -q", &[])?.lines().count() == 1);
+    Ok(())
+}

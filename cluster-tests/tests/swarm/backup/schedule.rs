@@ -1,0 +1,191 @@
+//! Scheduled backups, to a directory and to SeaweedFS; a backup with a passphrase.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use serde_json::{Value, json};
+use test_support::{DEADLINE, not_checked};
+
+use super::{Files, has};
+
+const SCHEDULE: &str = "/swarm/backup/schedule";
+const ACCESS_KEY: &str = "backup-access";
+const SECRET_KEY: &str = "backup-secret";
+const FOREIGN: &str = "starling-other-20200101T000000Z.age";
+
+fn names(dir: &str) -> Result<BTreeSet<String>> {
+    let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
+    Ok(fs::read_dir(dir)?.flatten().map(name).collect())
+}
+
+fn last_file(host: &Host) -> Result<String> {
+    let status = host.api().get(SCHEDULE)?;
+    let file = status["LastRun"]["File"].as_str();
+    Ok(file.with_context(|| status.to_string())?.to_owned())
+}
+
+/// Runs the schedule until it has written another file. Runs within one second share a name.
+fn another_file(host: &Host) -> Result<String> {
+    let before = last_file(host)?;
+    eventually("another file", DEADLINE, || {
+        host.cli_words("swarm backup schedule run", &[])?;
+        let file = last_file(host)?;
+        ensure!(file != before);
+        Ok(file)
+    })
+}
+
+#[test]
+fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
+    let story = Story::begin("schedule");
+    let files = Files::new()?;
+    let cluster = Cluster::builder().managers(3).workers(0).without_image();
+    let cluster = cluster.start()?;
+    let (host, dir) = (cluster.follower()?, files.path("backups"));
+    let set = format!("swarm backup schedule set {dir} -r {}", files.recipient);
+    story.step("a passphrase from a file that Windows wrote", || {
+        passphrase(host, &files)
+    })?;
+    story.step("a missing directory is refused", || {
+        has(&host.cli_refuses(&set, &[])?, "No such file or directory")?;
+        ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
+        fs::create_dir(&dir)?;
+        Ok(fs::write(format!("{dir}/{FOREIGN}"), "")?)
+    })?;
+    story.step("the next leader makes the backup that is due", || {
+        host.cli_words(&set, &["--every", "5s", "--keep", "2"])?;
+        host.docker_words("swarm update --task-history-limit 3", &[])?;
+        let first = last_file(host)?;
+        let leader = cluster.leader()?;
+        leader.kill_daemon()?;
+        let second = eventually("the second backup", DEADLINE, || {
+            let file = last_file(host)?;
+            ensure!(file != first);
+            Ok(file)
+        })?;
+        let run = &host.api().get(SCHEDULE)?["LastRun"];
+        ensure!(run["Host"] != leader.name(), "{run}");
+        let inspect = files.open(&format!("backups/{second}"));
+        host.cli_words(&format!("swarm backup inspect {inspect}"), &[])?;
+        host.cli_words(&set, &["--keep", "2"])?;
+        let kept = [last_file(host)?, another_file(host)?, FOREIGN.into()];
+        ensure!(names(&dir)? == kept.into(), "{:?}", names(&dir));
+        Ok(())
+    })?;
+    story.step("a failure is visible until it is repaired", || {
+        fs::remove_dir_all(&dir)?;
+        has(&host.cli_refuses("swarm backup schedule run", &[])?, &dir)?;
+        let warning = "the scheduled backup failed";
+        has(&host.docker_words("info", &[])?, warning)?;
+        host.cli_words("swarm backup schedule rm", &[])?;
+        ensure!(!host.docker_words("info", &[])?.contains(warning));
+        Ok(())
+    })?;
+    cluster.take_down()
+}
+
+fn passphrase(host: &Host, files: &Files) -> Result<()> {
+    let (windows, unix, file) = (
+        files.path("windows"),
+        files.path("unix"),
+        files.path("once"),
+    );
+    fs::write(&windows, "\u{feff}open sesame\r\n")?;
+    fs::write(&unix, "open sesame")?;
+    host.cli_words("swarm backup --passphrase-file", &[&windows, "-o", &file])?;
+    ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600);
+    ensure!(host.api().get(SCHEDULE)?["LastGood"].is_string());
+    let inspect = "--host unix:///nonexistent swarm backup inspect --passphrase-file";
+    has(&host.cli_words(inspect, &[&unix, &file])?, "is intact")?;
+    fs::write(&unix, "open barley")?;
+    let refusal = host.cli_refuses(inspect, &[&unix, &file])?;
+    has(&refusal, "the passphrase is wrong")
+}
+
+#[test]
+fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
+    let Ok(weed) = std::env::var("STARLING_WEED") else {
+        not_checked("STARLING_WEED does not name the program weed of SeaweedFS");
+        return Ok(());
+    };
+    let story = Story::begin("s3");
+    let files = Files::new()?;
+    let cluster = Cluster::builder().managers(1).workers(0).without_image();
+    let cluster = cluster.start()?;
+    let host = cluster.host("m1");
+    let command = server(&weed, &files)?;
+    let server = host.run("weed", &command)?;
+    let shell = |line: &str| {
+        let script = format!("echo '{line}' | timeout 10 {weed} shell -master=127.0.0.1:9333");
+        let output = host.exec(&["sh", "-c", &script])?;
+        anyhow::Ok(String::from_utf8(output.stdout)?)
+    };
+    let set = format!(
+        "swarm backup schedule set s3://backups/a/b --keep 2 -r {} --s3-endpoint https://127.0.0.1:8333 \
+         --s3-credentials-file {}",
+        files.recipient,
+        files.path("credentials")
+    );
+    let credentials = |secret: &str| {
+        let text = format!("aws_access_key_id={ACCESS_KEY}\naws_secret_access_key={secret}\n");
+        fs::write(files.path("credentials"), text)
+    };
+    let ca = ["--s3-ca", &files.path("cert")];
+    story.step("the first backup is stored over TLS", || {
+        credentials(SECRET_KEY)?;
+        eventually("SeaweedFS takes a backup", 2 * DEADLINE, || {
+            ensure!(server.runs(), "{}", server.output());
+            shell("s3.bucket.create -name backups")?;
+            host.cli_words(&set, &ca)
+        })
+    })?;
+    story.step("older ones are pruned", || {
+        let first = last_file(host)?;
+        let kept = [another_file(host)?, another_file(host)?];
+        let listed = shell("fs.ls /buckets/backups/a/b")?;
+        let listed: Vec<_> = listed
+            .lines()
+            .filter(|it| it.contains("starling-"))
+            .collect();
+        ensure!(listed == kept, "{listed:?} after {first}");
+        Ok(())
+    })?;
+    story.step("wrong settings are refused, and no key is shown", || {
+        let mut shown = host.cli_refuses(&set, &[])?;
+        has(&shown, "cannot write s3://backups/a/b/")?;
+        credentials("wrong")?;
+        shown += &host.cli_refuses(&set, &ca)?;
+        has(&shown, "SignatureDoesNotMatch")?;
+        for path in [SCHEDULE, "/swarm", "/info"] {
+            shown += &host.api().get(path)?.to_string();
+        }
+        shown += &host.logs();
+        ensure!(!shown.contains(ACCESS_KEY) && !shown.contains(SECRET_KEY));
+        another_file(host)
+    })?;
+    drop(server);
+    cluster.take_down()
+}
+
+/// Writes the files of an S3 server on a host's loopback interface, and returns its command.
+fn server(weed: &str, files: &Files) -> Result<Vec<String>> {
+    let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    fs::write(files.path("cert"), tls.cert.pem())?;
+    fs::write(files.path("tls-key"), tls.signing_key.serialize_pem())?;
+    let identities = json!({"identities": [{
+        "name": "backup",
+        "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}],
+        "actions": ["Read", "Write", "List"],
+    }]});
+    fs::write(files.path("s3.json"), identities.to_string())?;
+    let dir = files.dir.path().display();
+    let line = format!(
+        "{weed} server -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
+         -dir={dir} -filer.localSocket={dir}/filer.sock -s3 -s3.localSocket={dir}/s3.sock -s3.port.iceberg=0 \
+         -s3.config={dir}/s3.json -s3.cert.file={dir}/cert -s3.key.file={dir}/tls-key"
+    );
+    Ok(line.split_whitespace().map(Into::into).collect())
+}

@@ -1,0 +1,64 @@
+//! The bodies of `/swarm/backup` and `/swarm/restore`, which Docker lacks.
+
+use crate::Timestamp;
+use crate::macros::go_json;
+
+go_json! {
+    /// When and where the leader writes backups.
+    pub struct Schedule {
+        /// In nanoseconds.
+        every: i64 = "Every",
+        keep: u32 = "Keep",
+        recipients: Vec<String> = "Recipients",
+        /// An absolute directory on the managers, or `s3://BUCKET/FOLDER`.
+        destination: String = "Destination",
+        s3: Option<S3> = "S3" omitempty,
+    }
+
+    /// How to reach an S3 server. Responses never contain the keys.
+    pub struct S3 {
+        endpoint: String = "Endpoint",
+        region: String = "Region",
+        ca_cert: String = "CACert" omitempty,
+        access_key: String = "AccessKey" omitempty,
+        secret_key: String = "SecretKey" omitempty,
+    }
+
+    /// The schedule and its progress.
+    pub struct ScheduleStatus {
+        schedule: Option<Schedule> = "Schedule",
+        /// Absent while the schedule is paused, as it is in a clone.
+        next_run: Option<Timestamp> = "NextRun" omitempty,
+        last_run: Option<Run> = "LastRun" omitempty,
+        /// When a backup last succeeded, scheduled or by hand.
+        last_good: Option<Timestamp> = "LastGood" omitempty,
+    }
+
+    /// The result of a scheduled backup.
+    pub struct Run {
+        due: Timestamp = "Due",
+        ended_at: Timestamp = "EndedAt",
+        host: String = "Host",
+        file: String = "File" omitempty,
+        error: String = "Error" omitempty,
+    }
+
+    /// What a restore did, or would do.
+    pub struct Restored {
+        /// Empty in a dry run.
+        node_id: String = "NodeID" omitempty,
+        /// Empty in the dry run of a clone.
+        cluster_id: String = "ClusterID" omitempty,
+        advertise_addr: String = "AdvertiseAddr",
+        /// The consequences for the operator, one sentence each.
+        notes: Vec<String> = "Notes",
+    }
+
+    /// What is left of a restore.
+    pub struct RestoreStatus {
+        /// The hosts that the leader waits for before it changes any task.
+        awaited: Vec<String> = "Awaited",
+        /// A sentence about each service whose tasks are left alone.
+        frozen: Vec<String> = "Frozen",
+    }
+}

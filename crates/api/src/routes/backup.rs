@@ -1,0 +1,192 @@
+//! `/swarm/backup` and `/swarm/restore`. Archives pass unencrypted, so that no key that opens a backup reaches a daemon.
+
+use super::swarm::{availability, cluster};
+use crate::backend::Restore;
+use crate::body::{self, Body, json, read_json};
+use crate::router::Call;
+use crate::{Api, ApiError};
+use api_types::backup as types;
+use futures_util::{StreamExt, stream};
+use http::{Response, StatusCode};
+use model::backup::{BackupChange, S3Access, Schedule};
+use model::control::{FoundNode, Query, Selector, Write};
+use model::doctor::Finding;
+use model::{Cluster, NodeState, Timestamp};
+use std::time::Duration;
+
+/// The largest archive that is accepted: several times the limit of a cluster's state.
+const MAX_ARCHIVE_BYTES: usize = 2 << 30;
+/// Names have the time in seconds, and a run takes up to a few.
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// A file's header has a part for each, and so has the cluster object.
+const MAX_RECIPIENTS: usize = 32;
+/// The default time that a recovery waits for its nodes. They return within seconds unless something must be repaired.
+const NODE_WAIT: Duration = Duration::from_secs(120);
+
+pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
+    let archive = call.api.swarm.backup(call.query.boolean("stale")?).await?;
+    let chunks = stream::iter([Ok(archive.into())]);
+    Ok(body::stream("application/octet-stream", chunks))
+}
+
+pub(crate) async fn change(call: Call, change: BackupChange) -> Result<Response<Body>, ApiError> {
+    call.api.write(Write::Backup(change)).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+pub(crate) async fn set_schedule(call: Call) -> Result<Response<Body>, ApiError> {
+    let asked: types::Schedule = read_json(&call.headers, call.body).await?;
+    let every = Duration::from_nanos(u64::try_from(asked.every).unwrap_or(0));
+    if every < MIN_INTERVAL {
+        let text = format!("--every must be at least {}s", MIN_INTERVAL.as_secs());
+        return Err(ApiError::bad_request(text));
+    }
+    if asked.keep == 0 {
+        return Err(ApiError::bad_request("--keep must be at least 1"));
+    }
+    if asked.recipients.len() > MAX_RECIPIENTS {
+        let text = format!("a schedule can have at most {MAX_RECIPIENTS} recipients");
+        return Err(ApiError::bad_request(text));
+    }
+    let schedule = Schedule {
+        every,
+        keep: asked.keep,
+        recipients: asked.recipients,
+        destination: asked.destination,
+        s3: asked.s3.map(|s3| S3Access {
+            endpoint: s3.endpoint,
+            region: s3.region,
+            ca_pem: s3.ca_cert,
+            access_key: s3.access_key,
+            secret_key: s3.secret_key,
+        }),
+        paused: false,
+    };
+    call.api.swarm.check_schedule(&schedule).await?;
+    let change = BackupChange::SetSchedule(Box::new(schedule));
+    call.api.write(Write::Backup(change)).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
+    let cluster = cluster(&call.api).await?;
+    let backups = &cluster.backups;
+    let time = |at: Timestamp| api_types::Timestamp::from_unix_nanos(at.0);
+    let is_active = backups.schedule.as_ref().is_some_and(|it| !it.paused);
+    Ok(json(&types::ScheduleStatus {
+        schedule: backups.schedule.as_ref().map(|schedule| types::Schedule {
+            every: i64::try_from(schedule.every.as_nanos()).unwrap_or(i64::MAX),
+            keep: schedule.keep,
+            recipients: schedule.recipients.clone(),
+            destination: schedule.destination.clone(),
+            s3: schedule.s3.as_ref().map(|s3| types::S3 {
+                endpoint: s3.endpoint.clone(),
+                region: s3.region.clone(),
+                ca_cert: s3.ca_pem.clone(),
+                ..types::S3::default()
+            }),
+        }),
+        next_run: is_active.then(|| time(backups.due)),
+        last_run: backups.last_run.as_ref().map(|run| types::Run {
+            due: time(run.due),
+            ended_at: time(run.at),
+            host: run.host.clone(),
+            file: run.file.clone(),
+            error: run.error.clone(),
+        }),
+        last_good: backups.last_good.map(time),
+    }))
+}
+
+pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
+    let query = &call.query;
+    let node_wait = query.number("nodeWait")?;
+    let mut request = Restore {
+        archive: Vec::new(),
+        clone: query.boolean("clone")?,
+        dry_run: query.boolean("dryRun")?,
+        listen_addr: query.get("listenAddr").into(),
+        advertise_addr: query.get("advertiseAddr").into(),
+        data_path_addr: query.get("dataPathAddr").into(),
+        availability: availability(query.get("availability"))?,
+        node_wait: node_wait.map_or(NODE_WAIT, Duration::from_secs),
+    };
+    if request.listen_addr.is_empty() {
+        let text = "listenAddr must be given, such as 0.0.0.0:2377";
+        return Err(ApiError::bad_request(text));
+    }
+    let mut chunks = std::pin::pin!(body::incoming(call.body));
+    while let Some(chunk) = chunks.next().await {
+        let unread = |error| ApiError::bad_request(format!("cannot read the backup: {error}"));
+        request.archive.extend_from_slice(&chunk.map_err(unread)?);
+        if request.archive.len() > MAX_ARCHIVE_BYTES {
+            let text = "the body is too large to be a backup of a swarm";
+            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+    }
+    Ok(json(&call.api.swarm.restore(request).await?))
+}
+
+pub(crate) async fn restore_status(call: Call) -> Result<Response<Body>, ApiError> {
+    let (cluster, nodes) = state(&call.api).await?;
+    Ok(json(&status(&cluster, &nodes)))
+}
+
+pub(super) async fn state(
+    api: &Api,
+) -> Result<(std::sync::Arc<Cluster>, Vec<FoundNode>), ApiError> {
+    let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
+    Ok((cluster(api).await?, nodes))
+}
+
+fn status(cluster: &Cluster, nodes: &[FoundNode]) -> types::RestoreStatus {
+    let Some(recovery) = &cluster.backups.recovery else {
+        return types::RestoreStatus::default();
+    };
+    let nodes = nodes.iter().map(|found| &found.node);
+    let awaited = nodes.filter(|node| {
+        let is_back = node.status.state == NodeState::Ready && !recovery.unheard.contains(&node.id);
+        recovery.awaited.contains(&node.id) && !is_back
+    });
+    types::RestoreStatus {
+        awaited: awaited.map(|node| node.hostname().into()).collect(),
+        frozen: recovery.frozen.values().cloned().collect(),
+    }
+}
+
+/// What `info` and `swarm doctor` say about the schedule and about a restore.
+pub(super) fn findings(cluster: &Cluster, nodes: &[FoundNode]) -> Vec<Finding> {
+    let finding = |check: &str, to, problem: String, remedy: &str| Finding {
+        severe: false,
+        check: check.into(),
+        from: Vec::new(),
+        to,
+        problem,
+        remedy: remedy.into(),
+    };
+    let backups = &cluster.backups;
+    let mut findings = Vec::new();
+    if let Some(run) = backups.last_run.iter().find(|run| !run.error.is_empty()) {
+        let problem = format!("the scheduled backup failed on {}: {}", run.host, run.error);
+        let remedy = "repair the destination, then run `starling swarm backup schedule run`";
+        findings.push(finding("backup", vec![run.host.clone()], problem, remedy));
+    }
+    if backups.schedule.as_ref().is_some_and(|it| it.paused) {
+        let problem = "the schedule of backups is paused, because this swarm is a clone".into();
+        let remedy = "use `starling swarm backup schedule` to run, set or remove it";
+        findings.push(finding("backup", Vec::new(), problem, remedy));
+    }
+    let types::RestoreStatus { awaited, frozen } = status(cluster, nodes);
+    if !awaited.is_empty() {
+        let hosts = awaited.join(", ");
+        let problem = format!("the restored swarm changes no task while it waits for {hosts}");
+        let remedy = "remove the nodes that are lost with `starling node rm --force`";
+        findings.push(finding("restore", awaited, problem, remedy));
+    }
+    for why in frozen {
+        let problem = format!("{why}, so its tasks are neither started nor stopped");
+        let remedy = "deploy, update or remove it";
+        findings.push(finding("restore", Vec::new(), problem, remedy));
+    }
+    findings
+}

@@ -1,0 +1,213 @@
+//! Where scheduled backups are stored: a directory or a folder of an S3 bucket.
+
+use crate::s3::{S3Folder, S3Settings};
+use crate::{Archive, Lock, retention};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The file that shows whether a destination can be used. It ends with the cluster's ID.
+const PROBE: &str = "starling-probe-";
+
+/// A directory or a folder of a bucket.
+pub struct Destination(Kind);
+
+enum Kind {
+    Directory(PathBuf),
+    S3(Box<S3Folder>),
+}
+
+/// Why a destination cannot be used. It never contains credentials.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct DestinationError(pub(crate) String);
+
+type Result<T> = std::result::Result<T, DestinationError>;
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| DestinationError(error.to_string()))
+}
+
+async fn on_disk<T: Send + 'static>(
+    verb: &'static str,
+    path: PathBuf,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T> {
+    let failed = move |path: &Path, error| {
+        DestinationError(format!("cannot {verb} {}: {error}", path.display()))
+    };
+    blocking(move || work(&path).map_err(|error| failed(&path, error))).await?
+}
+
+impl Destination {
+    /// The destination `/DIRECTORY` or `s3://BUCKET/FOLDER`. Nothing is contacted yet.
+    ///
+    /// # Errors
+    /// If it is neither, or the settings do not fit it.
+    pub fn new(location: &str, s3: Option<S3Settings<'_>>) -> Result<Destination> {
+        let text = match (location.strip_prefix("s3://"), s3) {
+            (Some(path), Some(s3)) => {
+                return Ok(Destination(Kind::S3(Box::new(S3Folder::new(path, &s3)?))));
+            }
+            (Some(_), None) => "a bucket needs --s3-endpoint and credentials",
+            (None, _) if !location.starts_with('/') => {
+                "the destination must be an absolute directory on the managers, or s3://BUCKET/FOLDER"
+            }
+            (None, Some(_)) => "the settings for S3 do not apply to a directory",
+            (None, None) => return Ok(Destination(Kind::Directory(location.into()))),
+        };
+        Err(DestinationError(text.into()))
+    }
+
+    /// Writes, reads, lists and deletes a small file, as a backup will.
+    ///
+    /// # Errors
+    /// If one of these fails.
+    pub async fn probe(&self, cluster: &str) -> Result<()> {
+        let name = format!("{PROBE}{cluster}");
+        self.put(&name, name.clone().into_bytes()).await?;
+        let (read, listed) = (self.get(&name).await, self.list(PROBE).await);
+        self.delete(&name).await?;
+        match read? == name.as_bytes() && listed?.contains(&name) {
+            true => Ok(()),
+            false => Err(DestinationError(
+                "the destination does not return what was stored in it".into(),
+            )),
+        }
+    }
+
+    /// Encrypts and stores an archive, then reads it back, decrypts it and verifies it.
+    ///
+    /// # Errors
+    /// If one of these fails. A file that came back different is deleted, so that it never counts as a backup.
+    pub async fn store(&self, name: &str, mut lock: Lock, archive: Vec<u8>) -> Result<()> {
+        let key = lock.add_temporary_key();
+        let file = blocking(move || lock.encrypt(&archive)).await?;
+        self.put(name, file).await?;
+        let read = self.get(name).await?;
+        // The key exists only for this file, so a file that it opens is the one that was written.
+        let verify = move || {
+            let archive = key.decrypt(&read);
+            archive.is_ok_and(|archive| Archive::decode(&archive).is_ok())
+        };
+        if blocking(verify).await? {
+            return Ok(());
+        }
+        let text = match self.delete(name).await {
+            Ok(()) => format!("{name} was damaged when it was read back, and was deleted"),
+            Err(error) => format!("{name} was damaged when it was read back; {error}"),
+        };
+        Err(DestinationError(text))
+    }
+
+    /// Deletes the cluster's oldest scheduled backups, so that `keep` remain with `verified` among them.
+    ///
+    /// # Errors
+    /// If they cannot be listed or deleted.
+    pub async fn prune(&self, cluster: &str, verified: &str, keep: usize) -> Result<()> {
+        let names = self.list(&retention::prefix(cluster)).await?;
+        for name in retention::expired(cluster, names, verified, keep) {
+            self.delete(&name).await?;
+        }
+        Ok(())
+    }
+
+    async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+        match &self.0 {
+            Kind::S3(folder) => folder.put(name, bytes).await,
+            // A missing directory is not created: it may be on a file system that is not mounted.
+            Kind::Directory(dir) => {
+                let write = move |path: &Path| disk::replace(path, disk::PRIVATE).write(bytes);
+                on_disk("write", dir.join(name), write).await
+            }
+        }
+    }
+
+    async fn get(&self, name: &str) -> Result<Vec<u8>> {
+        match &self.0 {
+            Kind::S3(folder) => folder.get(name).await,
+            Kind::Directory(dir) => on_disk("read", dir.join(name), |it| std::fs::read(it)).await,
+        }
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        match &self.0 {
+            Kind::S3(folder) => folder.delete(name).await,
+            Kind::Directory(dir) => {
+                on_disk("delete", dir.join(name), |it| std::fs::remove_file(it)).await
+            }
+        }
+    }
+
+    /// The names that begin with `prefix`, and perhaps others.
+    async fn list(&self, prefix: &str) -> Result<Vec<String>> {
+        match &self.0 {
+            Kind::S3(folder) => folder.list(prefix).await,
+            Kind::Directory(dir) => {
+                let names = |dir: &Path| {
+                    let entries = std::fs::read_dir(dir)?;
+                    entries
+                        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+                        .collect()
+                };
+                on_disk("list", dir.clone(), names).await
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Header;
+    use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
+    /// A server that answers each request with its last upload, less the last byte, and reports the requests' methods.
+    async fn lossy_server(listener: TcpListener, methods: std::sync::mpsc::Sender<String>) {
+        let mut stored = Vec::new();
+        loop {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
+            }
+            methods
+                .send(head.split(' ').next().unwrap().into())
+                .unwrap();
+            if let Some(length) = head
+                .lines()
+                .find_map(|l| l.strip_prefix("content-length: "))
+            {
+                stored.resize(length.parse().unwrap(), 0);
+                stream.read_exact(&mut stored).await.unwrap();
+                stored.pop();
+            }
+            let answer = [b"HTTP/1.0 200 OK\r\n\r\n", &stored[..]].concat();
+            stream.write_all(&answer).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_backup_that_comes_back_damaged_fails_and_is_deleted() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let (methods, seen) = std::sync::mpsc::channel();
+        tokio::spawn(lossy_server(listener, methods));
+        let s3 = S3Settings {
+            endpoint: &endpoint,
+            region: "here",
+            ca_pem: "",
+            access_key: "a",
+            secret_key: "b",
+        };
+        let destination = Destination::new("s3://bucket", Some(s3)).unwrap();
+        let recipient = age::x25519::Identity::generate().to_public().to_string();
+        let lock = Lock::recipients(&[recipient]).unwrap();
+        let (header, state) = (Header::default(), b"state");
+        let stored = destination.store("one", lock, Archive { header, state }.encode());
+        let error = stored.await.unwrap_err().to_string();
+        assert!(error.contains("damaged when it was read back"), "{error}");
+        assert_eq!(Vec::from_iter(seen.try_iter()), ["PUT", "GET", "DELETE"]);
+    }
+}

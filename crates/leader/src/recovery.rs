@@ -1,0 +1,323 @@
+//! After `swarm restore`: reconciles the state of a backup with what the nodes have started and stopped since.
+//!
+//! A node tells what it runs before its first session. Newer tasks are adopted. If the backup's spec would stop one of
+//! them, its service is frozen until the operator updates or removes it. A spec that a node reports is therefore never
+//! started elsewhere on that node's word, and it gives the node no secret.
+
+use super::{Leader, Step};
+use model::assignment::{AssignedTask, Inventory};
+use model::backup::RecoveryChange;
+use model::service::{EndpointSpec, RevisionCause};
+use model::task::{ReplaceReason, predefined_network};
+use model::{
+    Change, Claim, DesiredState, Meta, Mode, NodeId, NodeState, Service, ServiceSpec, Task,
+    TaskSpec, TaskState, TaskStatus, Timestamp, validate,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::{Holder, Store};
+
+/// The characters of a service's ID that tell it from an older service of the same name.
+const NAME_SUFFIX: usize = 8;
+
+/// Until when the loops wait for the nodes, if they do.
+pub(super) fn wait_until(view: &Store) -> Option<Timestamp> {
+    let recovery = view.recovery()?;
+    (!recovery.awaited.is_empty()).then_some(recovery.wait_until)
+}
+
+impl Leader {
+    /// Whether the loops must still wait. Proposes the end of the wait once all nodes are back or the time is over.
+    pub(super) fn awaits_nodes(&mut self, step: &mut Step<'_>) -> bool {
+        let view = step.view;
+        let Some(recovery) = view.recovery().filter(|it| !it.awaited.is_empty()) else {
+            return false;
+        };
+        let is_back = |id: &NodeId| {
+            view.node(id).is_none_or(|node| {
+                node.status.state == NodeState::Ready && !recovery.unheard.contains(id)
+            })
+        };
+        if step.now >= recovery.wait_until || recovery.awaited.iter().all(is_back) {
+            self.propose_decision(step, vec![Change::Recovery(RecoveryChange::EndWait)]);
+        }
+        true
+    }
+}
+
+/// The changes for the tasks that the state has on `node` and that the node has stopped, or was told to stop.
+pub fn stopped_tasks(
+    view: &Store,
+    node: &NodeId,
+    inventory: &Inventory,
+    now: Timestamp,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for task in view.tasks_on_node(node).filter(|t| t.holds_resources()) {
+        let Some((has, _)) = inventory.tasks.get(&task.id) else {
+            changes.extend(end(task, now));
+            continue;
+        };
+        // The reaper decides when a task is deleted.
+        let desired = has.desired.min(DesiredState::Shutdown);
+        if desired > task.desired {
+            let id = task.id.clone();
+            changes.push(Change::SetDesired { id, desired });
+        }
+    }
+    changes
+}
+
+fn dismiss(task: &Task) -> Change {
+    Change::SetDesired {
+        id: task.id.clone(),
+        desired: task.desired.max(DesiredState::Shutdown),
+    }
+}
+
+fn end(task: &Task, now: Timestamp) -> [Change; 2] {
+    let status = TaskStatus::new(TaskState::Shutdown, now, "ended after the backup");
+    let id = task.id.clone();
+    [dismiss(task), Change::SetTaskStatus { id, status }]
+}
+
+/// The changes that adopt a task of `node`, or `None` if the state has it or cannot take it. The node stops a task that
+/// the state lacks.
+pub fn adopt(
+    view: &Store,
+    node: &NodeId,
+    (has, status): &(AssignedTask, TaskStatus),
+    now: Timestamp,
+) -> Option<Vec<Change>> {
+    let epoch = view.recovery()?.epoch;
+    let is_to_run = matches!(has.desired, DesiredState::Running | DesiredState::Complete);
+    if !is_to_run || status.state.is_terminal() || view.task(&has.id).is_some() {
+        return None;
+    }
+    let service = view.service(&has.service).map(AsRef::as_ref);
+    let mut task = task_of(view, node, has, status, now);
+    let is_current = service.is_some_and(|service| take_spec_of(service, has, &mut task));
+    if !is_current {
+        number_spec(view, &mut task, epoch);
+    }
+    // An agent that was restarted does not know its tasks' addresses, so traffic would never reach this task.
+    let is_published = task.endpoint.iter().any(EndpointSpec::publishes_everywhere);
+    if has.attachments.is_empty() && (is_published || has.spec.joined_networks().next().is_some()) {
+        task.replace = Some(ReplaceReason::Restart);
+    }
+
+    let mut changes = make_room(view, &task, now)?;
+    let name = &has.service_name;
+    match service {
+        None => changes.extend(new_service(view, &task)?),
+        Some(service) if service.meta.version > epoch && view.is_frozen(&service.id) => {
+            changes.extend(grow(view, service, &task));
+        }
+        // The operator has updated it since the restore, or it is frozen already.
+        Some(service) if service.meta.version > epoch || view.is_frozen(&service.id) => {}
+        Some(service) => {
+            let why = if service.spec.mode.is_job() {
+                Some(format!("job {name} has run since the backup"))
+            } else if !is_current {
+                Some(format!("service {name} was updated after the backup"))
+            } else if !has_slot_for(view, service, &task) {
+                Some(format!("service {name} was scaled up after the backup"))
+            } else {
+                None
+            };
+            changes.extend(why.map(|why| freeze(service, why)));
+        }
+    }
+    let claims = has.claims.iter().filter(|_| view.claims_are_on());
+    for claim in claims.filter(|claim| view.claim(&claim.volume).is_none()) {
+        changes.push(Change::CreateClaim(Box::new(Claim {
+            node: node.clone(),
+            ..Claim::clone(claim)
+        })));
+    }
+    changes.push(Change::Recovery(RecoveryChange::AdoptTask(Box::new(task))));
+    Some(changes)
+}
+
+fn freeze(service: &Service, why: String) -> Change {
+    Change::Recovery(RecoveryChange::Freeze(service.id.clone(), why))
+}
+
+/// The task as the node describes it, without secrets and configs, and without the networks that the state lacks.
+fn task_of(
+    view: &Store,
+    node: &NodeId,
+    has: &AssignedTask,
+    status: &TaskStatus,
+    now: Timestamp,
+) -> Task {
+    let mut spec = TaskSpec::clone(&has.spec);
+    spec.container.secrets.clear();
+    spec.container.secret_env.clear();
+    spec.container.configs.clear();
+    spec.networks.retain(|network| {
+        let target = network.target.as_str();
+        predefined_network(target).is_some() || view.network(&target.into()).is_some()
+    });
+    let mut attachments = has.attachments.clone();
+    attachments.retain(|attachment| view.network(&attachment.network).is_some());
+    Task {
+        id: has.id.clone(),
+        meta: Meta::default(),
+        service: has.service.clone(),
+        slot: has.slot,
+        spec: Arc::new(spec),
+        spec_version: 0,
+        service_name: Arc::clone(&has.service_name),
+        service_labels: Arc::clone(&has.service_labels),
+        endpoint: Some(EndpointSpec {
+            mode: None,
+            ports: has.ports.clone(),
+        }),
+        node: Some(node.clone()),
+        generic: has.generic.clone(),
+        job_iteration: None,
+        replace: None,
+        desired: has.desired,
+        start_after: None,
+        restarts: Vec::new(),
+        status: TaskStatus {
+            state: status.state.max(TaskState::Assigned),
+            applied_at: now,
+            ..status.clone()
+        },
+        running_at: (status.state == TaskState::Running).then_some(now),
+        failure_counted: false,
+        attachments,
+        predecessor: None,
+    }
+}
+
+/// Gives `task` as much of its service's spec as the node's task matches. Returns whether that is all of it.
+fn take_spec_of(service: &Service, has: &AssignedTask, task: &mut Task) -> bool {
+    task.service_name = service.spec.name.as_str().into();
+    task.service_labels = Arc::new(service.spec.labels.clone());
+    let reported = std::mem::replace(&mut task.endpoint, service.spec.endpoint.clone());
+    if !has.ports.is_empty() && !task.own_ports().eq(has.ports.iter().cloned()) {
+        task.endpoint = reported;
+        return false;
+    }
+    if has.spec != service.spec.task {
+        return false;
+    }
+    task.spec = Arc::clone(&service.spec.task);
+    task.spec_version = service.spec_version;
+    true
+}
+
+/// Gives `task` the version of an equal spec, or one that means no other. No entry has had an index just below the epoch.
+fn number_spec(view: &Store, task: &mut Task, epoch: u64) {
+    let service = task.service.clone();
+    let mut used = BTreeSet::new();
+    for other in view.tasks_of_service(&service) {
+        let is_first = used.insert(other.spec_version);
+        if is_first && other.spec == task.spec && other.endpoint == task.endpoint {
+            (task.spec, task.spec_version) = (Arc::clone(&other.spec), other.spec_version);
+            return;
+        }
+    }
+    let unused = (0..epoch).rev().find(|version| !used.contains(version));
+    task.spec_version = unused.unwrap_or_default();
+}
+
+/// Ends the tasks of the backup that `task` has succeeded, in its slot or at its addresses. Returns `None` if something
+/// other than such a task has one of the addresses.
+fn make_room(view: &Store, task: &Task, now: Timestamp) -> Option<Vec<Change>> {
+    let epoch = view.recovery()?.epoch;
+    let is_older = |other: &&Arc<Task>| other.meta.version < epoch;
+    let mut changes = Vec::new();
+    for attachment in &task.attachments {
+        for address in &attachment.addresses {
+            match view.holder_of(&attachment.network, address.addr()) {
+                None => {}
+                Some(Holder::Task(id)) => changes.extend(end(view.task(id).filter(is_older)?, now)),
+                Some(_) => return None,
+            }
+        }
+    }
+    if task.status.state == TaskState::Running {
+        let slot = view.tasks_in_slot(&task.service, &task.slot_key()).iter();
+        let older = slot.filter(is_older).filter(|other| other.is_wanted());
+        changes.extend(older.map(|other| dismiss(other)));
+    }
+    Some(changes)
+}
+
+/// The number of slots that are in use once `task` is adopted.
+fn slots_with(view: &Store, task: &Task) -> u64 {
+    let wanted = view.tasks_of_service(&task.service);
+    let slots = wanted.filter(|t| t.is_wanted()).map(|t| t.slot);
+    let slots: BTreeSet<u64> = slots.chain([task.slot]).collect();
+    slots.len() as u64
+}
+
+fn has_slot_for(view: &Store, service: &Service, task: &Task) -> bool {
+    match service.spec.mode {
+        Mode::Replicated { .. } => slots_with(view, task) <= service.spec.replicas(),
+        _ => service.spec.stopped.is_none(),
+    }
+}
+
+/// Creates a frozen service for a task whose service the backup lacks, so that the operator can see, update or remove it.
+fn new_service(view: &Store, task: &Task) -> Option<Vec<Change>> {
+    let mut name = task.service_name.to_string();
+    let mut changes = Vec::new();
+    if let Some(older) = view.service_by_name(&name) {
+        // Starting the older one would run the same program twice, perhaps on one volume.
+        let why = format!("service {name} was removed and created again after the backup");
+        changes.push(freeze(older, why));
+        let kept = name.chars().take(validate::MAX_NAME_LEN - NAME_SUFFIX - 1);
+        let suffix = task.service.as_str().chars().take(NAME_SUFFIX);
+        name = kept.chain(['-']).chain(suffix).collect();
+    }
+    let why = format!(
+        "service {name} was created after the backup: its secrets, configs and ingress ports are not known"
+    );
+    let spec = ServiceSpec {
+        name,
+        labels: task.service_labels.as_ref().clone(),
+        task: Arc::clone(&task.spec),
+        mode: match (task.slot, task.desired) {
+            (0, DesiredState::Complete) => Mode::GlobalJob,
+            (0, _) => Mode::Global,
+            (_, DesiredState::Complete) => Mode::ReplicatedJob {
+                max_concurrent: None,
+                total_completions: None,
+            },
+            _ => Mode::Replicated { replicas: Some(1) },
+        },
+        endpoint: task.endpoint.clone(),
+        ..ServiceSpec::default()
+    };
+    validate::service(&spec).ok()?;
+    let (id, spec) = (task.service.clone(), Arc::new(spec));
+    let freeze = RecoveryChange::Freeze(id.clone(), why);
+    changes.extend([Change::CreateService { id, spec }, Change::Recovery(freeze)]);
+    Some(changes)
+}
+
+/// Counts another task in the replicas of a service that [`new_service`] created.
+fn grow(view: &Store, service: &Service, task: &Task) -> Vec<Change> {
+    let why = view.recovery().and_then(|it| it.frozen.get(&service.id));
+    let Some(why) = why.filter(|_| matches!(service.spec.mode, Mode::Replicated { .. })) else {
+        return Vec::new();
+    };
+    let replicas = Some(slots_with(view, task));
+    let update = Change::UpdateService {
+        id: service.id.clone(),
+        if_version: service.meta.version,
+        spec: Arc::new(ServiceSpec {
+            mode: Mode::Replicated { replicas },
+            ..ServiceSpec::clone(&service.spec)
+        }),
+        cause: RevisionCause::Update,
+        status: None,
+    };
+    // The update ends the freeze.
+    vec![update, freeze(service, why.clone())]
+}

@@ -1,0 +1,133 @@
+//! A cluster that is restored from an older state, while its nodes run newer tasks.
+
+use super::*;
+use crate::recovery::{adopt, stopped_tasks};
+use model::assignment::Inventory;
+use model::backup::{Recovery, RecoveryChange};
+use model::snapshot::Snapshot;
+
+const EPOCH: u64 = 1 << 40;
+const WAIT: Duration = Duration::from_secs(120);
+
+/// The running tasks of a node, as its agent tells them.
+fn inventory(store: &Store, node: &NodeId) -> Inventory {
+    let running = store.tasks_on_node(node).filter(|task| task.may_run());
+    let tasks = running.map(|task| {
+        let has = AssignedTask {
+            id: task.id.clone(),
+            service: task.service.clone(),
+            service_name: task.service_name.clone(),
+            service_labels: task.service_labels.clone(),
+            slot: task.slot,
+            spec: task.spec.clone(),
+            desired: task.desired,
+            generic: Vec::new(),
+            registry_auth: None,
+            attachments: task.attachments.clone(),
+            ports: Vec::new(),
+            claims: Vec::new(),
+        };
+        (task.id.clone(), (has, task.status.clone()))
+    });
+    let tasks = tasks.collect();
+    Inventory { tasks }
+}
+
+impl Harness {
+    /// Replaces the state with `backup`, and returns the one that was lost.
+    fn restore(&mut self, mut backup: Snapshot) -> Store {
+        self.step(Input::LostLeadership);
+        let nodes: BTreeSet<NodeId> = backup.nodes.iter().map(|it| it.id.clone()).collect();
+        backup.index = EPOCH;
+        let cluster = Arc::make_mut(backup.cluster.as_mut().unwrap());
+        cluster.backups.recovery = Some(Recovery {
+            epoch: EPOCH,
+            unheard: nodes.clone(),
+            awaited: nodes,
+            wait_until: self.now + WAIT,
+            frozen: BTreeMap::new(),
+        });
+        let lost = std::mem::replace(&mut self.store, Store::restore(backup));
+        self.step(Input::BecameLeader);
+        lost
+    }
+
+    fn come_back(&mut self, lost: &Store, node: &str) {
+        let node = NodeId::from(node);
+        let has = inventory(lost, &node);
+        self.write(stopped_tasks(&self.store, &node, &has, self.now));
+        for task in has.tasks.values() {
+            if let Some(changes) = adopt(&self.store, &node, task, self.now) {
+                self.write(changes);
+            }
+        }
+        self.write(vec![Change::Recovery(RecoveryChange::Heard(node.clone()))]);
+        self.connect(&node);
+        self.settle();
+    }
+}
+
+#[test]
+fn newer_tasks_run_on_and_changed_services_are_frozen_until_updated() {
+    let mut h = Harness::new(&["a", "b"]);
+    let names = ["restarted", "updated", "scaled", "again"];
+    let [restarted, updated, scaled, removed] = names.map(|name| h.create(replicated(name, 2)));
+    let secret = h.secret("key", 3);
+    h.settle();
+    let backup = h.store.snapshot();
+    let tasks = h.running(&restarted).into_iter().collect();
+    h.execute(Write::RestartTasks(tasks)).unwrap();
+    let newer = with_secret(&replicated("updated", 2), &secret, "key");
+    h.update(&updated, newer).unwrap();
+    h.update(&scaled, replicated("scaled", 5)).unwrap();
+    h.execute(Write::RemoveService(removed.clone())).unwrap();
+    let [again, created] = ["again", "created"].map(|name| h.create(replicated(name, 3)));
+    h.advance(Duration::from_secs(60));
+    let services = [&restarted, &updated, &scaled, &again, &created];
+    let before = services.map(|id| h.running(id));
+
+    let lost = h.restore(backup);
+    h.come_back(&lost, "a");
+    let known =
+        |id: &TaskId| lost.task(id).is_some() || h.store.task(id).unwrap().meta.version < EPOCH;
+    assert!(
+        h.store.tasks().all(|task| known(&task.id)),
+        "nothing is decided yet"
+    );
+    h.come_back(&lost, "b");
+    h.advance(Duration::from_secs(30));
+    assert!(h.store.recovery().unwrap().awaited.is_empty());
+    assert_eq!(services.map(|id| h.running(id)), before);
+    assert_eq!(
+        services.map(|id| h.store.is_frozen(id)),
+        [false, true, true, true, true]
+    );
+    assert!(h.running(&removed).is_empty());
+    assert_eq!(h.service(&created).spec.replicas(), 3);
+    let has_secret = |task: &Arc<model::Task>| !task.spec.container.secrets.is_empty();
+    assert!(
+        !h.store.tasks().any(has_secret),
+        "a node cannot ask for a secret"
+    );
+
+    h.update(&scaled, replicated("scaled", 6)).unwrap();
+    h.execute(Write::RemoveService(created.clone())).unwrap();
+    h.advance(Duration::from_secs(30));
+    assert!(h.running(&scaled).is_superset(&before[2]) && h.running(&scaled).len() == 6);
+    assert!(h.running(&created).is_empty() && !h.store.is_frozen(&created));
+}
+
+#[test]
+fn the_tasks_of_a_missing_node_are_replaced_only_after_the_wait() {
+    let mut h = Harness::new(&["a", "b"]);
+    let web = h.create(replicated("web", 2));
+    h.settle();
+    let before = h.running(&web);
+    let lost = h.restore(h.store.snapshot());
+    h.agents.remove(&NodeId::from("b"));
+    h.come_back(&lost, "a");
+    h.advance(WAIT / 2);
+    assert_eq!((h.state("b"), h.running(&web)), (NodeState::Down, before));
+    h.advance(WAIT);
+    assert_eq!(h.spread(&web), BTreeMap::from([("a".to_owned(), 2)]));
+}

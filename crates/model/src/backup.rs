@@ -1,0 +1,165 @@
+//! The schedule of backups, and the state of a cluster that was restored from one.
+
+use crate::{NodeId, ServiceId, Task, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+/// The first log format with backups.
+pub const FORMAT_WITH_BACKUPS: u32 = 4;
+/// The longest delay before a failed backup is tried again. A destination that was briefly away then costs no day.
+pub const RETRY_DELAY: Duration = Duration::from_secs(300);
+
+/// Everything about backups in the cluster object. It is not part of the spec, so `swarm update` cannot reset it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backups {
+    /// Written by the API.
+    pub schedule: Option<Schedule>,
+    /// When the next scheduled backup is due. It also names that backup, so a new leader writes the same file again.
+    /// Written by the store.
+    pub due: Timestamp,
+    /// The last run of the schedule. Written by the leader.
+    pub last_run: Option<Run>,
+    /// When a backup last succeeded, scheduled or by hand (leader's clock). Written by the store.
+    pub last_good: Option<Timestamp>,
+    /// Set by `swarm restore`.
+    pub recovery: Option<Recovery>,
+}
+
+/// When and where the leader writes backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Schedule {
+    /// The time between two backups.
+    pub every: Duration,
+    /// The number of backups to keep.
+    pub keep: u32,
+    /// The public keys that can open them.
+    pub recipients: Vec<String>,
+    /// An absolute directory on the leader, or `s3://BUCKET/FOLDER`.
+    pub destination: String,
+    /// Present if the destination is a bucket.
+    pub s3: Option<S3Access>,
+    /// No backup runs. Set in a clone, which must not write to the original's destination unasked.
+    pub paused: bool,
+}
+
+/// How to reach an S3 server.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct S3Access {
+    /// The server's URL.
+    pub endpoint: String,
+    /// The region that requests are signed for.
+    pub region: String,
+    /// The authorities of the server's certificate; the host's if empty.
+    pub ca_pem: String,
+    /// Never returned by the API.
+    pub access_key: String,
+    /// Never returned by the API.
+    pub secret_key: String,
+}
+
+impl fmt::Debug for S3Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("S3Access")
+            .field("endpoint", &self.endpoint)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The result of a scheduled backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Run {
+    /// The value of [`Backups::due`] that it was made for.
+    pub due: Timestamp,
+    /// When it ended.
+    pub at: Timestamp,
+    /// The host that made it.
+    pub host: String,
+    /// The name of the file; empty unless it was stored and verified.
+    pub file: String,
+    /// Why storing, verifying or pruning failed; empty otherwise.
+    pub error: String,
+}
+
+/// A change to the schedule or its progress. It is both the request and its log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupChange {
+    /// Replaces the schedule. The first backup is due at once.
+    SetSchedule(Box<Schedule>),
+    /// Removes the schedule. Its files stay.
+    RemoveSchedule,
+    /// Makes the next backup due at once, and ends a pause.
+    RunNow,
+    /// Records a run. Refused unless it is the one that is due.
+    Ran(Run),
+    /// Records that a client has stored a backup.
+    Saved,
+}
+
+impl Schedule {
+    /// When the backup after `run` is due. Runs that were missed are not made up for.
+    pub fn due_after(&self, run: &Run) -> Timestamp {
+        if !run.error.is_empty() {
+            return run.at.max(run.due) + self.every.min(RETRY_DELAY);
+        }
+        let late = run.at.since(run.due).as_nanos() % self.every.as_nanos().max(1);
+        let late = Duration::from_nanos(u64::try_from(late).unwrap_or_default());
+        run.at.max(run.due) - late + self.every
+    }
+}
+
+/// What a restored cluster still has to learn from its nodes, and what it must leave alone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recovery {
+    /// The log index at which the restored cluster began. It is higher than any index of the cluster that was lost, and
+    /// an agent never returns to a lower epoch. Written once.
+    pub epoch: u64,
+    /// The nodes that have not told what they run. Written by the dispatcher.
+    pub unheard: BTreeSet<NodeId>,
+    /// The nodes that the loops wait for. Emptied by the leader.
+    pub awaited: BTreeSet<NodeId>,
+    /// When the loops stop waiting. Written once.
+    pub wait_until: Timestamp,
+    /// The services whose tasks are neither created nor stopped, each with a sentence that names it and says why. The
+    /// store removes an entry when its service is updated or removed.
+    pub frozen: BTreeMap<ServiceId, String>,
+}
+
+/// A step of a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecoveryChange {
+    /// Records a task that a node runs and the backup lacks. Refused if one of its addresses is in use.
+    AdoptTask(Box<Task>),
+    /// Adds a service to [`Recovery::frozen`].
+    Freeze(ServiceId, String),
+    /// Records that a node has told what it runs.
+    Heard(NodeId),
+    /// Lets the loops run.
+    EndWait,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schedule_keeps_its_rhythm_and_retries_failures_soon() {
+        let at = |seconds: i64| Timestamp(seconds * 1_000_000_000);
+        let hourly = Schedule {
+            every: Duration::from_secs(3600),
+            ..Schedule::default()
+        };
+        let next = |ended, error: &str| {
+            hourly.due_after(&Run {
+                due: at(100),
+                at: at(ended),
+                error: error.into(),
+                ..Run::default()
+            })
+        };
+        assert_eq!(next(107, ""), at(3700));
+        assert_eq!(next(7400, ""), at(10_900), "missed runs are dropped");
+        assert_eq!(next(50, ""), at(3700), "the clock went back");
+        assert_eq!(next(107, "full"), at(407));
+    }
+}

@@ -1,0 +1,208 @@
+//! Makes backups: on request on any manager, and by schedule on the leader.
+//!
+//! Encoding and encryption run on blocking threads, and none of this runs on Raft's runtime.
+
+use super::Swarm;
+use crate::host::unix_nanos;
+use backup::{Archive, Destination, Header, Lock, S3Settings};
+use manager::Manager;
+use model::backup::{BackupChange, Run, Schedule};
+use model::change::RequestId;
+use model::control::{ControlError, Write, WriteRequest};
+use model::snapshot::Snapshot;
+use model::{Actor, Cluster, Timestamp};
+use pki::random;
+use std::sync::Arc;
+use std::time::Duration;
+use store::Event;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::time::{sleep, timeout};
+
+/// The time for one scheduled backup: 256 MiB out and back at 5 Mbit/s. A destination that hangs fails after it.
+const RUN_LIMIT: Duration = Duration::from_secs(900);
+/// The time for the few small requests that test a destination.
+const PROBE_LIMIT: Duration = Duration::from_secs(30);
+/// The longest sleep before the clock is read again, because it may be set.
+const CLOCK_CHECK: Duration = Duration::from_secs(60);
+/// The pause before a result is recorded again.
+const RECORD_RETRY: Duration = Duration::from_secs(1);
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
+
+impl Swarm {
+    /// The cluster's state as an unencrypted archive. With `stale` it is this manager's copy, which needs no quorum.
+    ///
+    /// # Errors
+    /// If this node is not a manager, or there is no leader.
+    pub async fn backup(&self, stale: bool) -> Result<Vec<u8>, ControlError> {
+        let made = archive(&self.control()?, stale).await;
+        made.map_err(|error| match error {
+            ControlError::Unavailable(text) => ControlError::Unavailable(format!(
+                "{text} With --stale, the backup has this manager's copy of the state."
+            )),
+            error => error,
+        })
+    }
+
+    /// Checks a schedule's recipients, and that this manager can use its destination.
+    ///
+    /// # Errors
+    /// [`ControlError::InvalidArgument`] with the reason.
+    pub async fn check_schedule(&self, schedule: &Schedule) -> Result<(), ControlError> {
+        let manager = self.control()?;
+        let cluster = manager.local(|view| view.cluster().map(|it| it.id.to_string()));
+        let checked = async {
+            let (_, destination) = open(schedule)?;
+            let cluster = cluster.unwrap_or_default();
+            let probed = timeout(PROBE_LIMIT, destination.probe(&cluster)).await;
+            probed.map_err(|_| too_slow(PROBE_LIMIT))?.map_err(text)
+        };
+        checked.await.map_err(ControlError::InvalidArgument)
+    }
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+fn too_slow(limit: Duration) -> String {
+    format!("the destination took more than {} s", limit.as_secs())
+}
+
+fn open(schedule: &Schedule) -> Result<(Lock, Destination), String> {
+    let s3 = schedule.s3.as_ref().map(|s3| S3Settings {
+        endpoint: &s3.endpoint,
+        region: &s3.region,
+        ca_pem: &s3.ca_pem,
+        access_key: &s3.access_key,
+        secret_key: &s3.secret_key,
+    });
+    Ok((
+        Lock::recipients(&schedule.recipients).map_err(text)?,
+        Destination::new(&schedule.destination, s3).map_err(text)?,
+    ))
+}
+
+async fn archive(manager: &Manager, stale: bool) -> Result<Vec<u8>, ControlError> {
+    let snapshot = match stale {
+        true => manager.local(|view| view.snapshot()),
+        false => manager.current_snapshot().await?,
+    };
+    let encoded = tokio::task::spawn_blocking(move || encode(&snapshot, stale)).await;
+    let encoded = encoded.map_err(|error| ControlError::Unavailable(text(error)))?;
+    let empty = "this manager has not received the state of the swarm yet: use another one";
+    encoded.ok_or_else(|| ControlError::FailedPrecondition(empty.into()))
+}
+
+fn encode(snapshot: &Snapshot, stale: bool) -> Option<Vec<u8>> {
+    let header = Header {
+        cluster_id: snapshot.cluster.as_ref()?.id.to_string(),
+        index: snapshot.index,
+        created_at: notation::time::format(unix_nanos() / NANOS_PER_SECOND, 0),
+        version: api::ENGINE_VERSION.into(),
+        state_format: snapshot.format.max(wire::log::formats::OLDEST),
+        stale,
+        nodes: snapshot.nodes.len(),
+        services: snapshot.services.len(),
+        secrets_and_configs: snapshot.secrets_and_configs.len(),
+        networks: snapshot.networks.len(),
+    };
+    let state = &wire::log::encode_snapshot(snapshot);
+    Some(Archive { header, state }.encode())
+}
+
+/// Runs the schedule whenever this manager is the leader.
+pub(super) async fn keep_schedule(manager: Manager) {
+    let mut leadership = manager.leadership();
+    while leadership.wait_for(|now| now.is_leader).await.is_ok() {
+        tokio::select! {
+            () = lead(&manager) => return,
+            () = async { drop(leadership.wait_for(|now| !now.is_leader).await) } => {}
+        }
+    }
+}
+
+/// Returns when the manager stops.
+async fn lead(manager: &Manager) {
+    let mut events = manager.all_events();
+    loop {
+        let cluster = manager.local(|view| view.cluster().cloned());
+        let mut pause = CLOCK_CHECK;
+        if let Some(cluster) = cluster
+            && let Some(schedule) = active_schedule(&cluster)
+        {
+            pause = pause.min(cluster.backups.due.since(Timestamp(unix_nanos())));
+            if pause.is_zero() {
+                let run = run(manager, &cluster, schedule).await;
+                record(manager, run).await;
+                continue;
+            }
+        }
+        let changed = async {
+            loop {
+                match events.recv().await {
+                    Ok(batch) if !batch.events.iter().any(|e| matches!(e, Event::Cluster(_))) => {}
+                    Ok(_) | Err(RecvError::Lagged(_)) => return true,
+                    Err(RecvError::Closed) => return false,
+                }
+            }
+        };
+        if timeout(pause, changed).await == Ok(false) {
+            return;
+        }
+    }
+}
+
+/// A recovery that still waits for its nodes has nothing new to save, and must not prune what it came from.
+fn active_schedule(cluster: &Cluster) -> Option<&Schedule> {
+    let backups = &cluster.backups;
+    let waits = backups.recovery.iter().any(|it| !it.awaited.is_empty());
+    backups.schedule.as_ref().filter(|it| !it.paused && !waits)
+}
+
+async fn run(manager: &Manager, cluster: &Cluster, schedule: &Schedule) -> Run {
+    let due = cluster.backups.due;
+    let name = backup::file_name(cluster.id.as_str(), due.0 / NANOS_PER_SECOND);
+    let mut file = String::new();
+    let work = async {
+        let (lock, destination) = open(schedule)?;
+        let archive = archive(manager, false).await.map_err(text)?;
+        let stored = destination.store(&name, lock, archive).await;
+        stored.map_err(text)?;
+        file.clone_from(&name);
+        let keep = schedule.keep as usize;
+        let pruned = destination.prune(cluster.id.as_str(), &name, keep).await;
+        pruned.map_err(|error| format!("it was stored, but older ones remain: {error}"))
+    };
+    let done = timeout(RUN_LIMIT, work).await;
+    let done = done.unwrap_or_else(|_| Err(too_slow(RUN_LIMIT)));
+    match &done {
+        Ok(()) => tracing::info!(file, "the scheduled backup was stored and verified"),
+        Err(error) => tracing::error!(error, "the scheduled backup failed"),
+    }
+    let host = manager.local(|view| view.node(manager.node()).map(|it| it.hostname().to_owned()));
+    Run {
+        due,
+        at: Timestamp(unix_nanos()),
+        host: host.unwrap_or_default(),
+        file,
+        error: done.err().unwrap_or_default(),
+    }
+}
+
+/// Retries until the run is recorded or no longer due, so that a failure to record does not repeat the backup.
+async fn record(manager: &Manager, run: Run) {
+    let due = Some(run.due);
+    let request = WriteRequest {
+        id: RequestId(u128::from_ne_bytes(random::bytes())),
+        actor: Arc::new(Actor::root()),
+        write: Write::Backup(BackupChange::Ran(run)),
+    };
+    while manager.local(|view| view.cluster().map(|it| it.backups.due)) == due {
+        if let Err(error) = manager.write(request.clone()).await {
+            tracing::warn!(%error, "cannot record the result of a scheduled backup");
+            sleep(RECORD_RETRY).await;
+        } else {
+            return;
+        }
+    }
+}

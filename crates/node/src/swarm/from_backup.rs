@@ -1,0 +1,223 @@
+//! `swarm restore`: this host becomes the only manager of a swarm whose state comes from a backup.
+
+mod rewrite;
+
+use super::init::{InitialCredentials, with_port};
+use super::local_node::{LocalNode, credentials, raft_config};
+use super::state::{self, Deposed, RaftState, State};
+use super::{Phase, Swarm, SwarmError};
+use crate::host::unix_nanos;
+use api_types::backup::Restored;
+use backup::Archive;
+use manager::Connector;
+use model::control::Query;
+use model::node::ManagerStatus;
+use model::snapshot::Snapshot;
+use model::{Availability, Cluster, Timestamp};
+use pki::random::{self, OsIds};
+use pki::{Credentials, Identity};
+use rewrite::Target;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use tonic::Code;
+use wire::log::formats;
+
+/// How long the backup's managers have to show that they still run. One that does answers within milliseconds.
+const LOOK_FOR_MANAGERS: Duration = Duration::from_secs(2);
+
+/// The options of `swarm restore`.
+pub struct Restore {
+    /// The decrypted backup.
+    pub archive: Vec<u8>,
+    /// Whether to make a separate swarm, rather than to recover the one that was lost.
+    pub clone: bool,
+    /// Whether to stop before anything changes.
+    pub dry_run: bool,
+    /// As in [`super::Init`].
+    pub listen: SocketAddr,
+    /// As in [`super::Init`].
+    pub advertise: SocketAddr,
+    /// As in [`super::Init`].
+    pub data_path: Option<IpAddr>,
+    /// This node's availability.
+    pub availability: Availability,
+    /// How long a recovery waits for its nodes before it replaces their tasks.
+    pub node_wait: Duration,
+}
+
+impl Swarm {
+    /// Creates a swarm from a backup, with this node as its only manager. Returns once it is serving.
+    ///
+    /// # Errors
+    /// Fails if the node is in a swarm, the backup is unusable, a manager of the swarm to recover still runs, an
+    /// address is unusable, or a write fails. Leaves no state.
+    pub async fn restore_backup(&self, request: Restore) -> Result<Restored, SwarmError> {
+        let swarm = self.clone();
+        Self::uninterrupted(async move { swarm.restore_now(request).await }).await
+    }
+
+    async fn restore_now(&self, mut request: Restore) -> Result<Restored, SwarmError> {
+        let _turn = self.inner.changing.lock().await;
+        self.must_be_outside()?;
+        let archive = std::mem::take(&mut request.archive);
+        let (saved, cluster) = blocking(move || read(&archive)).await?;
+        let listener = manager::listen(&request.listen.to_string()).await;
+        let listener = listener.map_err(SwarmError::refused)?;
+        let listen = listener.local_addr().map_err(SwarmError::refused)?;
+        let addr = with_port(request.advertise, listen).to_string();
+        let founder = match request.clone {
+            true => InitialCredentials::new(&cluster.spec, None)?,
+            false => InitialCredentials::under(cluster.ca.clone(), &cluster.id, &cluster.spec)?,
+        };
+        let raft_id = random::number();
+        let mut state = State::new(listen.to_string(), addr.clone(), vec![addr.clone()]);
+        state.data_path = request.data_path;
+        state.raft = Some(RaftState::new(raft_id, true, &cluster.spec));
+        if !request.clone {
+            state.deposed = old_managers(&saved, &addr);
+            none_runs(&state.deposed, &credentials(founder.identity.clone())?).await?;
+        }
+        let manager = ManagerStatus {
+            raft_id,
+            addr: addr.clone(),
+        };
+        let target = Target {
+            clone: request.clone,
+            cluster: founder.identity.cluster().clone(),
+            node: founder.node(request.availability, manager),
+            ca: founder.ca,
+            now: Timestamp(unix_nanos()),
+            node_wait: request.node_wait,
+        };
+        let mut restored = Restored {
+            advertise_addr: addr,
+            ..Restored::default()
+        };
+        if !(request.dry_run && request.clone) {
+            restored.cluster_id = target.cluster.to_string();
+        }
+        let snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
+        restored.notes = rewrite::notes(&snapshot);
+        if request.dry_run {
+            return Ok(restored);
+        }
+        self.inner.phase.send_replace(Phase::Pending);
+        match self
+            .begin_with(snapshot, founder.identity, state, listener)
+            .await
+        {
+            Ok(local_node) => {
+                restored.node_id = local_node.node().to_string();
+                self.enter(local_node);
+                Ok(restored)
+            }
+            Err(error) => {
+                if let Err(error) = state::wipe(&self.inner.config.paths()) {
+                    tracing::warn!(%error, "cannot clean up after a failed swarm restore");
+                }
+                self.inner.phase.send_replace(Phase::Outside);
+                Err(error)
+            }
+        }
+    }
+
+    async fn begin_with(
+        &self,
+        snapshot: Snapshot,
+        identity: Identity,
+        state: State,
+        listener: TcpListener,
+    ) -> Result<Arc<LocalNode>, SwarmError> {
+        let config = &self.inner.config;
+        let paths = config.paths();
+        state::wipe(&paths).map_err(SwarmError::refused)?;
+        let cluster = snapshot
+            .cluster
+            .as_ref()
+            .expect("a restored state has a cluster");
+        if let Some(key) = super::autolock::unlock_key(&cluster.spec)? {
+            paths.set_lock(&key)?;
+        }
+        let stored = paths.store_identity(&identity);
+        stored.map_err(SwarmError::refused)?;
+        let raft = state.raft.as_ref().expect("a manager has a Raft state");
+        let raft = raft_config(config, &identity, &state.advertise_addr, raft);
+        blocking(move || {
+            let bytes = wire::log::encode_snapshot(&snapshot);
+            consensus::seed_group(&raft, snapshot.index, &bytes).map_err(SwarmError::refused)
+        })
+        .await?;
+        // Writing the state file commits the node to the swarm. No worker may connect before that.
+        state.store(&paths).map_err(SwarmError::refused)?;
+        let credentials = credentials(identity)?;
+        let local_node = LocalNode::take(config, credentials, state, Some(listener)).await?;
+        if let Err(error) = local_node.depose_others().await {
+            local_node.stop().await;
+            return Err(error);
+        }
+        Ok(local_node)
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SwarmError> + Send + 'static,
+) -> Result<T, SwarmError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(SwarmError::refused)?
+}
+
+fn read(archive: &[u8]) -> Result<(Snapshot, Arc<Cluster>), SwarmError> {
+    let unusable = |why: String| SwarmError::Invalid(format!("cannot restore the backup: {why}"));
+    let Archive { header, state } =
+        Archive::decode(archive).map_err(|e| unusable(e.to_string()))?;
+    if header.state_format > formats::NEWEST {
+        return Err(unusable(format!(
+            "starling {} made it, whose state this version cannot read: upgrade this host first",
+            header.version
+        )));
+    }
+    let snapshot = wire::log::decode_snapshot(state).map_err(|e| unusable(e.to_string()))?;
+    let cluster = snapshot.cluster.clone();
+    let cluster = cluster.ok_or_else(|| unusable("it has no swarm".into()))?;
+    Ok((snapshot, cluster))
+}
+
+/// The backup's managers, except one whose address this host has taken.
+fn old_managers(saved: &Snapshot, own_addr: &str) -> Vec<Deposed> {
+    let managers = saved.nodes.iter().filter_map(|node| {
+        let manager = node.manager.as_ref().filter(|it| it.addr != own_addr)?;
+        Some(Deposed {
+            raft_id: manager.raft_id,
+            node: node.id.to_string(),
+            addr: manager.addr.clone(),
+        })
+    });
+    managers.collect()
+}
+
+/// Fails if one of the managers runs. It has a newer state than the backup, and a recovery would depose it.
+async fn none_runs(managers: &[Deposed], credentials: &Arc<Credentials>) -> Result<(), SwarmError> {
+    let connector = &Connector::new(Arc::clone(credentials));
+    let runs = |addr| async move {
+        let channel = connector.channel(addr).await.ok()?;
+        let question = tonic::Request::new((&Query::Cluster).into());
+        let answer = manager::control_client(channel).query(question).await;
+        // Its state does not have this node, so a refusal is an answer too.
+        let runs = answer.map_or_else(|it| it.code() == Code::PermissionDenied, |_| true);
+        runs.then_some(addr)
+    };
+    let asked = managers.iter();
+    let asked = asked.map(|it| timeout(LOOK_FOR_MANAGERS, runs(it.addr.as_str())));
+    let asked: Vec<_> = asked.collect();
+    let answers = futures_util::future::join_all(asked).await;
+    match answers.into_iter().find_map(|answer| answer.ok().flatten()) {
+        None => Ok(()),
+        Some(addr) => Err(SwarmError::Refused(format!(
+            "a manager of this swarm is running at {addr}: recover there with `starling swarm init --force-new-cluster`, \
+             or stop it first. To make a separate swarm from the backup, use --clone"
+        ))),
+    }
+}

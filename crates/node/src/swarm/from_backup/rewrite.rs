@@ -1,0 +1,335 @@
+//! Turns the state in a backup into the first state of a recovered swarm or of a clone. Pure.
+//!
+//! `Snapshot` and `Cluster` are destructured in full, so that new state cannot be restored without a decision.
+
+use model::backup::{Backups, Recovery};
+use model::cluster::{JoinSecret, RootCa};
+use model::snapshot::Snapshot;
+use model::{
+    Cluster, ClusterId, IdSource, Meta, Node, NodeState, NodeStatus, Role, Service, Task,
+    TaskState, Timestamp, id,
+};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An epoch is the time in units of this many nanoseconds. No cluster commits entries that fast, so it exceeds every
+/// index that was reached since the backup, also by an earlier restore of it. It stays exact as a JSON number.
+const NANOS_PER_INDEX: u64 = 10_000;
+/// The least distance from the backup's index, in case this host's clock is far behind.
+const MIN_INDEX_GAP: u64 = 1 << 32;
+
+/// The swarm to create.
+pub(super) struct Target {
+    pub(super) clone: bool,
+    pub(super) cluster: ClusterId,
+    pub(super) ca: RootCa,
+    /// Its only manager.
+    pub(super) node: Node,
+    pub(super) now: Timestamp,
+    pub(super) node_wait: Duration,
+}
+
+/// `cluster` is that of `saved`.
+pub(super) fn rewrite(
+    saved: Snapshot,
+    cluster: &Cluster,
+    target: Target,
+    ids: &mut dyn IdSource,
+) -> Snapshot {
+    let Snapshot {
+        index,
+        cluster: _,
+        mut services,
+        mut tasks,
+        mut nodes,
+        secrets_and_configs,
+        mut networks,
+        mut claims,
+        mut audit,
+        requests: _,
+        failures: _,
+        mut removed,
+        time,
+        format: _,
+    } = saved;
+    let now = target.now;
+    let epoch = u64::try_from(now.0).unwrap_or(0) / NANOS_PER_INDEX;
+    let epoch = epoch.max(index.saturating_add(MIN_INDEX_GAP));
+    let mut recovery = Recovery {
+        epoch,
+        wait_until: now + target.node_wait,
+        ..Recovery::default()
+    };
+    for service in &mut services {
+        let name = &service.spec.name;
+        let why = match target.clone {
+            true => format!("job {name} belongs to the original swarm"),
+            false => format!("job {name} was not finished in the backup, and may have run since"),
+        };
+        if service.spec.mode.is_job() && (target.clone || !is_finished(service, &tasks)) {
+            recovery.frozen.insert(service.id.clone(), why);
+        }
+        advance(&mut Arc::make_mut(service).meta, epoch);
+    }
+    if target.clone {
+        (tasks, nodes, claims, removed, audit) = Default::default();
+        for network in networks.iter_mut().map(Arc::make_mut) {
+            network.hosts.clear();
+            network.standalone_containers.clear();
+        }
+    }
+    // These may have been placed since. Their nodes report them, and the orchestrator creates the rest again.
+    tasks.retain(|task| task.placed_on().is_some());
+    for node in nodes.iter_mut().map(Arc::make_mut) {
+        advance(&mut node.meta, epoch);
+        recovery.unheard.insert(node.id.clone());
+        if node.manager.take().is_some() {
+            node.status = NodeStatus {
+                state: NodeState::Down,
+                message: "it was a manager before the swarm was restored".into(),
+                addr: std::mem::take(&mut node.status.addr),
+                since: now,
+                ..NodeStatus::default()
+            };
+        } else if node.status.state != NodeState::Down {
+            recovery.awaited.insert(node.id.clone());
+        }
+        (node.spec.role, node.role) = (Role::Worker, Role::Worker);
+    }
+    let cluster = rewrite_cluster(cluster.clone(), &target, recovery, ids);
+    let mut me = target.node;
+    (me.meta.created_at, me.meta.updated_at) = (now, now);
+    advance(&mut me.meta, epoch);
+    nodes.push(Arc::new(me));
+    nodes.sort_by(|a, b| a.id.cmp(&b.id));
+    Snapshot {
+        index: epoch,
+        cluster: Some(Arc::new(cluster)),
+        services,
+        tasks,
+        nodes,
+        secrets_and_configs,
+        networks,
+        claims,
+        audit,
+        requests: Vec::new(),
+        failures: Vec::new(),
+        removed,
+        time,
+        format: wire::log::formats::NEWEST,
+    }
+}
+
+/// Makes an update fail that a client computed before the restore.
+fn advance(meta: &mut Meta, epoch: u64) {
+    (meta.version, meta.changed) = (epoch, epoch);
+}
+
+fn rewrite_cluster(
+    saved: Cluster,
+    target: &Target,
+    recovery: Recovery,
+    ids: &mut dyn IdSource,
+) -> Cluster {
+    let Cluster {
+        id: _,
+        mut meta,
+        spec,
+        ca: _,
+        mut users,
+        mut trust,
+        backups,
+        // A token may have been rotated since the backup because it had leaked.
+        worker_token: _,
+        manager_token: _,
+        mut tokens,
+    } = saved;
+    if target.clone {
+        // Certificates of the original's users and nodes must not open the clone.
+        (users, trust) = Default::default();
+    }
+    let mut secret = || JoinSecret(id::encode(ids.next_id()));
+    for token in &mut tokens {
+        token.secret = secret();
+    }
+    advance(&mut meta, recovery.epoch);
+    let mut schedule = backups.schedule;
+    if let Some(schedule) = &mut schedule {
+        schedule.paused |= target.clone;
+    }
+    Cluster {
+        id: target.cluster.clone(),
+        meta,
+        spec,
+        ca: target.ca.clone(),
+        users,
+        trust,
+        backups: Backups {
+            // The saved time names a backup that exists. Waiting a full interval also keeps that one from being pruned
+            // before the operator has checked the restore.
+            due: target.now + schedule.as_ref().map_or(Duration::ZERO, |it| it.every),
+            schedule,
+            last_run: None,
+            last_good: backups.last_good.filter(|_| !target.clone),
+            recovery: Some(recovery),
+        },
+        worker_token: secret(),
+        manager_token: secret(),
+        tokens,
+    }
+}
+
+fn is_finished(job: &Service, tasks: &[Arc<Task>]) -> bool {
+    let run = job.job.map(|it| it.iteration);
+    let tasks = tasks.iter();
+    let mut tasks = tasks.filter(|task| task.service == job.id && task.job_iteration == run);
+    let done = tasks.clone();
+    let done = done.filter(|task| task.status.state == TaskState::Complete);
+    let total = job.spec.completions().map_or(1, |(_, total)| total);
+    done.count() as u64 >= total && !tasks.any(|task| task.may_run())
+}
+
+/// What the operator must know about a rewritten state.
+pub(super) fn notes(state: &Snapshot) -> Vec<String> {
+    let cluster = state.cluster.as_ref();
+    let Some(recovery) = cluster.and_then(|it| it.backups.recovery.as_ref()) else {
+        return Vec::new();
+    };
+    let mut notes = Vec::new();
+    let mut list = |text: &str, names: Vec<&str>| {
+        if !names.is_empty() {
+            notes.push(format!("{text}: {}.", names.join(", ")));
+        }
+    };
+    let is_awaited = |node: &Node| recovery.awaited.contains(&node.id);
+    let is_lost = |node: &Node| recovery.unheard.contains(&node.id) && !is_awaited(node);
+    let hosts = |select: &dyn Fn(&Node) -> bool| {
+        let nodes = state.nodes.iter().filter(|node| select(node));
+        nodes.map(|node| node.hostname()).collect()
+    };
+    list("Workers that reconnect by themselves", hosts(&is_awaited));
+    list(
+        "Workers with starling 0.2.0 or older, which find a manager only at a former address and lose newer tasks",
+        hosts(&|node| is_awaited(node) && !node.has_claims()),
+    );
+    list(
+        "Former managers and nodes that were down, whose tasks are replaced",
+        hosts(&is_lost),
+    );
+    let lost: Vec<_> = state.nodes.iter().filter(|node| is_lost(node)).collect();
+    let claims = state.claims.iter();
+    let claims = claims.filter(|claim| lost.iter().any(|node| node.id == claim.node));
+    list(
+        "Volumes on those hosts, whose tasks wait until the host returns or the claim is released",
+        claims.map(|claim| claim.volume.as_str()).collect(),
+    );
+    let services = state.services.iter();
+    let frozen = services.filter(|it| recovery.frozen.contains_key(&it.id));
+    list(
+        "Jobs that do not run until they are updated",
+        frozen.map(|it| it.spec.name.as_str()).collect(),
+    );
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::backup::Schedule;
+    use model::node::ManagerStatus;
+    use model::{Change, ClusterSpec, Mode, NodeSpec, Proposal, ServiceSpec};
+    use pki::random::OsIds;
+    use store::Store;
+
+    fn node(id: &str, role: Role) -> Node {
+        Node {
+            id: id.into(),
+            meta: Meta::default(),
+            spec: NodeSpec {
+                role,
+                ..NodeSpec::default()
+            },
+            role,
+            description: None,
+            certificate: None,
+            status: NodeStatus::default(),
+            manager: (role == Role::Manager).then(ManagerStatus::default),
+        }
+    }
+
+    fn restored(clone: bool, seconds: i64) -> Store {
+        let ca = RootCa {
+            cert_pem: String::new(),
+            key_pem: String::new(),
+        };
+        let cluster = Cluster {
+            id: "c".into(),
+            meta: Meta::default(),
+            spec: ClusterSpec::default(),
+            ca: ca.clone(),
+            users: Default::default(),
+            trust: Default::default(),
+            backups: Backups {
+                schedule: Some(Schedule::default()),
+                ..Backups::default()
+            },
+            worker_token: JoinSecret("old".into()),
+            manager_token: JoinSecret("old".into()),
+            tokens: Vec::new(),
+        };
+        let service = |name: &str, mode| Change::CreateService {
+            id: name.into(),
+            spec: Arc::new(ServiceSpec {
+                name: name.into(),
+                mode,
+                ..ServiceSpec::default()
+            }),
+        };
+        let proposal = Proposal {
+            request: None,
+            at: Timestamp(1),
+            changes: vec![
+                Change::CreateCluster(Box::new(cluster.clone())),
+                Change::CreateNode(Box::new(node("m1", Role::Manager))),
+                Change::CreateNode(Box::new(node("w1", Role::Worker))),
+                service("web", Mode::Global),
+                service("migrate", Mode::GlobalJob),
+            ],
+        };
+        let mut store = Store::new();
+        assert_eq!(store.apply(1, &[proposal]).outcomes, [Ok(())]);
+        let target = Target {
+            clone,
+            cluster: cluster.id.clone(),
+            ca,
+            node: node("new", Role::Manager),
+            now: Timestamp(seconds * 1_000_000_000),
+            node_wait: Duration::ZERO,
+        };
+        Store::restore(rewrite(store.snapshot(), &cluster, target, &mut OsIds))
+    }
+
+    #[test]
+    fn a_recovery_awaits_the_workers_and_a_later_one_has_a_higher_epoch() {
+        let store = restored(false, 1_800_000_000);
+        let recovery = store.recovery().unwrap();
+        assert_eq!(recovery.awaited, ["w1".into()].into());
+        let managers = store.nodes().filter(|node| node.role == Role::Manager);
+        assert_eq!(Vec::from_iter(managers.map(|it| it.id.as_str())), ["new"]);
+        assert!(store.is_frozen(&"migrate".into()) && !store.is_frozen(&"web".into()));
+        assert_ne!(store.cluster().unwrap().manager_token.0, "old");
+        assert_eq!(store.index(), recovery.epoch);
+        assert!(restored(false, 1_800_000_001).index() > recovery.epoch + 10_000);
+        assert!(restored(false, 0).index() > MIN_INDEX_GAP);
+    }
+
+    #[test]
+    fn a_clone_has_no_other_nodes_and_starts_no_job_or_backup() {
+        let store = restored(true, 1);
+        assert_eq!(store.nodes().len(), 1);
+        assert!(store.recovery().unwrap().awaited.is_empty());
+        assert!(store.is_frozen(&"migrate".into()));
+        let schedule = &store.cluster().unwrap().backups.schedule;
+        assert!(schedule.as_ref().unwrap().paused);
+    }
+}

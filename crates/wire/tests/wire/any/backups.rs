@@ -1,0 +1,86 @@
+//! Strategies for backups and recoveries.
+
+use super::{duration, id, task, text, texts, time};
+use model::backup::{BackupChange, Backups, Recovery, RecoveryChange, Run, S3Access, Schedule};
+use proptest::collection::{btree_map, btree_set};
+use proptest::option::of;
+use proptest::prelude::*;
+
+fn schedule() -> BoxedStrategy<Schedule> {
+    let s3 = (text(), text(), text(), text(), text()).prop_map(
+        |(endpoint, region, ca_pem, access_key, secret_key)| S3Access {
+            endpoint,
+            region,
+            ca_pem,
+            access_key,
+            secret_key,
+        },
+    );
+    (duration(), any::<(u32, bool)>(), texts(), text(), of(s3))
+        .prop_map(
+            |(every, (keep, paused), recipients, destination, s3)| Schedule {
+                every,
+                keep,
+                recipients,
+                destination,
+                s3,
+                paused,
+            },
+        )
+        .boxed()
+}
+
+fn run() -> impl Strategy<Value = Run> {
+    (time(), time(), text(), text(), text()).prop_map(|(due, at, host, file, error)| Run {
+        due,
+        at,
+        host,
+        file,
+        error,
+    })
+}
+
+pub fn backups() -> BoxedStrategy<Backups> {
+    let nodes = || btree_set(id(), 0..3);
+    let frozen = btree_map(id(), text(), 0..3);
+    let recovery = (any::<u64>(), nodes(), nodes(), time(), frozen).prop_map(
+        |(epoch, unheard, awaited, wait_until, frozen)| Recovery {
+            epoch,
+            unheard,
+            awaited,
+            wait_until,
+            frozen,
+        },
+    );
+    let used = (of(schedule()), time(), of(run()), of(time()), of(recovery)).prop_map(
+        |(schedule, due, last_run, last_good, recovery)| Backups {
+            schedule,
+            due,
+            last_run,
+            last_good,
+            recovery,
+        },
+    );
+    prop_oneof![Just(Backups::default()), used].boxed()
+}
+
+pub fn backup_change() -> BoxedStrategy<BackupChange> {
+    prop_oneof![
+        schedule().prop_map(|it| BackupChange::SetSchedule(Box::new(it))),
+        Just(BackupChange::RemoveSchedule),
+        Just(BackupChange::RunNow),
+        run().prop_map(BackupChange::Ran),
+        Just(BackupChange::Saved),
+    ]
+    .boxed()
+}
+
+pub fn recovery_change() -> BoxedStrategy<RecoveryChange> {
+    prop_oneof![
+        task().prop_map(|it| RecoveryChange::AdoptTask(Box::new(it))),
+        (id(), text()).prop_map(|(service, why)| RecoveryChange::Freeze(service, why)),
+        id().prop_map(RecoveryChange::Heard),
+        Just(RecoveryChange::EndWait),
+    ]
+    .boxed()
+}
