@@ -40,6 +40,7 @@ pub(crate) fn check(stack: &str, service: &str, spec: &ContainerSpec) -> Verdict
         ulimits,
         oom_score_adj,
         privileges,
+        monitor_socket,
         // `references` checks these.
         secrets: _,
         configs: _,
@@ -69,6 +70,8 @@ pub(crate) fn check(stack: &str, service: &str, spec: &ContainerSpec) -> Verdict
     names::labels(stack, labels)?;
     only_if(!privileged, "--privileged (privileged)")?;
     only_if(devices.is_empty(), "--device (devices)")?;
+    // A monitor sees all stacks.
+    only_if(monitor_socket.is_none(), "the monitor socket")?;
     only_if(
         *oom_score_adj >= 0,
         "a negative --oom-score-adj (oom_score_adj)",

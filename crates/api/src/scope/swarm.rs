@@ -1,15 +1,21 @@
 //! The swarm, as a deployer sees it. An object of another stack looks like one that does not exist.
 
-use crate::backend::{Init, Join, Local, Swarm};
+use crate::ApiError;
+use crate::backend::{Init, Join, Local, Restore, SignedUser, Swarm};
+use api_types::backup::Restored;
+use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use model::cluster::{Cluster, LabelledToken};
+use model::backup::Schedule;
+use model::cluster::{Cluster, LabelledToken, RootCa, UnlockKey};
 use model::control::{ControlError, Found, Query, Selector, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
-use model::{Actor, NodeId};
+use model::trust::Endorsement;
+use model::{Actor, Node, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::DuplexStream;
 
 pub(super) struct Scoped {
@@ -120,7 +126,54 @@ impl Swarm for Scoped {
         String::new()
     }
 
-    fn tls_info(&self, cluster: &Cluster) -> TlsInfo {
-        self.all.tls_info(cluster)
+    fn tls_info(&self, cluster: &Cluster, node: Option<&Node>) -> TlsInfo {
+        self.all.tls_info(cluster, node)
+    }
+
+    fn next_root(
+        &self,
+        _: &Cluster,
+        _: Option<&RootCa>,
+    ) -> Result<(RootCa, Endorsement), ControlError> {
+        self.refuse()
+    }
+
+    fn certify_user(
+        &self,
+        _: Option<&RootCa>,
+        _: &str,
+        _: &str,
+        _: Duration,
+    ) -> Result<SignedUser, ControlError> {
+        self.refuse()
+    }
+
+    async fn change_address(&self, _: AddressRequest) -> Result<(), ControlError> {
+        self.refuse()
+    }
+
+    async fn unlock(&self, _: &str) -> Result<(), ApiError> {
+        Ok(self.refuse()?)
+    }
+
+    /// The key has no effect until the leader accepts it.
+    fn new_unlock_key(&self) -> UnlockKey {
+        self.all.new_unlock_key()
+    }
+
+    fn reveal_unlock_key(&self, _: &UnlockKey) -> String {
+        String::new()
+    }
+
+    async fn backup(&self, _: bool) -> Result<Vec<u8>, ControlError> {
+        self.refuse()
+    }
+
+    async fn check_schedule(&self, _: &Schedule) -> Result<(), ControlError> {
+        self.refuse()
+    }
+
+    async fn restore(&self, _: Restore) -> Result<Restored, ControlError> {
+        self.refuse()
     }
 }

@@ -70,6 +70,7 @@ impl Swarm {
         let phase = self.inner.phase.borrow().clone();
         let (old, runs) = match phase {
             Phase::Outside | Phase::Pending => return Err(outside()),
+            Phase::Locked { .. } => return Err(SwarmError::Refused(SwarmError::LOCKED.into())),
             Phase::Inside(local_node) => (Some(local_node), true),
             Phase::Failed {
                 error, again: None, ..

@@ -35,6 +35,7 @@ pub(super) fn credentials(identity: Identity) -> Result<Arc<Credentials>, SwarmE
 /// This node, running as a member of a swarm.
 pub(super) struct LocalNode {
     pub(super) paths: Paths,
+    pub(super) hint: crate::announce::Hint,
     credentials: Arc<Credentials>,
     pub(super) renewals: tokio::sync::Mutex<Renewals>,
     /// Why the CA refuses this node, or an empty string.
@@ -80,6 +81,7 @@ impl LocalNode {
         };
         let local_node = Arc::new(LocalNode {
             paths: config.paths(),
+            hint: config.hint.clone(),
             connector: state.connector(&credentials),
             renewals: Default::default(),
             refusal: watch::Sender::default(),

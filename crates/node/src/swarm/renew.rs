@@ -165,6 +165,8 @@ impl LocalNode {
         let mut managers = self.other_managers();
         let first = usize::from_ne_bytes(random::bytes()) % managers.len().max(1);
         managers.rotate_left(first);
+        // A node whose certificate has expired has no session in which it could learn a new address.
+        managers.splice(..0, self.hint.borrow().clone());
         if self.manager.is_some() {
             let own = self.state().advertise_addr.clone();
             managers.push(self.connector.shortcut(&own).unwrap_or(own));
