@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use test_support::DEADLINE;
 
 /// Replaces the host's address with the one that is `step` above its original one.
-fn renumber(host: &Host, from: Ipv4Addr, step: u32) -> Result<Ipv4Addr> {
+pub(crate) fn renumber(host: &Host, from: Ipv4Addr, step: u32) -> Result<Ipv4Addr> {
     let to = Ipv4Addr::from(u32::from(host.address()) + step);
     let script = format!(
         "set -- $(ip -o address show to {from}); ip address del $4 dev $2; ip address add {to}/${{4#*/}} dev $2"
@@ -17,7 +17,7 @@ fn renumber(host: &Host, from: Ipv4Addr, step: u32) -> Result<Ipv4Addr> {
     Ok(to)
 }
 
-fn change(host: &Host, to: Ipv4Addr) -> Result<()> {
+pub(crate) fn change(host: &Host, to: Ipv4Addr) -> Result<()> {
     // A leader that has just lost its address may be replaced during the first attempt.
     eventually("the address is changed", DEADLINE, || {
         host.cli_words(&format!("swarm change-address --advertise-addr {to}"), &[])
@@ -57,11 +57,22 @@ fn managers_change_their_addresses_and_workers_find_them() -> Result<()> {
     // A host without its address counts as lost, and this test needs some seconds between its two commands.
     m1.cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     story.step("an address that the leader cannot reach is refused", || {
-        let line = format!("swarm change-address --advertise-addr {}", w1.address());
-        let refusal = m2.cli_refuses(&line, &[])?;
-        ensure!(refusal.contains("the leader cannot reach"), "{refusal}");
-        ensure!(cluster.nodes()?["m2"]["ManagerStatus"]["Addr"] == m2.cluster_address());
-        Ok(())
+        let follower = cluster.follower()?;
+        // The first is another host's. The second is its own, so it begins to listen there.
+        for wrong in [w1.address(), Ipv4Addr::LOCALHOST] {
+            let line = format!("swarm change-address --advertise-addr {wrong}");
+            let refusal = follower.cli_refuses(&line, &[])?;
+            ensure!(refusal.contains("the leader cannot reach"), "{refusal}");
+        }
+        eventually("it is reached at its old address", DEADLINE, || {
+            let status = &cluster.nodes()?[follower.name()]["ManagerStatus"];
+            let is_reached = status["Reachability"] == "reachable";
+            ensure!(
+                is_reached && status["Addr"] == follower.cluster_address(),
+                "{status}"
+            );
+            Ok(())
+        })
     })?;
     story.step("a follower and the leader move", || {
         for host in [cluster.follower()?, cluster.leader()?] {

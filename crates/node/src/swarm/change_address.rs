@@ -18,8 +18,8 @@ impl Swarm {
     /// follows it.
     ///
     /// # Errors
-    /// Fails if the node is outside a swarm, or a manager has no leader that can reach it at the new address. Only a
-    /// new listen address is in force then.
+    /// Fails if the node is outside a swarm, or a manager has no leader that can reach it at the new address. The node
+    /// then listens as before, if it still has that address.
     pub async fn change_address(
         &self,
         request: Recover,
@@ -35,6 +35,23 @@ impl Swarm {
         data_path: Option<IpAddr>,
     ) -> Result<(), SwarmError> {
         let _turn = self.inner.changing.lock().await;
+        let before = self.addresses()?.and_then(|it| it.listen.parse().ok());
+        let changed = self.apply_addresses(request, data_path).await;
+        let listen =
+            before.filter(|it: &SocketAddr| changed.is_err() && manager::is_local(it.ip()));
+        if listen.is_some() {
+            let advertise = None;
+            // A node that cannot start now keeps trying by itself, and the first error is the useful one.
+            let _ = self.listen_at(Recover { listen, advertise }).await;
+        }
+        changed
+    }
+
+    async fn apply_addresses(
+        &self,
+        request: Recover,
+        data_path: Option<IpAddr>,
+    ) -> Result<(), SwarmError> {
         let local_node = self.listen_at(request).await?;
         let mut state = local_node.state().clone();
         if let Some(advertise) = request.advertise {
@@ -84,13 +101,19 @@ impl Swarm {
         let mut state = found.state.clone();
         let before: Option<SocketAddr> = state.listen_addr.parse().ok();
         let follows = before.filter(|before| Some(before.ip()) == state.advertised());
-        let follows = follows.zip(request.advertise);
+        let follows = follows.zip(request.advertise.filter(|new| manager::is_local(new.ip())));
         let follows = follows.map(|(before, new)| SocketAddr::new(new.ip(), before.port()));
         if let Some(listen) = request.listen.or(follows) {
+            if !manager::is_local(listen.ip()) {
+                return Err(SwarmError::Invalid(format!(
+                    "this host does not have the address {} that --listen-addr asks for",
+                    listen.ip()
+                )));
+            }
             state.listen_addr = listen.to_string();
         }
         if let Some(old) = &old {
-            if runs && state == found.state {
+            if runs && state.listen_addr == found.state.listen_addr {
                 return Ok(Arc::clone(old));
             }
             old.stop().await;
