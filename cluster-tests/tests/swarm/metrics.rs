@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::{serve, sh};
@@ -123,6 +124,28 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     let (leader, follower, worker) = (cluster.leader()?, cluster.follower()?, cluster.host("w1"));
     let _prometheus = start_prometheus(follower)?;
     create_services(leader)?;
+    let upkeep = "age-keygen -o key; mkdir backups
+        starling swarm backup schedule set $PWD/backups --every 1h --recipient $(age-keygen -y key)
+        starling swarm update --api-port 2376
+        starling user create ci --role viewer --output ci.tar
+        docker swarm update --autolock";
+    sh(leader, upkeep)?;
+    let now = UNIX_EPOCH.elapsed()?.as_secs_f64();
+    for (name, labels, least) in [
+        (
+            "starling_backup_last_success_timestamp_seconds",
+            "",
+            now - 600.0,
+        ),
+        (
+            "starling_user_certificate_expiry_timestamp_seconds",
+            r#"user="ci""#,
+            now,
+        ),
+        ("starling_certificate_expiry_timestamp_seconds", "node", now),
+    ] {
+        exceeds(leader, name, labels, least)?;
+    }
     let (web, broken) = (r#"service="web",stack="shop""#, r#"service="broken""#);
     shows(
         leader,
@@ -139,6 +162,9 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
             ("starling_service_running_replicas", broken, 0),
             ("swarm_manager_tasks_total", "failed", 1),
             ("swarm_manager_nodes", "ready", 4),
+            ("starling_backup_interval_seconds", "", 3600),
+            ("starling_backup_last_run_failed", "", 0),
+            ("starling_ca_rotation_in_progress", "", 0),
             ("starling_raft_quorum", "", 2),
             ("starling_raft_reachable_voters", "", 3),
         ],
@@ -223,9 +249,12 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     exceeds(follower, "starling_raft_leader_changes_total", "", changes)?;
     let next = cluster.leader()?;
     exceeds(next, "starling_raft_elections_total", "", 0.0)?;
+    // The rotation waits for the former leader.
+    next.docker_words("swarm ca --rotate --detach", &[])?;
     shows(
         next,
         &[
+            ("starling_ca_rotation_in_progress", "", 1),
             ("starling_raft_reachable_voters", "", 2),
             ("starling_service_running_replicas", web, 2),
         ],
@@ -245,7 +274,8 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
         page.values("starling_service_running_replicas", "")
             .is_empty()
     );
-    Ok(())
+    leader.start()?;
+    shows(leader, &[("starling_node_state", "locked", 1)]).map(drop)
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use manager::Manager;
 use metrics::{Labels, Page};
 use model::replicas::Replicas;
-use model::{Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState};
+use model::{Cluster, Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,6 +22,27 @@ pub(super) fn write(page: &mut Page, manager: &Manager) {
     let (secrets, configs) = (SecretOrConfigKind::Secret, SecretOrConfigKind::Config);
     page.gauge("swarm_manager_secrets_total", "Secrets", count(secrets));
     page.gauge("swarm_manager_configs_total", "Configs", count(configs));
+    if let Some(cluster) = manager.local(|view| view.cluster().cloned()) {
+        write_upkeep(page, &cluster);
+    }
+}
+
+/// Backups, the rotation of the CA, and users' certificates.
+#[rustfmt::skip]
+fn write_upkeep(page: &mut Page, cluster: &Cluster) {
+    let backups = &cluster.backups;
+    let last_good = backups.last_good.map_or(0, |at| at.0 / NANOS_PER_SECOND);
+    let schedule = backups.schedule.as_ref().filter(|schedule| !schedule.paused);
+    let interval = schedule.map_or(0, |schedule| schedule.every.as_secs());
+    let has_failed = schedule.and(backups.last_run.as_ref()).is_some_and(|run| !run.error.is_empty());
+    page.gauge("starling_backup_last_success_timestamp_seconds", "When a backup last succeeded, or 0", last_good);
+    page.gauge("starling_backup_interval_seconds", "The time between scheduled backups, or 0", interval);
+    page.gauge("starling_backup_last_run_failed", "Whether the last scheduled backup has failed", u8::from(has_failed));
+    page.gauge("starling_ca_rotation_in_progress", "Whether the CA is being rotated", u8::from(cluster.trust.rotation.is_some()));
+    let mut expiry = page.gauges("starling_user_certificate_expiry_timestamp_seconds", "When a user's certificate expires");
+    for user in &cluster.users.list {
+        expiry.add(&Labels::of([("user", user.name.as_str())]), user.certificate.expires_at.0 / NANOS_PER_SECOND);
+    }
 }
 
 fn write_nodes(page: &mut Page, nodes: &[Arc<Node>]) {
