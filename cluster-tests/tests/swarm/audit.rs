@@ -32,6 +32,68 @@ fn container_of(host: &Host, service: &str) -> Result<String> {
     })
 }
 
+/// Part of the rolling upgrade, on an upgraded manager that has handled writes.
+pub(crate) fn is_refused_beside_older_managers(manager: &Host) -> Result<()> {
+    let create = format!("service create -d --no-resolve-image --monitor-socket {SOCKET} {IMAGE}");
+    for (line, name) in [("audit", "audit log"), (&create, "monitor socket")] {
+        let refusal = manager.cli_refuses(line, &[])?;
+        ensure!(
+            refusal.contains(name) && refusal.contains("upgrade"),
+            "{refusal}"
+        );
+    }
+    let local = records(manager, "--local")?;
+    ensure!(local.contains("root service.remove plain"), "{local}");
+    Ok(())
+}
+
+fn deployer(cluster: &Cluster) -> Result<()> {
+    let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
+    let (dir, starling) = (cluster.dir().display(), worker.binary()?.display());
+    let run = |line: &str| -> Result<()> {
+        let line = format!("{starling} --config {dir}/config {line}");
+        let output = worker.exec(&Vec::from_iter(line.split(' ')))?;
+        ensure!(output.status.success(), "{line}: {output:?}");
+        Ok(())
+    };
+    manager.cli_words("swarm update --api-port 2376", &[])?;
+    let create = format!(
+        "user create ci --role deployer --stack shop --address {} --output {dir}/ci.tar",
+        manager.address()
+    );
+    manager.cli_words(&create, &[])?;
+    run(&format!("context import ci {dir}/ci.tar"))?;
+    eventually("the manager listens", DEADLINE, || run("-c ci service ls"))?;
+    let flags = "-d --no-resolve-image --label com.docker.stack.namespace=shop --constraint node.role==worker";
+    run(&format!(
+        "-c ci service create {flags} --name shop_db {IMAGE} sleep 1000"
+    ))?;
+    settled(&manager.api(), "shop_db", 1, DEADLINE)?;
+    run("-c ci service exec shop_db true")?;
+    for refused in ["service exec --privileged shop_db true", "audit"] {
+        ensure!(run(&format!("-c ci {refused}")).is_err(), "{refused}");
+    }
+    let history = manager.cli_words("service history shop_db --format {{.User}}", &[])?;
+    ensure!(history.trim() == "ci", "{history}");
+    let log = records(manager, "")?;
+    for record in [
+        "root user.create ci",
+        "ci service.create shop_db",
+        "ci container.exec shop_db.1.",
+    ] {
+        ensure_once(&log, record)?;
+    }
+    ensure_once(
+        &records(worker, "--user ci")?,
+        "ci container.exec shop_db.1.",
+    )?;
+    let local = records(manager, "--local --user ci")?;
+    let refused = local.lines().filter(|it| it.ends_with(" refused"));
+    let actions = Vec::from_iter(refused.filter_map(|it| it.split(' ').nth(1)));
+    ensure!(actions == ["container.exec", "system.audit"], "{local}");
+    Ok(())
+}
+
 #[test]
 fn writes_and_execs_are_recorded_with_their_user() -> Result<()> {
     let story = Story::begin("audit");
@@ -47,8 +109,12 @@ fn writes_and_execs_are_recorded_with_their_user() -> Result<()> {
         let history = leader.cli_words("service history web --format {{.User}}", &[])?;
         ensure!(history.trim() == "root", "{history}");
         let events = "events --since 1 --until 0s --filter type=service --filter label=user=root";
-        let events = leader.docker_words(events, &[])?;
-        ensure!(events.contains("service create"), "{events}");
+        // Docker's client rounds the end down to a second.
+eventually("the event names its user", DEADLINE, || {
+let events = leader.docker_words(events, &[])?;
+ensure!(events.contains("service create"), "{events}");
+Ok(())
+})?;
         ensure_once(&records(leader, "")?, "root service.create web")
     })?;
     story.step(
@@ -81,6 +147,9 @@ fn writes_and_execs_are_recorded_with_their_user() -> Result<()> {
             ensure_once(&local, "root container.start own")
         },
     )?;
+    story.step("a deployer is named, also when it is refused", || {
+        deployer(&cluster)
+    })?;
     story.step("the next leader has the same log", || {
         let before = records(leader, "")?;
         leader.kill_daemon()?;
@@ -123,7 +192,6 @@ fn a_task_on_a_worker_watches_the_cluster_through_its_monitor_socket() -> Result
         let file = file.to_str().context("a path")?;
         manager.docker_words("stack deploy -d --resolve-image never -c", &[file, "s"])?;
         manager.docker_words("service update -d --label-add a=b s_proxy", &[])?;
-        settled(&manager.api(), "s_proxy", 4, DEADLINE)?;
         let wrong = "service update -d --monitor-socket docker.sock s_proxy";
         let refusal = manager.cli_refuses(wrong, &[])?;
         ensure!(refusal.contains("absolute path"), "{refusal}");
@@ -132,17 +200,19 @@ fn a_task_on_a_worker_watches_the_cluster_through_its_monitor_socket() -> Result
     story.step("tasks read without variables, and cannot write", || {
         for host in [manager, worker] {
             let inside = inside(host)?;
-            let services = host.docker_words(&format!("{inside} service inspect s_proxy"), &[])?;
-            ensure!(
-                services.contains(IMAGE) && !services.contains(HIDDEN),
-                "{services}"
+            // The raw response, because the CLI's tables would hide variables anyway.
+            let get = format!(
+                r"(printf 'GET /services HTTP/1.0\r\n\r\n'; until grep -q Spec /tmp/out; do sleep 0.1; done) | {client} system dial-stdio >/tmp/out; cat /tmp/out"
             );
+            let exec = format!("exec {} timeout 20 sh -c", container_of(host, "s_proxy")?);
+            let services = host.docker_words(&exec, &[&get])?;
+            ensure!(services.contains(IMAGE) && !services.contains(HIDDEN), "{services}");
             host.docker_refuses(&format!("{inside} service rm s_proxy"), &[])?;
             host.docker_refuses(&format!("{inside} audit"), &[])?;
         }
         let refusals = records(manager, "--local")?;
         ensure!(
-            refusals.contains("service.remove s_proxy refused"),
+            refusals.contains("(monitor) service.remove s_proxy refused"),
             "{refusals}"
         );
         let directory = worker.exec(&["stat", "-c", "%a %u", "/run/starling/monitor"])?;

@@ -75,6 +75,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
                 )?;
                 if !old_managers.is_empty() {
                     claims_are_refused(host)?;
+                    crate::audit::is_refused_beside_older_managers(host)?;
                 }
             }
             if has_networks {

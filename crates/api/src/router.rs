@@ -1,6 +1,6 @@
 //! Finds the route of a request, admits the request and calls its handler.
 
-mod audit;
+pub(crate) mod audit;
 pub(crate) mod roles;
 pub(crate) mod route;
 mod table;
@@ -83,7 +83,7 @@ pub(crate) async fn route(
     call.api.actor = peer::identify(&call.api, peer, call.login.as_deref()).await?;
     let audited = audit::Audited::new(&call, route, &parameter);
     audited.ended(peer::admit(&call, route, &parameter)).await?;
-    audited.admitted(&mut call).await?;
+    audited.admitted(&mut call).await;
     crate::scope::confine(&mut call.api);
     let is_monitor = call.api.actor.grant.role == model::actor::UserRole::Monitor;
     let response = audited

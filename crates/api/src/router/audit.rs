@@ -10,7 +10,8 @@ use crate::routes::node_engine::Target;
 use crate::{Api, ApiError, Peer};
 use api_types::audit::AuditRecord;
 use api_types::{StringMap, Timestamp};
-use http::{HeaderValue, StatusCode};
+use http::{HeaderValue, Method, StatusCode, Uri};
+use model::NodeId;
 use model::audit::object_name;
 use model::control::{ControlError, Query, TaskSelector, Write};
 use std::time::Duration;
@@ -20,6 +21,8 @@ const USER_HEADER: &str = "starling-user";
 /// The owner of the records of forwarded requests, and their user if an older manager names none. No user can have
 /// this name.
 const MANAGER: &str = "(manager)";
+/// The user of requests at a monitor socket.
+const MONITOR: &str = "(monitor)";
 /// How long a request that needs no quorum waits for its replicated record. This is longer than an election.
 const CLUSTER_WAIT: Duration = Duration::from_secs(2);
 /// Reads that reveal the cluster's keys.
@@ -46,8 +49,7 @@ pub(super) struct Audited {
     /// For a forwarded request, its route on the other node.
     route: &'static Route,
     object: String,
-    /// The node that the request is forwarded to.
-    node: Option<String>,
+    is_forwarded: bool,
 }
 
 impl Audited {
@@ -60,9 +62,10 @@ impl Audited {
         };
         let is_from_manager = matches!(call.peer, Peer::Manager { .. });
         let named = call.headers.get(USER_HEADER);
-        let user = match is_from_manager {
-            true => named.and_then(|it| it.to_str().ok()).unwrap_or(MANAGER),
-            false => call.api.actor.name.as_str(),
+        let user = match call.peer {
+            Peer::Manager { .. } => named.and_then(|it| it.to_str().ok()).unwrap_or(MANAGER),
+            Peer::Monitor => MONITOR,
+            Peer::Client | Peer::User => call.api.actor.name.as_str(),
         };
         let mut names =
             std::iter::once(parameter.as_str()).chain(NAMING.map(|it| call.query.get(it)));
@@ -72,16 +75,13 @@ impl Audited {
             is_from_manager,
             route,
             object: names.find(|it| !it.is_empty()).unwrap_or_default().into(),
-            node: target.map(|target| target.node),
+            is_forwarded: target.is_some(),
         }
     }
 
     /// Records a request that is about to be handled.
-    ///
-    /// # Errors
-    /// If access to another node's task cannot be recorded in the cluster's log. It needs a leader in any case.
-    pub(super) async fn admitted(&self, call: &mut Call) -> Result<(), ApiError> {
-        if self.node.is_some() {
+    pub(super) async fn admitted(&self, call: &mut Call) {
+        if self.is_forwarded {
             let user = HeaderValue::from_str(&self.user);
             let user = user.unwrap_or(HeaderValue::from_static(MANAGER));
             call.headers.insert(USER_HEADER, user);
@@ -91,24 +91,18 @@ impl Audited {
         let reaches_container = CONTAINER_ACCESS.contains(&name);
         let acts = self.route.action != Action::Read && !ACCOMPANYING.contains(&name);
         if !(acts || reads_keys || reaches_container) {
-            return Ok(());
+            return;
         }
         let container = self.local_container();
         let object = container.as_ref().map_or(&self.object, |(name, _)| name);
         self.record_here(object, false).await;
-        // The manager that forwards a request has recorded it.
-        if self.is_from_manager || !(reads_keys || reaches_container) {
-            return Ok(());
-        }
-        if let Some(node) = &self.node {
-            return self.record_in_cluster(self.remote_task(node).await?).await;
-        }
-        if reads_keys || container.as_ref().is_some_and(|(_, is_task)| *is_task) {
+        // A request from a manager is in the cluster's log already.
+        let is_task = container.as_ref().is_some_and(|(_, is_task)| *is_task);
+        if !self.is_from_manager && (reads_keys || (reaches_container && is_task)) {
             // This must also work on a worker, and without a quorum.
-            let recorded = self.record_in_cluster(object.clone());
+            let recorded = record_in_cluster(&self.api, name, object);
             let _ = tokio::time::timeout(CLUSTER_WAIT, recorded).await;
         }
-        Ok(())
     }
 
     /// Records the request as refused, if it failed for lack of rights. The reason is omitted: it may quote a spec.
@@ -121,7 +115,7 @@ impl Audited {
 
     /// The name of the request's container on this host, and whether it belongs to a task.
     fn local_container(&self) -> Option<(String, bool)> {
-        let engine = self.api.engine.as_ref().filter(|_| self.node.is_none())?;
+        let engine = self.api.engine.as_ref().filter(|_| !self.is_forwarded)?;
         let id = match self.route.resource {
             Resource::Container if self.route.path.contains("{id}") => self.object.clone(),
             Resource::Exec => engine.inspect_exec(&self.object).ok()?.container,
@@ -129,27 +123,6 @@ impl Audited {
         };
         let record = engine.inspect(&id).ok()?.record;
         Some((record.config.name.clone(), record.config.managed))
-    }
-
-    /// The name of the task whose container the request is for, or else the container as the request names it.
-    async fn remote_task(&self, node: &str) -> Result<String, ApiError> {
-        let node = crate::routes::nodes::find(&self.api, node).await?.node;
-        let on_node = Query::Tasks(TaskSelector::Nodes(vec![node.id.clone()]));
-        let tasks = self.api.swarm.query(on_node).await?.tasks;
-        let task = tasks.iter().map(|found| &found.task).find(|task| {
-            let container = task.status.container.as_ref();
-            container.is_some_and(|container| container.id == self.object)
-        });
-        Ok(task.map_or_else(|| self.object.clone(), |task| task.name()))
-    }
-
-    async fn record_in_cluster(&self, object: String) -> Result<(), ApiError> {
-        let (action, object) = (self.route.name.into(), object_name(&object));
-        match self.api.write(Write::Record { action, object }).await {
-            // There is no replicated log while older managers remain.
-            Ok(_) | Err(ControlError::FailedPrecondition(_)) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
     }
 
     async fn record_here(&self, object: &str, refused: bool) {
@@ -172,6 +145,37 @@ impl Audited {
         let (action, object) = (&record.action, &record.object);
         let event = event(AUDIT, action, object, attributes, "local", now);
         self.api.events.publish(event);
+    }
+}
+
+/// Adds an admitted request for `uri` on `node` to the cluster's log, if it reaches into a container.
+///
+/// # Errors
+/// If the record cannot be committed. The request needs a leader in any case.
+pub(crate) async fn forwarded(
+    api: &Api,
+    node: &NodeId,
+    method: &Method,
+    uri: &Uri,
+) -> Result<(), ApiError> {
+    let (route, id) = super::resolve(Peer::Client, method.as_str(), uri);
+    if !CONTAINER_ACCESS.contains(&route.name) {
+        return Ok(());
+    }
+    let on_node = Query::Tasks(TaskSelector::Nodes(vec![node.clone()]));
+    let tasks = api.swarm.query(on_node).await?.tasks;
+    let mut tasks = tasks.iter().map(|found| &found.task);
+    let task = tasks.find(|task| task.status.container.as_ref().is_some_and(|it| it.id == id));
+    let object = task.map_or(id, |task| task.name());
+    record_in_cluster(api, route.name, &object).await
+}
+
+async fn record_in_cluster(api: &Api, action: &str, object: &str) -> Result<(), ApiError> {
+    let (action, object) = (action.into(), object_name(object));
+    match api.write(Write::Record { action, object }).await {
+        // There is no replicated log while older managers remain.
+        Ok(_) | Err(ControlError::FailedPrecondition(_)) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -52,6 +52,7 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let node = nodes::find(api, &target.node).await?.node;
     let mut headers = call.headers;
     let body = scope::exec::admit(api, &node.id, &target.uri, &mut headers, call.body).await?;
+    crate::router::audit::forwarded(api, &node.id, &call.method, &target.uri).await?;
     let mut request = Request::new(body);
     *request.method_mut() = call.method;
     *request.uri_mut() = target.uri;

@@ -5,16 +5,17 @@ use super::{Planned, RequestContext, precondition};
 use model::audit::{AuditRecord, FORMAT_WITH_AUDIT, OLDER_MANAGERS, object_name};
 use model::backup::BackupChange;
 use model::control::{Write, WriteRequest, Written};
+use model::user::UserAction;
 use model::{Change, NodeId, SecretOrConfigId, ServiceId};
 use std::sync::Arc;
 use store::Store;
 
-/// The change that records `request`, unless an older manager could not read it.
+/// The change that records `request`, unless no user made it or an older manager could not read it.
 pub(super) fn record(context: &RequestContext<'_>, request: &WriteRequest) -> Option<Change> {
     if context.view.format() < FORMAT_WITH_AUDIT {
         return None;
     }
-    let (action, object) = describe(context.view, &request.write);
+    let (action, object) = describe(context.view, &request.write)?;
     Some(Change::Audit(Arc::new(AuditRecord {
         at: context.now,
         user: request.actor.name.clone(),
@@ -32,7 +33,7 @@ pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
 }
 
 /// The action, named as its route is, and the name of its object.
-fn describe(view: &Store, write: &Write) -> (String, String) {
+fn describe(view: &Store, write: &Write) -> Option<(String, String)> {
     let service = |id: &ServiceId| {
         let found = view.service(id);
         found.map_or_else(|| id.to_string(), |it| it.spec.name.clone())
@@ -46,17 +47,7 @@ fn describe(view: &Store, write: &Write) -> (String, String) {
         found.map_or_else(|| id.to_string(), |it| it.spec.name.clone())
     };
     let (kind, verb, object) = match write {
-        Write::Backup(change) => {
-            let action = match change {
-                BackupChange::SetSchedule(_) => "swarm.schedule_backup",
-                BackupChange::RemoveSchedule => "swarm.remove_schedule",
-                BackupChange::RunNow => "swarm.run_backup",
-                BackupChange::Ran(_) => "swarm.scheduled_backup",
-                BackupChange::Saved => "swarm.backup_saved",
-            };
-            return (action.into(), String::new());
-        }
-        Write::Record { action, object } => return (action.clone(), object.clone()),
+        Write::Record { action, object } => return Some((action.clone(), object.clone())),
         Write::CreateService(spec) => ("service", "create", spec.name.clone()),
         Write::UpdateService { id, .. } => ("service", "update", service(id)),
         Write::RollbackService { id, .. } => ("service", "rollback", service(id)),
@@ -84,8 +75,28 @@ fn describe(view: &Store, write: &Write) -> (String, String) {
         Write::CreateToken { name, .. } => ("swarm", "create_token", name.clone()),
         Write::RemoveToken { name } => ("swarm", "remove_token", name.clone()),
         Write::ReleaseClaim(volume) => ("volume", "release_claim", volume.clone()),
-        // All other writes change the cluster itself.
-        _ => ("swarm", "update", String::new()),
+        Write::UpdateCluster { .. } => ("swarm", "update", String::new()),
+        Write::RotateCa { .. } => ("swarm", "rotate_ca", String::new()),
+        Write::User(write) => {
+            let verb = match write.action {
+                UserAction::Create { .. } => "create",
+                UserAction::Update { .. } => "update",
+                UserAction::Renew { .. } => "renew",
+                UserAction::Remove => "remove",
+            };
+            ("user", verb, write.name.clone())
+        }
+        Write::Backup(change) => {
+            let verb = match change {
+                BackupChange::SetSchedule(_) => "schedule_backup",
+                BackupChange::RemoveSchedule => "remove_schedule",
+                BackupChange::RunNow => "run_backup",
+                BackupChange::Saved => "backup_saved",
+                // The leader reports these itself, and a frequent schedule would displace root's records.
+                BackupChange::Ran(_) => return None,
+            };
+            ("swarm", verb, String::new())
+        }
     };
-    (format!("{kind}.{verb}"), object)
+    Some((format!("{kind}.{verb}"), object))
 }
