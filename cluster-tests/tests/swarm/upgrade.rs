@@ -117,6 +117,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
 fn claims_are_refused(manager: &Host) -> Result<()> {
     for (line, word) in [
         (TURN_CLAIMS_ON, "volume claims"),
+        ("swarm update --api-port 2376", "api port"),
         ("service update -d --host-wait 1m web", "host wait"),
     ] {
         let refusal = manager.cli_refuses(line, &[])?;

@@ -118,20 +118,21 @@ fn users_connect_with_their_roles_until_they_lose_them() -> Result<()> {
         m1.cli_words("user rm proxy", &[])?;
         { events }.ended(DEADLINE)
     })?;
-    story.step(
-        "a new manager listens, and admits nobody once it is cut off",
-        || {
-            m1.docker_words("node promote w1", &[])?;
-            let name = "--role viewer --address localhost";
-            clients.create(m1, "late", name)?;
-            eventually("w1 serves", DEADLINE, || {
-                clients.ok("docker -c late node ls")
-            })?;
-            let mut events = clients.follow("cut", "docker -c late events --since 1", " ")?;
-            w1.part()?;
-            events.ended(DEADLINE)
-        },
-    )?;
+    story.step("a context outlives the nodes' CA and an address", || {
+        m1.docker_words("node promote w1", &[])?;
+        eventually("the new manager serves", DEADLINE, || {
+            w1.cli_words("node ls", &[])
+        })?;
+        clients.create(w1, "late", "--role viewer")?;
+        m1.docker_words("swarm ca --rotate --quiet", &[])?;
+        clients.ok("docker -c late node ls")?;
+        follow_a_move(&clients, "late")
+    })?;
+    story.step("a manager that is cut off ends its streams", || {
+        let mut events = clients.follow("cut", "docker -c late events --since 1", " ")?;
+        w1.part()?;
+        events.ended(DEADLINE)
+    })?;
     story.end("users have only their roles");
     Ok(())
 }
@@ -168,7 +169,7 @@ fn roles(clients: &Clients<'_>) -> Result<()> {
     )?;
     for program in ["docker", "starling"] {
         clients.ok(&format!(
-            "{program} -c ci stack deploy --detach=true -c {file} shop"
+            "{program} -c ci stack deploy --detach=true --resolve-image never -c {file} shop"
         ))?;
     }
     ensure!(
@@ -194,4 +195,20 @@ fn renewal(clients: &Clients<'_>) -> Result<()> {
         "{listed}"
     );
     Ok(())
+}
+
+/// Gives the clients' own host, a manager, another address, and points the user's context to it as the manual says.
+fn follow_a_move(clients: &Clients<'_>, user: &str) -> Result<()> {
+    let (host, dir) = (clients.host, &clients.dir);
+    let to = super::new_addresses::renumber(host, host.address(), 100)?;
+    super::new_addresses::change(host, to)?;
+    let unpacked = host.exec(&["tar", "-C", dir, "-xf", &format!("{dir}/{user}.tar")])?;
+    ensure!(unpacked.status.success(), "{unpacked:?}");
+    let files = ["ca", "cert", "key"].map(|file| format!("{file}={dir}/tls/docker/{file}.pem"));
+    let endpoint = format!("host=tcp://{to}:2376,{}", files.join(","));
+    clients.ok(&format!("docker context update {user} --docker {endpoint}"))?;
+    eventually("it listens at the new address", DEADLINE, || {
+        clients.ok(&format!("docker -c {user} node ls"))
+    })
+    .map(drop)
 }

@@ -21,7 +21,7 @@ Roles:
 
 Example:
   starling swarm update --api-port 2376
-  starling user create ci --role deployer --stack shop --port 8000-8099 --output ci.tar
+  starling user create ci --role deployer --stack shop --output ci.tar
   docker context import prod ci.tar";
 
 const LAYOUT: Layout = Layout {
