@@ -172,6 +172,7 @@ impl Cluster {
         }
         let absence = match (node.status.state, node.status.away) {
             (NodeState::Down, _) => Some("it is down"),
+            (NodeState::Unknown, _) => Some("it has never connected"),
             (NodeState::Disconnected, Away::Daemon | Away::Host) => {
                 Some("its daemon is not running")
             }

@@ -1,4 +1,4 @@
-//! Rotations of the CA, and nodes that were absent. No agents run here, so the leader soon counts all nodes as down.
+//! Rotations of the CA, and nodes that were absent. No agents run here, so the leader counts all nodes as absent.
 
 use super::*;
 use manager::{Connector, connect_with};
