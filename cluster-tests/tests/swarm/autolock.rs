@@ -102,9 +102,10 @@ fn managers_are_locked_and_unlocked_while_their_tasks_serve() -> Result<()> {
     let [m1, m2, m3] = ["m1", "m2", "m3"].map(|name| cluster.host(name));
     sh(m1, &format!("echo {SECRET} | docker secret create word -"))?;
     let create = format!(
-        "service create -d --name web --mode global --secret word --stop-grace-period 1s -p {PORT}:80"
+        "service create -d --name web --replicas 3 --replicas-max-per-node 1 --secret word -p {PORT}:80"
     );
-    m1.docker_words(&create, &[IMAGE, "httpd", "-f", "-h", "/etc"])?;
+    let serve = "echo ok > /tmp/index.html; exec httpd -f -h /tmp";
+    m1.docker_words(&create, &[IMAGE, "sh", "-c", serve])?;
     let tasks = ids(&settled(&m1.api(), "web", 3, DEADLINE)?);
     let raft_key = fs::read_to_string(m1.dir().join("data/swarm/raft/key"))?;
     let raft_key = raft_key.split_whitespace().last().context("no key")?;

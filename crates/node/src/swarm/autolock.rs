@@ -6,11 +6,12 @@ use super::{Swarm, SwarmError};
 use manager::{Connector, Manager};
 use model::cluster::UnlockKey;
 use model::control::{ControlError, Found, Query};
-use model::{Cluster, ClusterSpec, NodeId};
+use model::{Cluster, ClusterSpec};
 use pki::{Identity, WrappingKey};
 use std::sync::Arc;
 use std::time::Duration;
 use store::Event;
+use tokio::sync::MutexGuard;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -86,32 +87,46 @@ impl Swarm {
         }
         // Ask the leader: a manager that replays its log passes through the earlier settings.
         let cluster = cluster_of(manager.query(Query::Cluster).await)?;
-        let _turn = self.inner.changing.lock().await;
-        if !self.is_taken(local_node) {
-            return Ok(cluster);
-        }
-        let (paths, raft) = (&local_node.paths, manager.raft());
-        let before = paths.fingerprint();
+        let paths = &local_node.paths;
+        // Calls to other managers are made without a turn, so that they delay neither a shutdown nor a leave.
         if cluster.spec.unlock_key.is_some() {
-            // The CA must know the standby key before this manager depends on it.
+            let Some(turn) = self.turn_of(local_node).await else {
+                return Ok(cluster);
+            };
             paths.issue_standby(&cluster, &local_node.node())?;
+            drop(turn);
+            // The CA must know the standby key before this manager depends on it.
             local_node.report().await?;
         }
-        if lock(paths, &cluster, &local_node.node())? {
-            let stored = paths.store_identity(&local_node.identity());
-            stored.map_err(SwarmError::refused)?;
+        let Some(turn) = self.turn_of(local_node).await else {
+            return Ok(cluster);
+        };
+        let raft = manager.raft();
+        if let Some(key) = unlock_key(&cluster.spec)? {
+            paths.set_lock(&key)?;
+            paths.wrap_identity(local_node.credentials())?;
             let wrapped = raft.wrap_key(paths.raft_wrapping()).await;
             wrapped.map_err(SwarmError::refused)?;
-        } else if before.is_some() {
+        } else if paths.fingerprint().is_some() {
             raft.wrap_key(None).await.map_err(SwarmError::refused)?;
             paths.remove_lock(Some(local_node.credentials()))?;
         }
         self.report_unlock_key(paths.fingerprint());
+        drop(turn);
+        if paths.was_exposed(&local_node.identity()) {
+            local_node.renew_key().await?;
+        }
         Ok(cluster)
     }
 
+    /// Holds back changes of the membership, unless one has replaced `local_node` already.
+    async fn turn_of(&self, local_node: &Arc<LocalNode>) -> Option<MutexGuard<'_, ()>> {
+        let turn = self.inner.changing.lock().await;
+        self.is_taken(local_node).then_some(turn)
+    }
+
     /// Sets the fingerprint that this node reports to the leader.
-    pub(super) fn report_unlock_key(&self, fingerprint: Option<String>) {
+    fn report_unlock_key(&self, fingerprint: Option<String>) {
         if self.inner.fingerprint.send_replace(fingerprint.clone()) != fingerprint {
             let key = fingerprint.as_deref().unwrap_or("none");
             tracing::info!(key, "this manager needs another unlock key from now on");
@@ -132,19 +147,6 @@ pub(super) fn unlock_key(spec: &ClusterSpec) -> Result<Option<WrappingKey>, Swar
     spec.unlock_key.as_ref().map(parse).transpose()
 }
 
-/// Locks with the cluster's unlock key, and returns whether it has one.
-fn lock(paths: &Paths, cluster: &Cluster, node: &NodeId) -> Result<bool, SwarmError> {
-    let Some(key) = unlock_key(&cluster.spec)? else {
-        return Ok(false);
-    };
-    // Do this first: a node that is locked without a standby identity cannot keep its tasks.
-    paths.issue_standby(cluster, node)?;
-    if paths.fingerprint() != Some(key.fingerprint()) {
-        paths.set_lock(&key)?;
-    }
-    Ok(true)
-}
-
 /// Gets the cluster's unlock key for a node that becomes a manager, before that stores any key.
 pub(super) async fn prepare(
     paths: &Paths,
@@ -159,10 +161,13 @@ pub(super) async fn prepare(
             break;
         }
     }
-    if !lock(paths, &*answer?, identity.node())? {
-        paths.remove_lock(None)?;
-    }
-    Ok(())
+    let cluster = answer?;
+    let Some(key) = unlock_key(&cluster.spec)? else {
+        return paths.remove_lock(None);
+    };
+    // Do this first: a node that is locked without a standby identity cannot keep its tasks.
+    paths.issue_standby(&cluster, identity.node())?;
+    paths.set_lock(&key)
 }
 
 async fn ask(connector: &Connector, manager: &str) -> Result<Arc<Cluster>, SwarmError> {

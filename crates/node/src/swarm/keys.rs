@@ -21,12 +21,15 @@ struct Opened {
     storage: WrappingKey,
     /// Of the unlock key.
     fingerprint: String,
+    /// The digest of the TLS key that was on the disk unwrapped before, or `-`. Such a key is replaced.
+    exposed: String,
 }
 
-/// The content of the file `lock`.
+/// The content of the file `lock`, one part on each line.
 pub(super) struct LockFile {
     /// Of the unlock key that opens it.
     pub(super) fingerprint: String,
+    exposed: String,
     wrapped: String,
 }
 
@@ -64,6 +67,25 @@ impl Paths {
         identity.store_with(&self.certificates(), wrapping.map(|it| &it.storage))
     }
 
+    /// Stores the TLS key of a running manager wrapped. It is read under the mutex, so it cannot undo a renewal.
+    pub(super) fn wrap_identity(&self, credentials: &Credentials) -> Result<(), SwarmError> {
+        let opened = self.opened();
+        let wrapping = opened.as_ref().map(|it| &it.storage);
+        let stored = credentials
+            .get()
+            .identity
+            .store_with(&self.certificates(), wrapping);
+        stored.map_err(SwarmError::refused)
+    }
+
+    /// Whether this identity's key is wrapped, but was not always.
+    pub(super) fn was_exposed(&self, identity: &Identity) -> bool {
+        let opened = self.opened();
+        opened
+            .as_ref()
+            .is_some_and(|it| it.exposed == identity.key_digest())
+    }
+
     /// The file `lock`, if this node cannot start before it is opened.
     pub(super) fn closed_lock(&self) -> Result<Option<LockFile>, SwarmError> {
         if self.opened().is_some() {
@@ -80,10 +102,12 @@ impl Paths {
             // A promotion or a demotion was interrupted.
             return self.remove_lock(None).map(|()| None);
         }
-        let parts = text.split_once('\n');
-        let (fingerprint, wrapped) = parts.ok_or_else(|| unreadable(&"it is damaged"))?;
+        let [fingerprint, exposed, wrapped] = text.lines().collect::<Vec<_>>()[..] else {
+            return Err(unreadable(&"it is damaged"));
+        };
         Ok(Some(LockFile {
             fingerprint: fingerprint.into(),
+            exposed: exposed.into(),
             wrapped: wrapped.into(),
         }))
     }
@@ -97,6 +121,7 @@ impl Paths {
         *self.opened() = Some(Opened {
             storage,
             fingerprint: key.fingerprint(),
+            exposed: file.exposed.clone(),
         });
         true
     }
@@ -104,15 +129,23 @@ impl Paths {
     /// Makes `key` the unlock key of this node. Keys that are stored from now on are wrapped.
     pub(super) fn set_lock(&self, key: &WrappingKey) -> Result<(), SwarmError> {
         let mut opened = self.opened();
-        let known = opened.as_ref().map(|it| it.storage.clone());
-        let storage = known.unwrap_or_else(WrappingKey::generate);
         let fingerprint = key.fingerprint();
-        let text = format!("{fingerprint}\n{}", key.wrap(&storage.0));
+        let (storage, exposed) = match &*opened {
+            Some(it) if it.fingerprint == fingerprint => return Ok(()),
+            Some(it) => (it.storage.clone(), it.exposed.clone()),
+            None => {
+                let plain = Identity::load(&self.certificates()).map_err(SwarmError::refused)?;
+                let exposed = plain.map_or_else(|| "-".into(), |it| it.key_digest());
+                (WrappingKey::generate(), exposed)
+            }
+        };
+        let text = format!("{fingerprint}\n{exposed}\n{}", key.wrap(&storage.0));
         disk::create_private_dir(&self.dir).map_err(SwarmError::refused)?;
         disk::replace_key(&self.lock_file(), text).map_err(SwarmError::refused)?;
         *opened = Some(Opened {
             storage,
             fingerprint,
+            exposed,
         });
         Ok(())
     }

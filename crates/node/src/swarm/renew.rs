@@ -106,7 +106,6 @@ impl LocalNode {
     }
 
     /// Replaces the node's key. When this returns, the CA no longer renews a certificate for the old one.
-    #[cfg_attr(not(test), expect(dead_code, reason = "autolock will call it"))]
     pub(super) async fn renew_key(&self) -> Result<(), SwarmError> {
         let key = pki::new_key().map_err(SwarmError::refused)?;
         self.renew_remotely(Some(key), None).await?;

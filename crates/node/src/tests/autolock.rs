@@ -4,6 +4,7 @@ use super::promotion::{deliver_role, request_role};
 use super::*;
 use crate::swarm::{LocalState, Recover, UnlockError};
 use model::cluster::UnlockKey;
+use model::trust::CertificateRecord;
 use pki::{Identity, WrappingKey};
 use std::fs;
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use test_support::eventually;
 
 const LOCK: &str = "swarm/lock";
 const TLS_KEY: &str = "swarm/certificates/swarm-node.key";
+const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
 const RAFT_KEY: &str = "swarm/raft/key";
 
 fn fingerprint(key: &UnlockKey) -> String {
@@ -64,6 +66,17 @@ impl TestNode {
         self.swarm.note_key_read();
         let has_it = || self.swarm.unlock_key_fingerprint() == key.map(fingerprint);
         eventually("the manager reports the key", has_it).await;
+    }
+
+    /// What the CA has recorded for this manager.
+    fn record(&self) -> Option<CertificateRecord> {
+        let manager = self.swarm.manager()?;
+        manager.local(|view| view.node(manager.node())?.certificate.clone())
+    }
+
+    async fn replaces_key(&self, old: &str) {
+        let is_gone = || self.record().is_some_and(|it| !it.has_key(old));
+        eventually("the CA no longer knows the old TLS key", is_gone).await;
     }
 
     /// Restarts with these files, as a crash between two steps leaves them.
@@ -126,24 +139,25 @@ async fn a_crash_at_each_step_of_enabling_rotating_and_disabling_loses_nothing()
     let raft = fs::read_dir(node.path("swarm/raft")).unwrap();
     let raft = raft.map(|item| item.unwrap().path());
     let raft: Vec<_> = raft.map(|path| (fs::read(&path).unwrap(), path)).collect();
-    let plain_key = node.read(TLS_KEY);
+    let plain = [CERTIFICATE, TLS_KEY].map(|name| (name, node.read(name)));
+    let exposed = Identity::load(&node.path("swarm/certificates"));
+    let exposed = exposed.unwrap().unwrap().key_digest();
     let mut node = node.restarted().await;
     node.takes(Some(&first)).await;
+    node.replaces_key(&exposed).await;
 
-    // Enabling writes the lock, the TLS key, and then the Raft key, whose steps `consensus` tests.
-    for tls_key in [plain_key, node.read(TLS_KEY)] {
-        node.swarm.shutdown().await;
-        rooted::remove_tree(&node.path("swarm/raft")).unwrap();
-        fs::create_dir(node.path("swarm/raft")).unwrap();
-        raft.iter()
-            .for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
-        node = node.restarted_with(&[(TLS_KEY, tls_key)]).await;
-        node.swarm.unlock(&first.0).await.unwrap();
-        assert_eq!(node.service_names().await, ["web"]);
-        let is_wrapped = || node.read(TLS_KEY).starts_with("starling-wrapped");
-        eventually("the TLS key is wrapped", is_wrapped).await;
-        node.assert_wrapped(true);
+    // Enabling starts with the lock. `pki` and `consensus` test the steps of the files that are wrapped next.
+    node.swarm.shutdown().await;
+    rooted::remove_tree(&node.path("swarm/raft")).unwrap();
+    fs::create_dir(node.path("swarm/raft")).unwrap();
+    for (bytes, path) in raft {
+        fs::write(path, bytes).unwrap();
     }
+    node = node.restarted_with(&plain).await;
+    node.swarm.unlock(&first.0).await.unwrap();
+    assert_eq!(node.service_names().await, ["web"]);
+    node.replaces_key(&exposed).await;
+    node.assert_wrapped(true);
 
     // A rotation writes only the lock.
     let second = node.commit_key(true).await.unwrap();
@@ -175,10 +189,19 @@ async fn the_keys_are_wrapped_exactly_while_a_node_is_a_manager() {
     let mut node = TestNode::joined(&first, Role::Worker).await;
     let id = node.swarm.info().node.unwrap();
     node.assert_wrapped(false);
+    let plain_key = |node: &TestNode| {
+        let identity = Identity::load(&node.path("swarm/certificates"));
+        identity.unwrap().unwrap().key_digest()
+    };
+    let mut worker_key = plain_key(&node);
     for role in [Role::Manager, Role::Worker, Role::Manager] {
         request_role(&first, &id, role).await.unwrap();
         deliver_role(&first, &node, role).await;
         node.assert_wrapped(role == Role::Manager);
+        match role {
+            Role::Manager => node.replaces_key(&worker_key).await,
+            Role::Worker => worker_key = plain_key(&node),
+        }
     }
 
     // After a reboot it has no standby identity, and learns of its demotion once it is unlocked.
@@ -188,9 +211,7 @@ async fn the_keys_are_wrapped_exactly_while_a_node_is_a_manager() {
     assert!(node.swarm.membership().borrow().is_none());
     request_role(&first, &id, Role::Worker).await.unwrap();
     node.swarm.unlock(&key.0).await.unwrap();
-    let is_worker = || node.swarm.info().role == Some(Role::Worker);
-    node.swarm.note_role(Role::Worker);
-    eventually("it is a worker", is_worker).await;
+    deliver_role(&first, &node, Role::Worker).await;
     node.assert_wrapped(false);
     assert_eq!(
         node.restarted().await.swarm.info().state,
@@ -202,10 +223,10 @@ async fn the_keys_are_wrapped_exactly_while_a_node_is_a_manager() {
 async fn a_standby_identity_has_a_workers_rights_and_a_demotion_needs_no_key() {
     let (first, _) = TestNode::with_autolock().await;
     let _second = TestNode::joined(&first, Role::Manager).await;
-    let node = TestNode::joined(&first, Role::Manager)
-        .await
-        .restarted()
-        .await;
+    let node = TestNode::joined(&first, Role::Manager).await;
+    let is_recorded = || node.record().is_some_and(|it| !it.standby_key.is_empty());
+    eventually("the CA knows the standby key", is_recorded).await;
+    let node = node.restarted().await;
     let membership = node.membership();
     assert!(node.swarm.is_locked());
     let channel = membership.connector.channel(&first.addr()).await.unwrap();
@@ -217,7 +238,7 @@ async fn a_standby_identity_has_a_workers_rights_and_a_demotion_needs_no_key() {
     let request = wire::pb::ca::RenewRequest {
         csr_pem: standby.signing_request().unwrap(),
         cert_pem: standby.certificate_pem().into(),
-        forwarded: false,
+        ..Default::default()
     };
     let mut ca = wire::pb::ca::ca_client::CaClient::new(channel);
     let renewed = ca.renew(request).await.unwrap().into_inner().cert_pem;
@@ -235,4 +256,19 @@ async fn a_standby_identity_has_a_workers_rights_and_a_demotion_needs_no_key() {
     node.assert_wrapped(false);
     assert!(!node.path("swarm/raft").exists() && !node.path("standby").exists());
     assert_eq!(node.restarted().await.swarm.info().node, Some(id));
+}
+
+#[test]
+fn autolock_is_refused_by_name_while_a_manager_is_older() {
+    let write = Write::UpdateCluster {
+        version: 1,
+        spec: ClusterSpec {
+            unlock_key: Some(WrappingKey::generate().unlock_key()),
+            ..ClusterSpec::default()
+        },
+        rotate_worker_token: false,
+        rotate_manager_token: false,
+    };
+    let news = wire::log::formats::news_of_write(&write, 3).unwrap();
+    assert!(news.what.contains("autolock"), "{}", news.what);
 }
