@@ -6,6 +6,7 @@ mod autolock;
 mod backup;
 mod bad_input;
 mod command_lines;
+mod deployers;
 mod doctor;
 mod durability;
 mod faults;

@@ -71,7 +71,10 @@ pub(crate) fn check(stack: &str, service: &str, spec: &ContainerSpec) -> Verdict
     only_if(!privileged, "--privileged (privileged)")?;
     only_if(devices.is_empty(), "--device (devices)")?;
     // A monitor sees all stacks.
-    only_if(monitor_socket.is_none(), "the monitor socket")?;
+    only_if(
+        monitor_socket.is_none(),
+        "the label starling.monitor-socket",
+    )?;
     only_if(
         *oom_score_adj >= 0,
         "a negative --oom-score-adj (oom_score_adj)",

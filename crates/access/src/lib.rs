@@ -18,6 +18,8 @@ use model::control::{ControlError, Found, Write};
 use model::{Actor, Labels, Service, ServiceId, Task, stack};
 use store::Store;
 
+pub use service::same_registry;
+
 const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";
 
 /// What is refused, and what to do about it.
@@ -42,7 +44,9 @@ pub fn admit(view: &Store, actor: &Actor, write: Write) -> Result<Write, Control
 /// Fails with [`ControlError::PermissionDenied`].
 pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
     match (actor.grant.role, write) {
-        (UserRole::Admin, _)
+        // Only a daemon makes this write, for a request that it has admitted.
+        (_, Write::Record { .. })
+        | (UserRole::Admin, _)
         | (
             UserRole::Deployer,
             Write::CreateService(_)
@@ -141,6 +145,7 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
                 owned(grant, "network", &old.spec.labels)?;
             }
         }
+        Write::Record { .. } => {}
         _ => return Err(ONLY_STACKS.into()),
     }
     Ok(write)

@@ -146,16 +146,20 @@ fn port(grant: &Grant, port: &Port) -> Verdict {
     })
 }
 
+/// Whether the images of two templates come from one registry.
+pub fn same_registry(a: &TaskSpec, b: &TaskSpec) -> bool {
+    split_domain(&a.container.image).0 == split_domain(&b.container.image).0
+}
+
 /// Keeps stored credentials, which may be an admin's, from being sent to a registry of the deployer's choice.
 fn credentials(old: &Service, spec: &ServiceSpec) -> Verdict {
-    let registry = |spec: &ServiceSpec| split_domain(&spec.task.container.image).0;
     let stored = [&old.spec].into_iter().chain(&old.previous_spec);
     let mut stored = stored
         .filter(|it| spec.registry_auth.is_some() && it.registry_auth == spec.registry_auth)
         .peekable();
     let is_new = stored.peek().is_none();
     require(
-        is_new || stored.any(|it| registry(it) == registry(spec)),
+        is_new || stored.any(|it| same_registry(&it.task, &spec.task)),
         || {
             "the service's stored credentials are for another registry: update it with --with-registry-auth".into()
         },

@@ -232,10 +232,14 @@ impl World {
             });
         }
         let task = format!("task-{}", spec.name).into();
+        let is_held = !spec.depends_on.is_empty();
         self.apply(Change::CreateService {
             id: id.clone(),
             spec,
         });
+        if is_held {
+            return;
+        }
         self.apply(Change::CreateTask(NewTask {
             id: task,
             service: id,

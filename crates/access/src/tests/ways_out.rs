@@ -58,6 +58,7 @@ settings! {
         container_path: String::new(),
         permissions: "r".into(),
     });
+    monitor_socket: "starling.monitor-socket", |s| container(s).monitor_socket = Some("/run/api".into());
     added_capability: "--cap-add SYS_ADMIN", |s| container(s).cap_add.push("cap_sys_admin".into());
     all_capabilities: "--cap-add ALL", |s| container(s).cap_add.push("ALL".into());
     seccomp_unconfined: "seccomp", |s| privileges(s).seccomp = Some(SeccompOption::Unconfined);

@@ -19,10 +19,12 @@ fn here(route: &str) -> &'static [UserRole] {
 
         "system.info" | "network.inspect" | "service.inspect" | "service.history"
         | "service.logs" | "task.inspect" | "task.logs" | "secret.list" | "secret.inspect"
-        | "config.list" | "config.inspect" => &[Viewer, Deployer],
+        | "config.list" | "config.inspect" | "volume.list" | "volume.inspect" => {
+            &[Viewer, Deployer]
+        }
 
         "container.logs" | "container.stats" | "image.list" | "image.inspect" | "image.history"
-        | "volume.list" | "volume.inspect" | "plugin.list" | "system.disk_usage" => &[Viewer],
+        | "plugin.list" | "system.disk_usage" => &[Viewer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
         "service.create" | "service.update" | "service.restart" | "service.remove"
@@ -100,8 +102,8 @@ mod tests {
         -v- GET /images/{name..}/json
         -v- GET /images/{name..}/history
         --d GET /distribution/{name..}/json
-        -v- GET /volumes
-        -v- GET /volumes/{name}
+        -vd GET /volumes
+        -vd GET /volumes/{name}
         mvd GET /networks
         --d POST /networks/create
         -vd GET /networks/{id}

@@ -11,7 +11,7 @@ use model::{NodeId, SecretOrConfigKind};
 
 const PRIVILEGED: &str = "run a privileged exec: omit --privileged";
 
-/// Admits a request for `uri` on `node`, and returns the body to send there.
+/// Admits the object of a request for `uri` on `node`, and returns the body to send there. The role has admitted its route.
 pub(crate) async fn admit(
     api: &Api,
     node: &NodeId,
@@ -37,14 +37,10 @@ pub(crate) async fn admit(
             headers.remove(header::TRANSFER_ENCODING);
             return Ok(body::json_bytes(&request));
         }
-        [
-            "containers",
-            id,
-            "json" | "top" | "stats" | "archive" | "attach" | "resize" | "wait",
-        ] => {
+        ["containers", id, _] => {
             container(api, node, id).await?;
         }
-        ["exec", id, "start" | "resize" | "json"] => {
+        ["exec", id, _] => {
             let exec = inspect(api, node, id).await?;
             container(api, node, &exec.container_id).await?;
             if exec.process_config.privileged {

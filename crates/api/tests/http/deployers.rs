@@ -134,7 +134,7 @@ async fn exec_reaches_only_its_own_allowed_tasks_and_is_never_privileged() {
         .await
         .expect(403);
     server
-        .get("/nodes/n1/engine/containers/bank/archive?path=/")
+        .get("/nodes/n1/engine/containers/bank/json")
         .await
         .expect(404);
     server

@@ -275,7 +275,10 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         spec: task.spec.clone(),
         desired,
         generic: task.generic.clone(),
-        registry_auth: service.and_then(|s| s.spec.registry_auth.clone()),
+        // An older task may have its image from another registry, which must not get these credentials.
+        registry_auth: service
+            .filter(|s| access::same_registry(&s.spec.task, &task.spec))
+            .and_then(|s| s.spec.registry_auth.clone()),
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
         claims: view.claims_held_by(task).into_iter().cloned().collect(),

@@ -101,3 +101,35 @@ fn aliases_and_host_names_do_not_resolve_on_a_shared_network() {
     let names = networks.map(|id| ["shop_web", "db", "cache"].map(|name| resolves(&id, name)));
     assert_eq!(names, [[true, true, true], [true, false, false]]);
 }
+
+#[test]
+fn an_older_task_gets_no_credentials_for_another_registry() {
+    let mut harness = Harness::new(&["a"]);
+    let from = |image: &str| {
+        changed(&replicated("web", 2), |task| {
+            task.container.image = image.into()
+        })
+    };
+    let id = harness.create(from("old.example/app"));
+    harness.settle();
+    let mut spec = from("new.example/app");
+    // The second task keeps running during the delay.
+    spec.update = Some(model::service::UpdateConfig {
+        delay: Duration::from_secs(60),
+        ..Default::default()
+    });
+    spec.registry_auth = Some(model::service::RegistryAuth("secret".into()));
+    harness.update(&id, spec).unwrap();
+    harness.settle();
+    let node = NodeId::from("a");
+    harness.connect(&node);
+    harness.settle();
+    let tasks = harness.agents[&node].tasks.values();
+    let sent: BTreeSet<_> = tasks
+        .map(|it| (it.spec.container.image.as_str(), it.registry_auth.is_some()))
+        .collect();
+    assert_eq!(
+        sent,
+        [("new.example/app", true), ("old.example/app", false)].into()
+    );
+}
