@@ -5,7 +5,7 @@ use std::fs;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::registries::{serve, sh};
+use cluster_tests::hosts::registries::{refuses, serve, sh};
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::service::{self, Service, settled};
 use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually};
@@ -259,6 +259,16 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
             ("starling_service_running_replicas", web, 2),
         ],
     )?;
+    // Tasks keep running without their daemon, but nobody checks their health.
+    worker.kill_daemon()?;
+    shows(
+        next,
+        &[
+            ("starling_cluster_node_ready", r#"node="w1""#, 0),
+            ("starling_service_running_replicas", web, 2),
+            ("starling_service_healthy_replicas", web, 0),
+        ],
+    )?;
     let mut others = cluster
         .managers()
         .filter(|it| ![leader.name(), next.name()].contains(&it.name()));
@@ -342,6 +352,13 @@ fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
     exceeds(host, "container_network_transmit_bytes_total", busy, 3e6)?;
     ensure!(Scrape::of(host)?.value("container_network_receive_bytes_total", busy)? < 1e6);
 
+    let second = "starling daemon --log-format json --metrics-addr 127.0.0.1:9323 --data-root $PWD/other \
+        --exec-root /run/other --pidfile /run/other.pid -H unix:///run/other.sock";
+    refuses(
+        host,
+        second,
+        r#"{"error":"cannot listen on metrics-addr 127.0.0.1:9323: "#,
+    )?;
     let lines = || -> Result<Vec<Value>> {
         let log = fs::read_to_string(host.log_file())?;
         let whole = log
