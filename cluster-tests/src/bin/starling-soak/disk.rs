@@ -15,6 +15,7 @@ const SIZE: &str = "256M";
 const SLOW_WRITES_PER_SECOND: u32 = 10;
 /// Eight writes take longer than this on the slow disk, and milliseconds otherwise.
 const SLOW_PROBE: Duration = Duration::from_millis(500);
+pub(crate) const NO_SPACE: &str = "No space left on device";
 
 /// Mounts ext4 on the data root. The mount and its loop device end with the host's mount namespace.
 pub(crate) fn mount(host: &Host) -> Result<()> {
@@ -61,7 +62,7 @@ pub(crate) fn fill(host: &Host) -> Result<bool> {
         "mountpoint -q data; fallocate -l {SIZE} data/ballast || true
          dd if=/dev/zero of=data/ballast-rest bs=4k 2>&1 || true"
     );
-    Ok(shell(host, &script)?.contains("No space left on device"))
+    Ok(shell(host, &script)?.contains(NO_SPACE))
 }
 
 pub(crate) fn free(host: &Host) -> Result<()> {

@@ -8,7 +8,7 @@ use cluster_tests::random::Random;
 use hyper::Method;
 use nix::sys::signal::Signal;
 
-use crate::run::{Run, shell};
+use crate::run::{Run, logged, shell};
 use crate::{clock, disk, keys};
 
 /// Clock steps in seconds. Certificates are backdated by an hour, so that is the most by which clocks may differ.
@@ -58,6 +58,8 @@ pub(crate) struct Fault<'a> {
     took_effect: bool,
     /// The hosts that drop packets.
     receivers: Vec<&'a Host>,
+    /// How often the host's daemons had logged a full disk before.
+    complaints: usize,
 }
 
 impl<'a> Fault<'a> {
@@ -69,6 +71,7 @@ impl<'a> Fault<'a> {
     ) -> Result<Fault<'a>> {
         let mut description = kind.name().to_owned();
         let mut receivers = Vec::new();
+        let complaints = logged(host, disk::NO_SPACE)?;
         let took_effect = match kind {
             Kind::Kill => {
                 signal(host, Signal::SIGKILL)?;
@@ -116,6 +119,7 @@ impl<'a> Fault<'a> {
             description,
             took_effect,
             receivers,
+            complaints,
         })
     }
 
@@ -139,7 +143,13 @@ impl<'a> Fault<'a> {
             }
             Kind::Stop => signal(host, Signal::SIGCONT)?,
             Kind::SlowDisk => disk::speed_up(host)?,
-            Kind::FullDisk => disk::free(host)?,
+            Kind::FullDisk => {
+                disk::free(host)?;
+                // The Raft log is allocated ahead, so a daemon may need no space for a while.
+                if logged(host, disk::NO_SPACE)? > self.complaints {
+                    run.count("full disks on which a write of the daemon failed");
+                }
+            }
             Kind::ClockStep => clock::set_offset(host, 0)?,
         }
         run.count(if self.took_effect {

@@ -97,12 +97,10 @@ pub(crate) fn rotate(run: &Run, mut random: Random) -> Result<()> {
             (TOKENS, swarm["JoinTokens"].to_string()),
             (CA, root),
         ] {
-            if secrets
-                .entry(kind)
-                .or_default()
-                .observe(value)
-                .context(kind)?
-            {
+            let values = secrets.entry(kind).or_default();
+            // A CA rotation replaces the tokens too, so other changes count only if they were acknowledged.
+            let counts = values.replaced || kind == CA;
+            if values.observe(value).context(kind)? && counts {
                 run.count(kind);
             }
         }
@@ -175,7 +173,7 @@ pub(crate) fn unlock(run: &Run, host: &Host) -> Result<()> {
             .post("/swarm/unlock", &json!({"UnlockKey": key}))
             .is_ok()
         {
-            run.count("managers unlocked by hand, with another key than the file's");
+            run.count("managers unlocked by hand");
             return Ok(());
         }
     }

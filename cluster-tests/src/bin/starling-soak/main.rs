@@ -23,7 +23,7 @@ use cluster_tests::hosts::{Cluster, Host};
 use cluster_tests::random::Random;
 use test_support::DEADLINE;
 
-use crate::run::Run;
+use crate::run::{Run, logged};
 
 /// A service that is updated all the time, so that the workers have work too.
 const SERVICE: &str = "web";
@@ -127,9 +127,17 @@ fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Re
     verdicts.push(run.report(required.chain([backups::RESTORED, UPDATES])));
     verdicts.push(usage.report(length));
     verdicts.push(run.history.check());
+    verdicts.extend(run.cluster.hosts().chain([spare]).map(never_panicked));
     let failures = verdicts.into_iter().filter_map(Result::err);
     let failures: Vec<String> = failures.map(|error| format!("{error:#}")).collect();
     anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+/// In a debug build, a panic ends only its task.
+fn never_panicked(host: &Host) -> Result<()> {
+    let panics = logged(host, "panicked at")?;
+    anyhow::ensure!(panics == 0, "a daemon of {} panicked", host.name());
     Ok(())
 }
 

@@ -14,10 +14,11 @@ use crate::rounds::NEVER_KILLED;
 pub(crate) const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 /// In a shorter run, the bounded logs are still filling after the first quarter, so growth is only printed.
 const MIN_LENGTH: Duration = Duration::from_secs(10 * 60);
+const MEMORY: &str = "memory, KiB";
 /// Each resource, with the rise that is allowed beyond the tolerance of `Growth`: for memory, the Raft log's cache and
 /// as much again; the connections that a leader has and a follower has not; a segment of the Raft log.
 const RESOURCES: [(&str, u64); 3] = [
-    ("memory, KiB", 8 << 10),
+    (MEMORY, 8 << 10),
     ("descriptors", 16),
     ("disk, KiB", 8 << 10),
 ];
@@ -48,7 +49,9 @@ impl Usage {
                 let growth =
                     Growth::of(&samples).with_context(|| format!("too few samples of {host}"))?;
                 print!("    {name}: {:6} {:6}", growth.early, growth.late);
-                if !growth.is_flat(allowance) {
+                // After a restart, memory shows how full the caches are again, not whether any leaks.
+                let is_comparable = name != MEMORY || NEVER_KILLED.contains(&host.as_str());
+                if is_comparable && !growth.is_flat(allowance) {
                     growing.push(format!("{host} ({name})"));
                 }
             }

@@ -91,6 +91,12 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// How often this text occurs in the log of the host's daemons.
+pub(crate) fn logged(host: &Host, text: &str) -> Result<usize> {
+    let log = std::fs::read(host.log_file())?;
+    Ok(String::from_utf8_lossy(&log).matches(text).count())
+}
+
 /// Runs a script inside the host, in the host's directory, and returns its output.
 pub(crate) fn shell(host: &Host, script: &str) -> Result<String> {
     let dir = host.dir().to_string_lossy();
