@@ -2,5 +2,6 @@
 
 mod architecture;
 mod dependencies;
+mod promises;
 mod prose;
 mod support;

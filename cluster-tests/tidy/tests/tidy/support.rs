@@ -73,6 +73,7 @@ pub(crate) fn sources() -> Vec<(PathBuf, String)> {
     for top in [
         "README.md",
         "CHANGELOG.md",
+        "SECURITY.md",
         "Cargo.toml",
         "deny.toml",
         "rust-toolchain.toml",
