@@ -27,7 +27,8 @@ fn the_ca_is_rotated_without_a_failed_request() -> Result<()> {
             story.step("an own root", || own_root(&cluster, host))?;
             story.step("an absent node, a killed leader", || {
                 troubled(&cluster, host)
-            })
+            })?;
+            story.step("a locked manager", || locked(&cluster, host))
         })();
         done.store(true, Ordering::Relaxed);
         let writes = writer.join().expect("the writer does not panic");
@@ -36,6 +37,7 @@ fn the_ca_is_rotated_without_a_failed_request() -> Result<()> {
         Ok(())
     })?;
     ensure!(ids(&serving(&api, "web")?) == tasks, "tasks were replaced");
+    story.step("init with an own root", || init(cluster.host("w2"), host))?;
     cluster.take_down()
 }
 
@@ -125,6 +127,9 @@ fn troubled(cluster: &Cluster, host: &Host) -> Result<()> {
         ensure!(info.contains("w2 (it is down)"), "{info}");
         Ok(())
     })?;
+    let doctor = host.try_cli(&["swarm", "doctor"])?.stdout;
+    let doctor = String::from_utf8_lossy(&doctor);
+    ensure!(doctor.contains("rotation of the CA waits for"), "{doctor}");
     let finished = host.try_cli(&["swarm", "ca", "--skip-absent"])?;
     let progress = String::from_utf8_lossy(&finished.stderr);
     ensure!(finished.status.success(), "{progress}");
@@ -136,4 +141,50 @@ fn troubled(cluster: &Cluster, host: &Host) -> Result<()> {
     absent.start()?;
     eventually("all nodes have the new root", DEADLINE, || all_ready(host))?;
     cluster.wait_all_ready()
+}
+
+/// The rotation neither waits for the unlock key nor cuts the manager off.
+fn locked(cluster: &Cluster, host: &Host) -> Result<()> {
+    host.docker_words("swarm update --autolock", &[])?;
+    let key = host.api().get("/swarm/unlockkey")?;
+    let other = cluster.managers().find(|m| m.name() != host.name());
+    let other = other.context("another manager")?;
+    eventually("the manager has the unlock key", DEADLINE, || {
+        std::fs::metadata(other.dir().join("data/swarm/lock"))
+    })?;
+    other.kill_daemon()?;
+    other.start()?;
+    ensure!(other.api().get("/info")?["Swarm"]["LocalNodeState"] == "locked");
+    let root = host.cli_words("swarm ca --rotate", &[])?;
+    eventually("all nodes have the new root", DEADLINE, || all_ready(host))?;
+    other.api().post("/swarm/unlock", &key)?;
+    eventually("the manager serves again", DEADLINE, || {
+        ensure!(other.cli_words("swarm ca", &[])? == root);
+        Ok(())
+    })
+}
+
+/// Founds another swarm on `worker`, with the files that [`own_root`] left on `host`.
+fn init(worker: &Host, host: &Host) -> Result<()> {
+    worker.docker_words("swarm leave", &[])?;
+    let read = |name: &str| std::fs::read_to_string(host.dir().join(name));
+    let cert = read("root.pem")?;
+    let init = |key: String| {
+        let request = json!({
+            "ListenAddr": "0.0.0.0:2377",
+            "AdvertiseAddr": worker.cluster_address(),
+            "Spec": {"CAConfig": {"SigningCACert": cert, "SigningCAKey": key}},
+        });
+        worker.api().post("/swarm/init", &request)
+    };
+    let refused = init(String::new())
+        .err()
+        .context("a root without its key")?;
+    ensure!(
+        format!("{refused:#}").contains("needs its key"),
+        "{refused:#}"
+    );
+    init(read("root.key")?)?;
+    ensure!(worker.api().get("/swarm")?["TLSInfo"]["TrustRoot"] == cert);
+    Ok(())
 }
