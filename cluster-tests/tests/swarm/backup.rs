@@ -60,6 +60,11 @@ fn has(text: &str, part: &str) -> Result<()> {
     Ok(())
 }
 
+/// What `starling info` prints on standard error.
+fn warnings(host: &Host) -> Result<String> {
+    Ok(String::from_utf8(host.try_cli(&["info"])?.stderr)?)
+}
+
 #[test]
 fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
     let story = Story::begin("backup");
@@ -79,7 +84,7 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
         let api = m1.api();
         let before = ids(&settled(&api, "web", 2, DEADLINE)?);
         let first = before.first().context("no task")?;
-        m1.cli_words("service restart --detach web --task", &[first])?;
+        m1.cli_words("service restart --detach --task", &[first])?;
         on_workers("newer").replicas(2).create(&api)?;
         serves(&api, "newer", 2, DEADLINE)?;
         eventually("a newer task", DEADLINE, || {
@@ -145,10 +150,7 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
         containers()
     );
     story.step("the recovered swarm takes changes", || {
-        has(
-            &fresh.docker_words("info", &[])?,
-            "service newer was created",
-        )?;
+        has(&warnings(fresh)?, "service newer was created")?;
         fresh.docker_words("service rm newer", &[])?;
         force_update(&fresh.api(), "web")?;
         eventually("new containers only", DEADLINE, || {
@@ -157,6 +159,34 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
             serves(&fresh.api(), "web", 2, DEADLINE)
         })
     })?;
+    cluster.take_down()
+}
+
+#[test]
+fn a_locked_swarm_is_recovered_and_its_only_manager_gives_way() -> Result<()> {
+    let files = Files::new()?;
+    let cluster = Cluster::builder().managers(2).workers(0).without_swarm();
+    let cluster = cluster.without_image().start()?;
+    let (old, new) = (cluster.host("m1"), cluster.host("m2"));
+    let address = old.address().to_string();
+    old.docker_words("swarm init --autolock --advertise-addr", &[&address])?;
+    let key = old.docker_words("swarm unlock-key -q", &[])?;
+    files.back_up(old, "swarm", "")?;
+    old.cut()?;
+    let line = format!("swarm restore {}", files.open("swarm"));
+    let output = new.cli_words(&line, &["--advertise-addr", &new.address().to_string()])?;
+    has(&output, "Autolock is on")?;
+    new.kill_daemon()?;
+    new.start()?;
+    has(&new.docker_refuses("node ls", &[])?, "needs to be unlocked")?;
+    let unlock = json!({"UnlockKey": key.trim()});
+    new.api().post("/swarm/unlock", &unlock)?;
+    let audit = new.cli_words("audit", &[])?;
+    has(&audit, "swarm.backup").and(has(&audit, "swarm.restore"))?;
+    old.heal()?;
+    is_worker_of(new, old)?;
+    let state = fs::read_to_string(old.dir().join("data/swarm/state.json"))?;
+    has(&state, "\"epoch\"")?;
     cluster.take_down()
 }
 

@@ -1,7 +1,7 @@
 //! Encryption in the format of age, so that the program `age` opens a backup too. All of it blocks.
 
 use age::secrecy::SecretString;
-use age::{DecryptError, Decryptor, Encryptor, scrypt, x25519};
+use age::{DecryptError, Decryptor, Encryptor, pq, scrypt, x25519};
 use std::io::{Read, Write};
 
 /// The work factor of a passphrase, as in the program `age`: about a second and 256 MiB.
@@ -11,7 +11,11 @@ const MAX_WORK_FACTOR: u8 = 22;
 const PRIVATE_KEY: &str = "AGE-SECRET-KEY-";
 
 /// What a backup is encrypted to.
-pub struct Lock(Vec<Box<dyn age::Recipient + Send + Sync>>);
+pub struct Lock {
+    recipients: Vec<Box<dyn age::Recipient + Send + Sync>>,
+    /// age refuses to mix such recipients with others, which would undo their protection.
+    is_post_quantum: bool,
+}
 
 /// What opens a backup.
 pub struct Key(Vec<Box<dyn age::Identity + Send + Sync>>);
@@ -35,28 +39,41 @@ impl Lock {
     /// Encrypts to public keys, any of whose private keys opens the backup.
     ///
     /// # Errors
-    /// If there is none, or one is not an X25519 recipient of age.
+    /// If there is none, or one is not a native recipient of age, or their kinds differ.
     pub fn recipients(recipients: &[String]) -> Result<Lock, KeyError> {
-        let mut lock = Lock(Vec::new());
+        let Some(first) = recipients.first() else {
+            return refuse("there is no recipient: give a public key that age-keygen has made");
+        };
+        let mut lock = Lock {
+            recipients: Vec::new(),
+            is_post_quantum: first.parse::<pq::Recipient>().is_ok(),
+        };
         for (number, text) in (1..).zip(recipients) {
-            match text.parse::<x25519::Recipient>() {
-                Ok(recipient) => lock.0.push(Box::new(recipient)),
-                Err(_) if text.contains(PRIVATE_KEY) => {
-                    return refuse(format!(
-                        "recipient {number} is a private key: give its public key, which `age-keygen -y FILE` prints"
-                    ));
+            let why = match (
+                text.parse::<x25519::Recipient>(),
+                text.parse::<pq::Recipient>(),
+            ) {
+                (Ok(classic), _) if !lock.is_post_quantum => {
+                    lock.recipients.push(Box::new(classic));
+                    continue;
                 }
-                Err(_) => {
-                    return refuse(format!(
-                        "recipient {number} is not a public key of age: it must be the text age1... that age-keygen prints"
-                    ));
+                (_, Ok(hybrid)) if lock.is_post_quantum => {
+                    lock.recipients.push(Box::new(hybrid));
+                    continue;
                 }
-            }
+                (Ok(_), _) | (_, Ok(_)) => {
+                    "differs from the first: all or none must be post-quantum keys"
+                }
+                _ if text.contains(PRIVATE_KEY) => {
+                    "is a private key: give its public key, which `age-keygen -y FILE` prints"
+                }
+                _ => {
+                    "is not a public key of age: it must be the text age1... that age-keygen prints"
+                }
+            };
+            return refuse(format!("recipient {number} {why}"));
         }
-        match lock.0.is_empty() {
-            true => refuse("there is no recipient: give a public key that age-keygen has made"),
-            false => Ok(lock),
-        }
+        Ok(lock)
     }
 
     /// Encrypts to a passphrase.
@@ -69,19 +86,30 @@ impl Lock {
         }
         let mut recipient = scrypt::Recipient::new(SecretString::from(passphrase));
         recipient.set_work_factor(WORK_FACTOR);
-        Ok(Lock(vec![Box::new(recipient)]))
+        Ok(Lock {
+            recipients: vec![Box::new(recipient)],
+            is_post_quantum: false,
+        })
     }
 
     /// Adds a recipient whose key exists only in memory, with which a writer can open what it reads back.
     pub(crate) fn add_temporary_key(&mut self) -> Key {
+        if self.is_post_quantum {
+            let identity = pq::Identity::generate();
+            self.recipients.push(Box::new(identity.to_public()));
+            return Key(vec![Box::new(identity)]);
+        }
         let identity = x25519::Identity::generate();
-        self.0.push(Box::new(identity.to_public()));
+        self.recipients.push(Box::new(identity.to_public()));
         Key(vec![Box::new(identity)])
     }
 
     /// The file for an archive.
     pub fn encrypt(&self, archive: &[u8]) -> Vec<u8> {
-        let recipients = self.0.iter().map(|it| &**it as &dyn age::Recipient);
+        let recipients = self
+            .recipients
+            .iter()
+            .map(|it| &**it as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(recipients);
         let encryptor = encryptor.expect("a lock has public keys or one passphrase");
         let written = encryptor.wrap_output(Vec::new()).and_then(|mut writer| {
@@ -100,6 +128,10 @@ impl Key {
     pub fn identities(text: &str) -> Result<Key, KeyError> {
         let mut key = Key(Vec::new());
         for line in recipients_in(text) {
+            if let Ok(identity) = line.parse::<pq::Identity>() {
+                key.0.push(Box::new(identity));
+                continue;
+            }
             match line.parse::<x25519::Identity>() {
                 Ok(identity) => key.0.push(Box::new(identity)),
                 Err(_) if line.starts_with("age1") => {
@@ -196,6 +228,18 @@ mod tests {
             changed[at] ^= 1;
             assert!(key.decrypt(&changed).is_err(), "changed at {at}");
         }
+    }
+
+    #[test]
+    fn post_quantum_keys_work_but_not_beside_others() {
+        let identity = pq::Identity::generate();
+        let public = identity.to_public().to_string();
+        let mut lock = Lock::recipients(std::slice::from_ref(&public)).unwrap();
+        let own = Key::identities(identity.to_string().expose_secret()).unwrap();
+        for key in [own, lock.add_temporary_key()] {
+            assert_eq!(key.decrypt(&lock.encrypt(b"state")).unwrap(), b"state");
+        }
+        assert!(Lock::recipients(&[public, pair().0]).is_err());
     }
 
     #[test]

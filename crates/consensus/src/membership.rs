@@ -13,7 +13,7 @@ use crate::barrier::not_serving;
 use crate::codec;
 use crate::inner::Inner;
 use crate::quorum::majority;
-use crate::transport::peer::Lane;
+use crate::transport::peer::{Lane, Peers};
 use crate::types::MemberNode;
 use crate::{Member, MembershipError, ProposeError};
 
@@ -341,7 +341,7 @@ async fn catch_up(inner: &Inner, member: &Member) -> Result<(), MembershipError>
 /// Notifies a member that it was removed. It receives no more of the log, so it would not find out otherwise.
 async fn notify_removed(inner: Arc<Inner>, member: Member) {
     for _ in 0..REMOVAL_NOTICES {
-        if send_removed(&inner, &member).await {
+        if send_removed(&inner, &inner.peers, &member).await {
             return;
         }
         tokio::time::sleep(REMOVAL_NOTICE_DELAY).await;
@@ -349,7 +349,7 @@ async fn notify_removed(inner: Arc<Inner>, member: Member) {
 }
 
 /// Keeps notifying a removed member that may come back at any time. Returns whether it was notified or has rejoined.
-pub(crate) async fn dismiss(inner: &Inner, member: &Member) -> bool {
+pub(crate) async fn dismiss(inner: &Inner, peers: &Peers, member: &Member) -> bool {
     let mut pause = REMOVAL_NOTICE_DELAY;
     loop {
         if inner.halted().is_some() {
@@ -357,7 +357,7 @@ pub(crate) async fn dismiss(inner: &Inner, member: &Member) -> bool {
         }
         let members = inner.members();
         if members.iter().any(|known| known.raft_id == member.raft_id)
-            || send_removed(inner, member).await
+            || send_removed(inner, peers, member).await
         {
             return true;
         }
@@ -366,8 +366,8 @@ pub(crate) async fn dismiss(inner: &Inner, member: &Member) -> bool {
     }
 }
 
-async fn send_removed(inner: &Inner, member: &Member) -> bool {
-    let peer = inner.peers.get(member);
+async fn send_removed(inner: &Inner, peers: &Peers, member: &Member) -> bool {
+    let peer = peers.get(member);
     let membership = codec::stored_membership(&inner.metrics().membership_config);
     let request = pb::RemovedRequest {
         to: member.raft_id,

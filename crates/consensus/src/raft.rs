@@ -13,6 +13,7 @@ use crate::inner::Inner;
 use crate::leader;
 use crate::membership;
 use crate::start;
+use crate::transport::peer::Peers;
 use crate::transport::service::RaftService;
 use crate::types::{MemberNode, Proposal, Written};
 use crate::{
@@ -250,7 +251,19 @@ impl Raft {
     /// Notifies `member`, which [`force_new_group`](crate::force_new_group) dropped, of its removal when it comes back.
     /// Returns `true` once it is notified or has rejoined, and `false` if this member stops.
     pub async fn dismiss(&self, member: Member) -> bool {
-        membership::dismiss(&self.handle.inner, &member).await
+        let inner = &self.handle.inner;
+        membership::dismiss(inner, &inner.peers, &member).await
+    }
+
+    /// As [`Raft::dismiss`], over connections of `connector`, for a member that would refuse this one's.
+    pub async fn dismiss_through(
+        &self,
+        member: Member,
+        connector: Arc<dyn crate::Connector>,
+    ) -> bool {
+        let inner = &self.handle.inner;
+        let peers = Peers::new(connector, inner.config.max_entry_bytes);
+        membership::dismiss(inner, &peers, &member).await
     }
 
     /// Checks that [`Raft::remove_member`] would currently leave a quorum.

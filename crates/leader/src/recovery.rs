@@ -226,10 +226,21 @@ fn number_spec(view: &Store, task: &mut Task, epoch: u64) {
 }
 
 /// Ends the tasks of the backup that `task` has succeeded, in its slot or at its addresses. Returns `None` if something
-/// other than such a task has one of the addresses.
+/// else has the slot or an address, such as a task that another node has confirmed.
 fn make_room(view: &Store, task: &Task, now: Timestamp) -> Option<Vec<Change>> {
-    let epoch = view.recovery()?.epoch;
-    let is_older = |other: &&Arc<Task>| other.meta.version < epoch;
+    let recovery = view.recovery()?;
+    let is_unconfirmed = |id: &NodeId| {
+        let node = view.node(id);
+        recovery.unheard.contains(id) || node.is_none_or(|it| it.status.state == NodeState::Down)
+    };
+    let is_older = |other: &&Arc<Task>| {
+        other.meta.version < recovery.epoch && other.node.iter().all(is_unconfirmed)
+    };
+    let slot = view.tasks_in_slot(&task.service, &task.slot_key());
+    let runs = |other: &&Arc<Task>| other.is_wanted() && other.status.state == TaskState::Running;
+    if !slot.iter().filter(runs).all(|other| is_older(&other)) {
+        return None;
+    }
     let mut changes = Vec::new();
     for attachment in &task.attachments {
         for address in &attachment.addresses {
@@ -241,8 +252,10 @@ fn make_room(view: &Store, task: &Task, now: Timestamp) -> Option<Vec<Change>> {
         }
     }
     if task.status.state == TaskState::Running {
-        let slot = view.tasks_in_slot(&task.service, &task.slot_key()).iter();
-        let older = slot.filter(is_older).filter(|other| other.is_wanted());
+        let older = slot
+            .iter()
+            .filter(is_older)
+            .filter(|other| other.is_wanted());
         changes.extend(older.map(|other| dismiss(other)));
     }
     Some(changes)

@@ -190,7 +190,8 @@ impl Driver {
             self.clock = Clock::start();
             self.raise_format();
             self.step(Input::BecameLeader);
-            self.sync_managers();
+            // Members that come from a snapshot are announced before Raft lists them.
+            self.members_changed();
         }
     }
 

@@ -9,7 +9,7 @@ use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use serde_json::{Value, json};
 use test_support::{DEADLINE, not_checked};
 
-use super::{Files, has};
+use super::{Files, has, warnings};
 
 const SCHEDULE: &str = "/swarm/backup/schedule";
 const ACCESS_KEY: &str = "backup-access";
@@ -79,9 +79,9 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
         fs::remove_dir_all(&dir)?;
         has(&host.cli_refuses("swarm backup schedule run", &[])?, &dir)?;
         let warning = "the scheduled backup failed";
-        has(&host.docker_words("info", &[])?, warning)?;
+        has(&warnings(host)?, warning)?;
         host.cli_words("swarm backup schedule rm", &[])?;
-        ensure!(!host.docker_words("info", &[])?.contains(warning));
+        ensure!(!warnings(host)?.contains(warning));
         Ok(())
     })?;
     cluster.take_down()
@@ -146,10 +146,8 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         let first = last_file(host)?;
         let kept = [another_file(host)?, another_file(host)?];
         let listed = shell("fs.ls /buckets/backups/a/b")?;
-        let listed: Vec<_> = listed
-            .lines()
-            .filter(|it| it.contains("starling-"))
-            .collect();
+        let words = listed.split_whitespace();
+        let listed: Vec<_> = words.filter(|it| it.starts_with("starling-")).collect();
         ensure!(listed == kept, "{listed:?} after {first}");
         Ok(())
     })?;
@@ -170,7 +168,8 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
     cluster.take_down()
 }
 
-/// Writes the files of an S3 server on a host's loopback interface, and returns its command.
+/// Writes the files of an S3 server on a host's loopback interface, and returns its command. The server gets its own
+/// `/tmp`, where it puts sockets with fixed names, and creates only two volumes, because each takes 2.5 s.
 fn server(weed: &str, files: &Files) -> Result<Vec<String>> {
     let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     fs::write(files.path("cert"), tls.cert.pem())?;
@@ -183,9 +182,12 @@ fn server(weed: &str, files: &Files) -> Result<Vec<String>> {
     fs::write(files.path("s3.json"), identities.to_string())?;
     let dir = files.dir.path().display();
     let line = format!(
-        "{weed} server -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
-         -dir={dir} -filer.localSocket={dir}/filer.sock -s3 -s3.localSocket={dir}/s3.sock -s3.port.iceberg=0 \
+        "exec 3<{weed} && mount -t tmpfs tmpfs /tmp && exec /proc/self/fd/3 \
+         server -volume.max=2 -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
+         -dir={dir} -s3 -s3.port.iceberg=0 \
          -s3.config={dir}/s3.json -s3.cert.file={dir}/cert -s3.key.file={dir}/tls-key"
     );
-    Ok(line.split_whitespace().map(Into::into).collect())
+    Ok(["unshare", "--mount", "sh", "-c", &line]
+        .map(Into::into)
+        .into())
 }

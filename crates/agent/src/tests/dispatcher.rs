@@ -146,6 +146,11 @@ impl Manager {
 
     /// Accepts the next session, sends Welcome, and returns the session with the agent's Hello.
     pub(super) async fn session(&self) -> (Session, wire::pb::dispatcher::Hello) {
+        self.session_in(0).await
+    }
+
+    /// As [`Manager::session`], for a cluster with this epoch.
+    pub(super) async fn session_in(&self, epoch: u64) -> (Session, wire::pb::dispatcher::Hello) {
         let mut sessions = self.sessions.lock().await;
         let mut session = in_time("a session", sessions.recv())
             .await
@@ -156,7 +161,7 @@ impl Manager {
         };
         session
             .send(ToAgentKind::Welcome(Welcome {
-                epoch: 0,
+                epoch,
                 node: "node1".into(),
                 managers: vec![self.addr.clone()],
                 heartbeat_period: Some(Duration::from_millis(50).into()),

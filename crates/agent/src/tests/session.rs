@@ -29,6 +29,19 @@ async fn a_session_sends_the_node_description_and_then_heartbeats() {
 }
 
 #[tokio::test]
+async fn the_agent_never_returns_to_a_lower_epoch() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let agent = Node::default().start(&[&manager.addr]).await;
+    manager.session_in(7).await.0.heartbeat().await;
+    // This session stays open, so there is a next one only if the agent refuses it.
+    let (_outdated, hello) = manager.session_in(6).await;
+    assert_eq!(hello.epoch, 7);
+    let (mut session, hello) = manager.session_in(8).await;
+    session.heartbeat().await;
+    assert_eq!((hello.epoch, agent.status().borrow().epoch), (7, 8));
+}
+
+#[tokio::test]
 async fn a_follower_redirects_the_agent() {
     let leader = Manager::start(SessionResponse::Lead).await;
     let follower = Manager::start(SessionResponse::Redirect(leader.addr.clone())).await;

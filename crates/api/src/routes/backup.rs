@@ -124,7 +124,19 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
     }
-    Ok(json(&call.api.swarm.restore(request).await?))
+    let action = match request.clone {
+        true => "swarm.clone".into(),
+        false => "swarm.restore".into(),
+    };
+    let restored = call.api.swarm.restore(request).await?;
+    if !restored.node_id.is_empty() {
+        let object = restored.cluster_id.clone();
+        // The swarm is restored in any case, and the host's own log has the request.
+        if let Err(error) = call.api.write(Write::Record { action, object }).await {
+            tracing::warn!(%error, "the audit log lacks the restore");
+        }
+    }
+    Ok(json(&restored))
 }
 
 pub(crate) async fn restore_status(call: Call) -> Result<Response<Body>, ApiError> {

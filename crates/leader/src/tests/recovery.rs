@@ -131,3 +131,19 @@ fn the_tasks_of_a_missing_node_are_replaced_only_after_the_wait() {
     h.advance(WAIT);
     assert_eq!(h.spread(&web), BTreeMap::from([("a".to_owned(), 2)]));
 }
+
+#[test]
+fn a_late_node_does_not_displace_the_task_that_took_its_slot() {
+    let mut h = Harness::new(&["a"]);
+    h.write(vec![Change::CreateNode(Box::new(node("b")))]);
+    let web = h.create(replicated("web", 1));
+    h.settle();
+    let (backup, before) = (h.store.snapshot(), h.running(&web));
+    let lost = h.restore(backup);
+    h.come_back(&lost, "a");
+    let has = inventory(&lost, &"a".into());
+    let mut copy = has.tasks.into_values().next().unwrap();
+    copy.0.id = "copy".into();
+    assert_eq!(adopt(&h.store, &"b".into(), &copy, h.now), None);
+    assert_eq!(h.running(&web), before);
+}

@@ -9,11 +9,11 @@ use super::{Phase, Swarm, SwarmError};
 use crate::host::unix_nanos;
 use api_types::backup::Restored;
 use backup::Archive;
-use manager::Connector;
+use manager::{Connector, Manager};
 use model::control::Query;
 use model::node::ManagerStatus;
 use model::snapshot::Snapshot;
-use model::{Availability, Cluster, Timestamp};
+use model::{Availability, Cluster, NodeId, Timestamp};
 use pki::random::{self, OsIds};
 use pki::{Credentials, Identity};
 use rewrite::Target;
@@ -70,7 +70,7 @@ impl Swarm {
         let addr = with_port(request.advertise, listen).to_string();
         let founder = match request.clone {
             true => InitialCredentials::new(&cluster.spec, None)?,
-            false => InitialCredentials::under(cluster.ca.clone(), &cluster.id, &cluster.spec)?,
+            false => manager_of(&cluster, &NodeId::generate(&mut OsIds))?,
         };
         let raft_id = random::number();
         let mut state = State::new(listen.to_string(), addr.clone(), vec![addr.clone()]);
@@ -88,6 +88,7 @@ impl Swarm {
             clone: request.clone,
             cluster: founder.identity.cluster().clone(),
             node: founder.node(request.availability, manager),
+            key: founder.identity.key_digest(),
             ca: founder.ca,
             now: Timestamp(unix_nanos()),
             node_wait: request.node_wait,
@@ -100,7 +101,7 @@ impl Swarm {
             restored.cluster_id = target.cluster.to_string();
         }
         let snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
-        restored.notes = rewrite::notes(&snapshot);
+        restored.notes = rewrite::notes(&snapshot, &cluster);
         if request.dry_run {
             return Ok(restored);
         }
@@ -160,6 +161,28 @@ impl Swarm {
         }
         Ok(local_node)
     }
+}
+
+/// A manager of `cluster`, which may be in the middle of a rotation of its CA.
+fn manager_of(cluster: &Cluster, node: &NodeId) -> Result<InitialCredentials, SwarmError> {
+    let signed =
+        InitialCredentials::under(cluster.signer().clone(), &cluster.id, node, &cluster.spec)?;
+    let own = &signed.identity;
+    let (certificate, key) = (own.certificate_pem().into(), own.key_pem().into());
+    let identity = Identity::new(cluster.roots(), certificate, key);
+    Ok(InitialCredentials {
+        ca: cluster.ca.clone(),
+        identity: identity.map_err(SwarmError::refused)?,
+    })
+}
+
+/// In a restored swarm, a connector with a certificate in the name of the former manager `node`, to tell that manager of
+/// its removal. If it leads, it refuses the nodes that its state lacks, and so every present manager.
+pub(super) fn connector_as(manager: &Manager, node: &NodeId) -> Option<Connector> {
+    let cluster = manager.local(|view| view.recovery().and(view.cluster()).cloned())?;
+    let issued = manager_of(&cluster, node).and_then(|it| credentials(it.identity));
+    let failed = |error: &SwarmError| tracing::warn!(%node, %error, "a former manager may refuse its removal");
+    issued.inspect_err(failed).ok().map(Connector::new)
 }
 
 async fn blocking<T: Send + 'static>(

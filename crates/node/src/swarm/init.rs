@@ -159,20 +159,25 @@ impl InitialCredentials {
     ) -> Result<InitialCredentials, SwarmError> {
         let ca = own.map_or_else(CertificateAuthority::create, Ok);
         let ca = ca.map_err(SwarmError::refused)?;
-        InitialCredentials::under(ca, &ClusterId::generate(&mut OsIds), spec)
+        let (cluster, node) = (
+            ClusterId::generate(&mut OsIds),
+            NodeId::generate(&mut OsIds),
+        );
+        InitialCredentials::under(ca, &cluster, &node, spec)
     }
 
-    /// A new manager of the cluster that has this CA and ID.
+    /// A manager of the cluster that has this CA and ID.
     pub(super) fn under(
         ca: RootCa,
         cluster: &ClusterId,
+        node: &NodeId,
         spec: &ClusterSpec,
     ) -> Result<InitialCredentials, SwarmError> {
         let authority = CertificateAuthority::load(&ca).map_err(SwarmError::refused)?;
         let key = new_key().map_err(SwarmError::refused)?;
         let request = signing_request(&key).map_err(SwarmError::refused)?;
         let issued = Issued {
-            node: &NodeId::generate(&mut OsIds),
+            node,
             role: Role::Manager,
             cluster,
             validity: spec.node_cert_expiry,

@@ -72,8 +72,15 @@ impl LocalNode {
     /// Notifies a manager that was left out as soon as it is back, unless it comes back as a worker.
     pub(super) async fn dismiss(self: Arc<Self>, manager: Manager, deposed: Deposed) {
         let node = NodeId::from(deposed.node.as_str());
+        let (raft, member) = (manager.raft(), deposed.member());
+        let notify = async {
+            match super::from_backup::connector_as(&manager, &node) {
+                Some(connector) => raft.dismiss_through(member, Arc::new(connector)).await,
+                None => raft.dismiss(member).await,
+            }
+        };
         tokio::select! {
-            notified = manager.raft().dismiss(deposed.member()) => if !notified {
+            notified = notify => if !notified {
                 return;
             },
             () = is_settled(&manager, &node) => {}

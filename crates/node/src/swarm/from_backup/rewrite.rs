@@ -25,6 +25,8 @@ pub(super) struct Target {
     pub(super) ca: RootCa,
     /// Its only manager.
     pub(super) node: Node,
+    /// The digest of that manager's key.
+    pub(super) key: String,
     pub(super) now: Timestamp,
     pub(super) node_wait: Duration,
 }
@@ -82,7 +84,7 @@ pub(super) fn rewrite(
     tasks.retain(|task| task.placed_on().is_some());
     for node in nodes.iter_mut().map(Arc::make_mut) {
         advance(&mut node.meta, epoch);
-        recovery.unheard.insert(node.id.clone());
+        // Former managers are not asked for their tasks: if they return with a quorum, they start second copies.
         if node.manager.take().is_some() {
             node.status = NodeStatus {
                 state: NodeState::Down,
@@ -91,13 +93,17 @@ pub(super) fn rewrite(
                 since: now,
                 ..NodeStatus::default()
             };
-        } else if node.status.state != NodeState::Down {
-            recovery.awaited.insert(node.id.clone());
+        } else {
+            recovery.unheard.insert(node.id.clone());
+            if node.status.state != NodeState::Down {
+                recovery.awaited.insert(node.id.clone());
+            }
         }
         (node.spec.role, node.role) = (Role::Worker, Role::Worker);
     }
     let cluster = rewrite_cluster(cluster.clone(), &target, recovery, ids);
     let mut me = target.node;
+    me.certificate = Some(pki::roots::current_record(&cluster, target.key));
     (me.meta.created_at, me.meta.updated_at) = (now, now);
     advance(&mut me.meta, epoch);
     nodes.push(Arc::new(me));
@@ -134,7 +140,7 @@ fn rewrite_cluster(
     let Cluster {
         id: _,
         mut meta,
-        spec,
+        mut spec,
         ca: _,
         mut users,
         mut trust,
@@ -145,8 +151,8 @@ fn rewrite_cluster(
         mut tokens,
     } = saved;
     if target.clone {
-        // Certificates of the original's users and nodes must not open the clone.
-        (users, trust) = Default::default();
+        // Nothing that opens the original opens the clone, and the clone does not reveal the original's unlock key.
+        (users, trust, spec.unlock_key, spec.api_port) = Default::default();
     }
     let mut secret = || JoinSecret(id::encode(ids.next_id()));
     for token in &mut tokens {
@@ -189,10 +195,10 @@ fn is_finished(job: &Service, tasks: &[Arc<Task>]) -> bool {
     done.count() as u64 >= total && !tasks.any(|task| task.may_run())
 }
 
-/// What the operator must know about a rewritten state.
-pub(super) fn notes(state: &Snapshot) -> Vec<String> {
-    let cluster = state.cluster.as_ref();
-    let Some(recovery) = cluster.and_then(|it| it.backups.recovery.as_ref()) else {
+/// What the operator must know about a state that was rewritten from that of the cluster `saved`.
+pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
+    let cluster = state.cluster.as_deref().unwrap_or(saved);
+    let Some(recovery) = &cluster.backups.recovery else {
         return Vec::new();
     };
     let mut notes = Vec::new();
@@ -202,7 +208,7 @@ pub(super) fn notes(state: &Snapshot) -> Vec<String> {
         }
     };
     let is_awaited = |node: &Node| recovery.awaited.contains(&node.id);
-    let is_lost = |node: &Node| recovery.unheard.contains(&node.id) && !is_awaited(node);
+    let is_lost = |node: &Node| node.status.state == NodeState::Down;
     let hosts = |select: &dyn Fn(&Node) -> bool| {
         let nodes = state.nodes.iter().filter(|node| select(node));
         nodes.map(|node| node.hostname()).collect()
@@ -229,6 +235,20 @@ pub(super) fn notes(state: &Snapshot) -> Vec<String> {
         "Jobs that do not run until they are updated",
         frozen.map(|it| it.spec.name.as_str()).collect(),
     );
+    list(
+        "Users who have access, even if they were removed after the backup",
+        Vec::from_iter(cluster.users.list.iter().map(|it| it.name.as_str())),
+    );
+    match (&saved.spec.unlock_key, &cluster.spec.unlock_key) {
+        (_, Some(_)) => notes.push(
+            "Autolock is on, with the key that the swarm had at the backup: `starling swarm unlock-key` displays it.".into(),
+        ),
+        (Some(_), None) => notes.push("Autolock is off in a clone.".into()),
+        (None, None) => {}
+    }
+    if cluster.trust.rotation.is_some() {
+        notes.push("A rotation of the CA is under way, and waits for the former managers until they are removed.".into());
+    }
     notes
 }
 
@@ -265,9 +285,15 @@ mod tests {
         let cluster = Cluster {
             id: "c".into(),
             meta: Meta::default(),
-            spec: ClusterSpec::default(),
+            spec: ClusterSpec {
+                unlock_key: Some(model::cluster::UnlockKey("key".into())),
+                ..ClusterSpec::default()
+            },
             ca: ca.clone(),
-            users: Default::default(),
+            users: model::user::Users {
+                ca: Some(ca.clone()),
+                list: Vec::new(),
+            },
             trust: Default::default(),
             backups: Backups {
                 schedule: Some(Schedule::default()),
@@ -303,6 +329,7 @@ mod tests {
             cluster: cluster.id.clone(),
             ca,
             node: node("new", Role::Manager),
+            key: String::new(),
             now: Timestamp(seconds * 1_000_000_000),
             node_wait: Duration::ZERO,
         };
@@ -314,11 +341,14 @@ mod tests {
         let store = restored(false, 1_800_000_000);
         let recovery = store.recovery().unwrap();
         assert_eq!(recovery.awaited, ["w1".into()].into());
+        assert_eq!(recovery.unheard, recovery.awaited);
         let managers = store.nodes().filter(|node| node.role == Role::Manager);
         assert_eq!(Vec::from_iter(managers.map(|it| it.id.as_str())), ["new"]);
         assert!(store.is_frozen(&"migrate".into()) && !store.is_frozen(&"web".into()));
         assert_ne!(store.cluster().unwrap().manager_token.0, "old");
         assert_eq!(store.index(), recovery.epoch);
+        let cluster = store.cluster().unwrap();
+        assert!(cluster.users.ca.is_some() && cluster.spec.unlock_key.is_some());
         assert!(restored(false, 1_800_000_001).index() > recovery.epoch + 10_000);
         assert!(restored(false, 0).index() > MIN_INDEX_GAP);
     }
@@ -329,7 +359,8 @@ mod tests {
         assert_eq!(store.nodes().len(), 1);
         assert!(store.recovery().unwrap().awaited.is_empty());
         assert!(store.is_frozen(&"migrate".into()));
-        let schedule = &store.cluster().unwrap().backups.schedule;
-        assert!(schedule.as_ref().unwrap().paused);
+        let cluster = store.cluster().unwrap();
+        assert!(cluster.backups.schedule.as_ref().unwrap().paused);
+        assert!(cluster.users.ca.is_none() && cluster.spec.unlock_key.is_none());
     }
 }
