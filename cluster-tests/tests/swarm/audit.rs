@@ -168,7 +168,10 @@ Ok(())
 #[test]
 fn a_task_on_a_worker_watches_the_cluster_through_its_monitor_socket() -> Result<()> {
     let story = Story::begin("monitor socket");
-    let cluster = Cluster::builder().managers(3).workers(1).start()?;
+    let cluster = Cluster::builder().managers(3).workers(1);
+    let cluster = cluster
+        .host_args("w1", &["--userns-remap", "default"])
+        .start()?;
     let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
     let client = format!("/starling -H unix://{SOCKET}");
     let inside = |host: &Host| -> Result<String> {
@@ -179,6 +182,7 @@ fn a_task_on_a_worker_watches_the_cluster_through_its_monitor_socket() -> Result
             "image": IMAGE,
             "command": ["sh", "-c", RUN_UNTIL_STOPPED],
             "user": "1000",
+            "read_only": true,
             "environment": {"KEY": HIDDEN},
             "labels": {"starling.monitor-socket": SOCKET},
             "volumes": [format!("{}:/starling:ro", worker.binary()?.display())],
@@ -202,7 +206,7 @@ fn a_task_on_a_worker_watches_the_cluster_through_its_monitor_socket() -> Result
             let inside = inside(host)?;
             // The raw response, because the CLI's tables would hide variables anyway.
             let get = format!(
-                r"(printf 'GET /services HTTP/1.0\r\n\r\n'; until grep -q Spec /tmp/out; do sleep 0.1; done) | {client} system dial-stdio >/tmp/out; cat /tmp/out"
+                r"(printf 'GET /services HTTP/1.0\r\n\r\n'; until grep -q Spec /dev/shm/out; do sleep 0.1; done) | {client} system dial-stdio >/dev/shm/out; cat /dev/shm/out"
             );
             let exec = format!("exec {} timeout 20 sh -c", container_of(host, "s_proxy")?);
             let services = host.docker_words(&exec, &[&get])?;
@@ -255,6 +259,15 @@ fn a_task_on_a_worker_watches_the_cluster_through_its_monitor_socket() -> Result
         follower.docker_words("service rm first", &[])?;
         lists_services()?;
         follows_events(follower, "second")
+    })?;
+    story.step("an update takes the socket away", || {
+        let manager = cluster.leader()?;
+        let update = "service update -d --update-parallelism 0 s_proxy --monitor-socket";
+        manager.cli_words(update, &[""])?;
+        eventually("the next task has no socket", DEADLINE, || {
+            let id = container_of(worker, "s_proxy")?;
+            worker.docker_words(&format!("exec {id} test ! -e {SOCKET}"), &[])
+        })
     })?;
     story.end("watched");
     Ok(())

@@ -9,7 +9,7 @@ use commands::session::Session;
 /// Flags of `audit`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(
-    after_help = "A manager shows the cluster's log: its changes, and each exec into a task. Each host also has its own\nlog, of the requests that it admitted or refused.\n\nExamples:\n  starling audit --since 24h --user ci\n  starling audit --local --format json"
+    after_help = "A manager shows the cluster's log: its changes, and each exec into a task. Each host also has its own log, of the requests that it admitted or refused.\n\nExamples:\n  starling audit --since 24h --user ci\n  starling audit --local --format json"
 )]
 pub struct AuditArgs {
     /// Show records since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
