@@ -64,7 +64,7 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 2] = ["log.proto", "objects.proto"];
+const FILES: [&str; 3] = ["log.proto", "objects.proto", "cluster.proto"];
 /// The messages at which a search for new fields starts.
 const ROOTS: [(&str, &str); 6] = [
     ("PROPOSAL", "log.Proposal"),

@@ -55,7 +55,7 @@ pub mod pb {
     pub mod membership {
         tonic::include_proto!("starling.membership");
     }
-    /// The objects of the replicated state (`objects.proto`).
+    /// The objects of the replicated state (`objects.proto`, `cluster.proto`).
     pub mod objects {
         tonic::include_proto!("starling.objects");
     }

@@ -1,4 +1,4 @@
-//! `objects.proto` to and from the model. Conversions follow the order of the model's fields.
+//! The objects to and from the model. Conversions follow the order of the model's fields.
 
 mod actor;
 pub(crate) mod audit;
