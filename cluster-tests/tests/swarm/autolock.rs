@@ -114,6 +114,9 @@ fn managers_are_locked_and_unlocked_while_their_tasks_serve() -> Result<()> {
         "the check finds nothing"
     );
     let visitors = Visitors::start(&cluster, cluster.hosts(), PORT)?;
+    eventually("all hosts serve", DEADLINE, || {
+        visitors.take().all_answered()
+    })?;
 
     let first = story.step("turning it on leaves no usable key on a disk", || {
         ensure!(

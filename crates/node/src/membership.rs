@@ -26,11 +26,15 @@ use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
 /// The delay before retrying an agent that failed to start. Its journal may be unreadable for lack of memory or file
 /// descriptors.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// How long the networks of a stopped agent get to finish their last change, which usually takes milliseconds.
+const NETWORKS_CLOSE_LIMIT: Duration = Duration::from_secs(3);
 
 /// How long tasks have to stop gracefully when this node leaves its swarm. Then they are removed by force.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(8);
@@ -102,12 +106,15 @@ impl Connector for ManagerConnector {
 struct Running {
     agent: AgentHandle,
     watchers: Vec<JoinHandle<()>>,
+    networks_closed: AbortOnDropHandle<()>,
 }
 
 impl Running {
     async fn stop(self) {
         self.watchers.iter().for_each(JoinHandle::abort);
         self.agent.shutdown().await;
+        // The next agent would take ports that are still reserved for those of another program, and not serve them.
+        drop(tokio::time::timeout(NETWORKS_CLOSE_LIMIT, self.networks_closed).await);
     }
 }
 
@@ -247,6 +254,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     )
     .await?;
     let facts_view = networks.facts_view();
+    let networks_closed = AbortOnDropHandle::new(tokio::spawn(networks.closed()));
     let presence_port = presence::open(&parts.engine, &membership.managers).await;
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
@@ -302,7 +310,11 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         )));
         watchers.push(tokio::spawn(watch_cluster(manager, parts.events.clone())));
     }
-    Ok(Running { agent, watchers })
+    Ok(Running {
+        agent,
+        watchers,
+        networks_closed,
+    })
 }
 
 /// Passes the agent's status to the swarm: the managers for the next start, the node's role, and its removal.

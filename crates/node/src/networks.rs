@@ -13,6 +13,7 @@ use agent::{ExecError, ProgressFn};
 use anyhow::Context;
 use api::events::EventHub;
 use engine::Engine;
+use futures_util::future::BoxFuture;
 use model::assignment::AssignedTask;
 use model::network::{Attachment, Facts, Port, Protocol, TunnelKey};
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -139,6 +140,12 @@ impl Networks {
             networks.inform(last);
         }
         Ok(networks)
+    }
+
+    /// Completes when this value was dropped and its background work has ended, which releases the published ports.
+    pub(crate) fn closed(&self) -> BoxFuture<'static, ()> {
+        let mut repairs = self.plane.repairs();
+        Box::pin(async move { while repairs.changed().await.is_ok() {} })
     }
 
     /// The key that other hosts need to reach this one on encrypted networks.
