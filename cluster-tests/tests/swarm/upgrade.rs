@@ -109,6 +109,12 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
             spec["Starling"].is_null(),
             "the upgrade enabled claims: {spec}"
         );
+        if has_networks {
+            // Nodes report their keys once no manager is too old to record them.
+            eventually("a rotation of the CA", DEADLINE, || {
+                manager.cli_words("swarm ca --rotate", &[])
+            })?;
+        }
         manager.cli_words(TURN_CLAIMS_ON, &[]).map(drop)
     })?;
     cluster.take_down()
@@ -117,6 +123,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
 fn claims_are_refused(manager: &Host) -> Result<()> {
     for (line, word) in [
         (TURN_CLAIMS_ON, "volume claims"),
+        ("swarm ca --rotate", "CA rotation"),
         ("swarm update --api-port 2376", "api port"),
         ("service update -d --host-wait 1m web", "host wait"),
     ] {

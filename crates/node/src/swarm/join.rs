@@ -103,8 +103,8 @@ impl Swarm {
         }
         let entered = async {
             if identity.role() == Role::Manager {
-                let manager = std::slice::from_ref(&connection.remote);
-                super::autolock::prepare(&paths, &identity, manager).await?;
+                // Only the leader answers, and the node may be joining through a follower.
+                super::autolock::prepare(&paths, &identity, &state.managers).await?;
             }
             paths
                 .store_identity(&identity)
