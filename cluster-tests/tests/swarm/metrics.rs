@@ -218,6 +218,8 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     ] {
         returns_data(follower, query)?;
     }
+    // A percentile of sync times needs a sync between two scrapes.
+    leader.docker_words("node update --label-add scraped=yes w1", &[])?;
     let dashboard = fs::read_to_string(format!("{DOCS}/monitoring/dashboard.json"))?;
     let dashboard: Value = serde_json::from_str(&dashboard)?;
     let queries = strings(&dashboard, "expr");

@@ -9,6 +9,18 @@ use node::Swarm;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::TcpListener;
 
+/// The container labels that become labels of series. Others may hold secrets, and would multiply the page's size.
+const SHOWN_LABELS: [&str; 8] = [
+    "com.docker.compose.project",
+    "com.docker.compose.service",
+    "com.docker.stack.namespace",
+    executor::NODE_ID_LABEL,
+    executor::SERVICE_ID_LABEL,
+    executor::SERVICE_NAME_LABEL,
+    executor::TASK_ID_LABEL,
+    executor::TASK_NAME_LABEL,
+];
+
 /// Listens on a host and a port. An empty host means all addresses.
 pub(crate) async fn listen((host, port): &(String, u16)) -> anyhow::Result<TcpListener> {
     let address = format!("{host}:{port}");
@@ -53,6 +65,6 @@ pub(crate) fn start(listener: TcpListener, host: &Host, engine: Engine, swarm: S
             started,
         );
         swarm.write_metrics(page);
-        engine.write_metrics(page);
+        engine.write_metrics(page, &SHOWN_LABELS);
     }));
 }

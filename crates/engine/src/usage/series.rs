@@ -15,18 +15,8 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 /// From this number of containers, a second thread reads half of them. Below it, they take a few milliseconds.
 const MANY_CONTAINERS: usize = 100;
 
-/// The container labels that become labels of series. Others may hold secrets, and would multiply the page's size.
-#[rustfmt::skip]
-const SHOWN_LABELS: [(&str, &str); 8] = [
-    ("com.docker.compose.project", "container_label_com_docker_compose_project"),
-    ("com.docker.compose.service", "container_label_com_docker_compose_service"),
-    ("com.docker.stack.namespace", "container_label_com_docker_stack_namespace"),
-    ("com.docker.swarm.node.id", "container_label_com_docker_swarm_node_id"),
-    ("com.docker.swarm.service.id", "container_label_com_docker_swarm_service_id"),
-    ("com.docker.swarm.service.name", "container_label_com_docker_swarm_service_name"),
-    ("com.docker.swarm.task.id", "container_label_com_docker_swarm_task_id"),
-    ("com.docker.swarm.task.name", "container_label_com_docker_swarm_task_name"),
-];
+/// A container label, and the name that it has as a label of series.
+type Shown<'a> = (&'a str, String);
 
 /// A container that has processes.
 struct Running {
@@ -43,7 +33,8 @@ struct Running {
 
 impl Engine {
     /// Writes the containers' metrics. It blocks while it reads the kernel's counters, and holds no lock meanwhile.
-    pub fn write_metrics(&self, page: &mut Page) {
+    /// `shown` lists the container labels that become labels of series.
+    pub fn write_metrics(&self, page: &mut Page, shown: &[&str]) {
         let mut counts = BTreeMap::from([("paused", 0), ("running", 0), ("stopped", 0)]);
         let mut running = Vec::new();
         for container in self.0.all().iter().filter(|it| !step::is_step(&it.id)) {
@@ -74,29 +65,31 @@ impl Engine {
         for (state, count) in counts {
             family.add_with(Labels::NONE, Some(("state", state)), count);
         }
-        self.read_all(&mut running);
+        let rename = |key: &str| format!("container_label_{}", key.replace(['.', '-'], "_"));
+        let shown: Vec<Shown<'_>> = shown.iter().map(|key| (*key, rename(key))).collect();
+        self.read_all(&mut running, &shown);
         write_single(page, &running);
         write_networks(page, &running);
         write_disks(page, &running);
     }
 
-    fn read_all(&self, all: &mut [Running]) {
+    fn read_all(&self, all: &mut [Running], shown: &[Shown<'_>]) {
         if all.len() < MANY_CONTAINERS {
-            return self.read_counters(all);
+            return self.read_counters(all, shown);
         }
         let (first, second) = all.split_at_mut(all.len() / 2);
         let has_thread = std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("metrics".into());
-            let thread = thread.spawn_scoped(scope, || self.read_counters(second));
-            self.read_counters(first);
+            let thread = thread.spawn_scoped(scope, || self.read_counters(second, shown));
+            self.read_counters(first, shown);
             thread.is_ok()
         });
         if !has_thread {
-            self.read_counters(second);
+            self.read_counters(second, shown);
         }
     }
 
-    fn read_counters(&self, all: &mut [Running]) {
+    fn read_counters(&self, all: &mut [Running], shown: &[Shown<'_>]) {
         for same_parent in
             all.chunk_by_mut(|a, b| a.record.config.cgroup_parent == b.record.config.cgroup_parent)
         {
@@ -105,7 +98,7 @@ impl Engine {
             let reader = reader.inspect_err(|error| tracing::warn!(%error, "cannot read cgroups"));
             let mut reader = reader.ok();
             for it in same_parent {
-                it.labels = labels(&it.record);
+                it.labels = labels(&it.record, shown);
                 let Some(reader) = &mut reader else { continue };
                 it.totals = reader.read(&it.record.id, it.bandwidth.0.is_some());
                 // A shared namespace's traffic would be counted twice.
@@ -118,7 +111,7 @@ impl Engine {
     }
 }
 
-fn labels(record: &ContainerRecord) -> Labels {
+fn labels(record: &ContainerRecord, shown: &[Shown<'_>]) -> Labels {
     // Dashboards select containers with `id=~"/docker/.*"`, so this is not the real cgroup.
     let id = format!("/docker/{}", record.id);
     let own = [
@@ -126,9 +119,9 @@ fn labels(record: &ContainerRecord) -> Labels {
         ("image", record.config.image.as_str()),
         ("name", record.config.name.as_str()),
     ];
-    let shown = SHOWN_LABELS
+    let shown = shown
         .iter()
-        .filter_map(|(key, name)| Some((*name, record.process.labels.get(*key)?.as_str())));
+        .filter_map(|(key, name)| Some((name.as_str(), record.process.labels.get(*key)?.as_str())));
     Labels::of(shown.chain(own))
 }
 
