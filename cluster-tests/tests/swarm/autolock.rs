@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::{refuses, says, sh};
@@ -241,8 +243,12 @@ fn an_older_daemon_leaves_the_locked_files_as_they_are() -> Result<()> {
     let address = host.address().to_string();
     let key = key_in(&host.docker_words("swarm init --autolock --advertise-addr", &[&address])?)?;
     restart(host)?;
-    let ping = "curl -sI --unix-socket \"${DOCKER_HOST#unix://}\" http://host/_ping";
-    ensure!(sh(host, ping)?.to_lowercase().contains("swarm: locked"));
+    let mut ping = UnixStream::connect(host.docker_host().trim_start_matches("unix://"))?;
+    ping.set_read_timeout(Some(DEADLINE))?;
+    ping.write_all(b"GET /_ping HTTP/1.0\r\n\r\n")?;
+    let answer = io::read_to_string(ping)?;
+    ensure!(answer.to_lowercase().contains("swarm: locked"), "{answer}");
+    says(host, "starling info", "The key has the fingerprint")?;
     sh(host, &format!("echo {key} | starling swarm unlock"))?;
     host.stop_daemon()?;
     let digests = || sh(host, "find data/swarm -type f | sort | xargs sha256sum");

@@ -15,8 +15,8 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 const REPORT_POLL: Duration = Duration::from_millis(100);
 
 pub(super) const HELP: &str = "\
-The key is read from the terminal, or from standard input. The daemon can also get it by itself: see --unlock-key-file
-and --unlock-key-command in 'starling daemon --help'.
+The key is read from the terminal, or from standard input.
+The daemon can also get it by itself, with --unlock-key-file or --unlock-key-command.
 
 Example:
   starling swarm unlock < unlock.key";

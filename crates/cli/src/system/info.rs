@@ -104,6 +104,7 @@ fn counts(page: &mut Page, info: &Info) {
 fn swarm(page: &mut Page, info: &Info) {
     let swarm = &info.swarm;
     if matches!(swarm.local_node_state.as_str(), "inactive" | "locked" | "") {
+        page.unless_empty(2, "Error", &swarm.error);
         return;
     }
     page.line(2, "NodeID", &swarm.node_id);

@@ -103,7 +103,7 @@ pub(super) fn probe_plan(view: &Store, able: &BTreeMap<NodeId, Capabilities>) ->
                 name,
                 addr,
                 data_path: node.description.as_ref().and_then(|d| d.data_path),
-                manager: node.manager.as_ref().and_then(|m| m.addr.parse().ok()),
+                manager: manager_addr(node),
                 presence: capabilities.presence_port,
             }),
             Ok(_) => {
@@ -121,6 +121,13 @@ pub(super) fn probe_plan(view: &Store, able: &BTreeMap<NodeId, Capabilities>) ->
     add_nodes(&mut plan);
     add_published(&mut plan, view);
     plan
+}
+
+/// Where the node's manager listens. A locked one does not, and reports that itself.
+fn manager_addr(node: &Node) -> Option<SocketAddr> {
+    let is_locked = node.description.as_ref().is_some_and(|it| it.is_locked);
+    let manager = node.manager.as_ref().filter(|_| !is_locked)?;
+    manager.addr.parse().ok()
 }
 
 /// Each node's hostname, or its ID if the hostname is not unique.
