@@ -169,7 +169,7 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
 }
 
 /// Writes the files of an S3 server on a host's loopback interface, and returns its command. The server gets its own
-/// `/tmp`, where it puts sockets with fixed names, and creates only two volumes, because each takes 2.5 s.
+/// `/tmp`, where it puts sockets with fixed names. It stores its first large file only 15 s after its start.
 fn server(weed: &str, files: &Files) -> Result<Vec<String>> {
     let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     fs::write(files.path("cert"), tls.cert.pem())?;
