@@ -18,7 +18,7 @@ use model::control::{ControlError, Found, Write};
 use model::{Actor, Labels, Service, ServiceId, Task, stack};
 use store::Store;
 
-pub use service::same_registry;
+pub use service::{back_to, same_registry};
 
 const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";
 
@@ -68,14 +68,20 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
     }
 }
 
-/// Checks that a deployer may run commands in a task's container and access its files. `found` has the networks,
-/// secrets and configs that the deployer can see.
+/// Checks that a deployer may run commands in a task's container and access its files. `found` has the services,
+/// networks, secrets and configs that the deployer can see.
 ///
 /// # Errors
 /// Fails with [`ControlError::PermissionDenied`] unless the deployer could have created the task.
 pub fn admit_exec(actor: &Actor, task: &Task, found: &Found) -> Result<(), ControlError> {
     let check = || -> Verdict {
         let stack = own_stack(&actor.grant, &task.service_labels)?;
+        // A task keeps its labels when an admin moves its service to another stack.
+        let mut services = found.services.iter();
+        let is_own = services.any(|it| it.id == task.service && actor.grant.owns(&it.spec.labels));
+        require(is_own, || {
+            "its service is no longer in one of your stacks: ask an admin".into()
+        })?;
         service::template(stack, &task.service_name, &task.spec)?;
         references::check(found, &actor.grant, stack, &task.spec)?;
         volumes::were_checked(stack, &task.spec)

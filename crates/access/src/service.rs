@@ -35,11 +35,17 @@ pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u6
         None => old.previous_spec.clone(),
         Some(number) => {
             let revision = old.history.iter().find(|it| it.number == number);
-            revision.map(|it| Arc::new(old.spec.back_to(&it.spec)))
+            revision.map(|it| Arc::new(back_to(&old.spec, &it.spec)))
         }
     };
     let Some(target) = target else { return Ok(()) };
-    check(view, grant, &target).map_err(|why| format!("in the spec to roll back to, {why}"))?;
+    let in_target = |why| format!("in the spec to roll back to, {why}");
+    let stack = check(view, grant, &target).map_err(in_target)?;
+    let later = old.history.iter();
+    let later = later.filter(|it| to.is_some_and(|number| it.number > number));
+    for since in later.map(|it| &it.spec).chain([&old.spec]) {
+        volumes::were_kept(stack, &target.task, &since.task).map_err(in_target)?;
+    }
     credentials(old, &target)
 }
 
@@ -149,6 +155,15 @@ fn port(grant: &Grant, port: &Port) -> Verdict {
 /// Whether the images of two templates come from one registry.
 pub fn same_registry(a: &TaskSpec, b: &TaskSpec) -> bool {
     split_domain(&a.container.image).0 == split_domain(&b.container.image).0
+}
+
+/// The spec after a requested rollback to a revision. The current credentials stay only if the registry does.
+pub fn back_to(current: &ServiceSpec, revision: &ServiceSpec) -> ServiceSpec {
+    let mut spec = current.back_to(revision);
+    if !same_registry(&current.task, &revision.task) {
+        spec.registry_auth.clone_from(&revision.registry_auth);
+    }
+    spec
 }
 
 /// Keeps stored credentials, which may be an admin's, from being sent to a registry of the deployer's choice.

@@ -119,3 +119,14 @@ pub(crate) fn were_checked(stack: &str, task: &TaskSpec) -> Verdict {
         "an admin chose its volumes, so its node has not checked them: replace it with 'service update --force'".into()
     })
 }
+
+/// Checks that a rollback to `target` brings back no unchecked volume that the `later` template has dropped.
+pub(crate) fn were_kept(stack: &str, target: &TaskSpec, later: &TaskSpec) -> Verdict {
+    let is_marked = target.volumes_of.as_deref() == Some(stack);
+    match named(target).find(|source| named(later).all(|it| it != *source)) {
+        Some(source) if !is_marked => Err(format!(
+            "an admin chose the volume {source}, which was removed since: add it with an update, so that the node checks it"
+        )),
+        _ => Ok(()),
+    }
+}

@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 /// The size in bytes at which a file replaces its predecessor: about 7,000 records.
 const FILE_BYTES: u64 = 1 << 20;
@@ -21,17 +21,28 @@ const DISK_WAIT: Duration = Duration::from_secs(1);
 
 /// The audit log of this host. Cheap to clone.
 #[derive(Clone)]
-pub struct HostAudit(Arc<Mutex<PathBuf>>);
+pub struct HostAudit {
+    dir: Arc<Mutex<PathBuf>>,
+    /// Refusals queue here first, so that at most one of them is ahead of an admitted request.
+    refusals: Arc<Semaphore>,
+}
 
 impl HostAudit {
     /// A log in `dir`, which is created with the first record.
     pub fn new(dir: PathBuf) -> HostAudit {
-        HostAudit(Arc::new(Mutex::new(dir)))
+        HostAudit {
+            dir: Arc::new(Mutex::new(dir)),
+            refusals: Arc::new(Semaphore::new(1)),
+        }
     }
 
     /// Appends a record to the files of `owner`. If that fails, the daemon's log gets the record and the request goes
     /// on, because only requests can free a full disk.
     pub(crate) async fn append(&self, owner: &str, record: &AuditRecord) {
+        let _turn = match record.refused {
+            true => self.refusals.acquire().await.ok(),
+            false => None,
+        };
         let (name, line) = (file_name(owner, record.refused), record.clone());
         let appended = self.with_dir(move |dir| append(dir, &name, &line));
         let appended = tokio::time::timeout(DISK_WAIT, appended).await;
@@ -62,7 +73,7 @@ impl HostAudit {
         &self,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let dir = Arc::clone(&self.0).lock_owned().await;
+        let dir = Arc::clone(&self.dir).lock_owned().await;
         tokio::task::spawn_blocking(move || work(&dir)).await?
     }
 }
@@ -122,6 +133,7 @@ fn make_room(dir: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use api_types::Timestamp;
+    use futures_util::{FutureExt, future};
 
     fn record(user: &str, refused: bool, number: i64) -> AuditRecord {
         AuditRecord {
@@ -147,6 +159,26 @@ mod tests {
         let all = log.read(|_| true).await.unwrap();
         assert!(all[..2] == kept && all.last() == Some(&record("eve", true, 299)));
         assert!((50..112).contains(&all.len()), "{}", all.len());
+    }
+
+    #[tokio::test]
+    async fn an_admitted_request_does_not_wait_for_a_flood_of_refusals() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = HostAudit::new(dir.path().into());
+        let (refused, admitted) = (record("eve", true, 1), record("root", false, 2));
+        let busy = log.dir.lock().await;
+        let mut flood = Vec::from_iter((0..20).map(|_| Box::pin(log.append("eve", &refused))));
+        for refusal in &mut flood {
+            assert!(refusal.now_or_never().is_none());
+        }
+        drop(busy);
+        let written_by_then = async {
+            log.append("root", &admitted).await;
+            log.read(|_| true).await.unwrap()
+        };
+        let (written, _) = tokio::join!(written_by_then, future::join_all(flood));
+        assert!(written.contains(&admitted));
+        assert!(written.len() < 10, "{}", written.len());
     }
 
     #[tokio::test]

@@ -24,6 +24,7 @@ mod origin;
 mod pattern;
 mod peer;
 mod query;
+mod quota;
 mod refusal;
 mod router;
 mod routes;
@@ -35,6 +36,7 @@ pub use build::Builds;
 pub use error::ApiError;
 pub use host_audit::HostAudit;
 pub use peer::Peer;
+pub use quota::{Quota, Share};
 pub use server::{Api, serve, serve_connections, serve_users};
 
 /// Starling's own version: that of the engine component in `/version`, and of the `Server` header.

@@ -2,7 +2,7 @@
 //!
 //! Closing the connection ends everything that it carries, including hijacked streams and gRPC.
 
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, Share};
 use http::StatusCode;
 use model::control::Query;
 use model::user::{Fingerprint, User};
@@ -39,6 +39,7 @@ impl Login {
     pub(crate) fn start<C, T: Send + Sync + 'static>(
         api: Api,
         (stream, certificate): (C, Fingerprint),
+        share: Share,
         changes: watch::Receiver<T>,
         stop: CancellationToken,
     ) -> (Revocable<C>, Arc<Login>) {
@@ -52,6 +53,7 @@ impl Login {
             stream: Some(stream),
             ended: [(); 2].map(|()| Box::pin(end.clone().cancelled_owned())),
             _end: end.clone().drop_guard(),
+            _share: share,
         };
         let watched = Arc::clone(&login);
         tokio::spawn(async move {
@@ -120,6 +122,7 @@ pub(crate) struct Revocable<C> {
     /// One for reading and one for writing, because different tasks may wait for them.
     ended: [Pin<Box<WaitForCancellationFutureOwned>>; 2],
     _end: DropGuard,
+    _share: Share,
 }
 
 const READ: usize = 0;

@@ -3,9 +3,11 @@
 
 use crate::ApiError;
 use crate::body::{Body, json_bytes};
+use api_types::Filters;
 use api_types::events::Event;
 use http::Response;
 use http_body_util::BodyExt;
+use model::actor::{Actor, UserRole};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -64,8 +66,20 @@ fn keep(value: &mut Value, paths: &[&str]) {
     }
 }
 
-/// An event without the command of an exec and the error of a task.
-pub(crate) fn event(mut event: Arc<Event>) -> Arc<Event> {
+/// Refuses a monitor the filters of containers that test a hidden field.
+pub(crate) fn admit_filters(actor: &Actor, filters: &Filters) -> Result<(), ApiError> {
+    let mut hidden = ["volume", "annotation"].into_iter();
+    match hidden.find(|name| filters.contains(name)) {
+        Some(name) if actor.grant.role == UserRole::Monitor => {
+            let why = format!("the filter {name} tests a field that this role cannot see: omit it");
+            Err(access::denied(actor, &why).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An event without the command of an exec and the error of a task. Those of volumes show mounts, and are dropped.
+pub(crate) fn event(mut event: Arc<Event>) -> Option<Arc<Event>> {
     if event.action.starts_with("exec_") {
         let event = Arc::make_mut(&mut event);
         for text in [&mut event.action, &mut event.status] {
@@ -75,5 +89,5 @@ pub(crate) fn event(mut event: Arc<Event>) -> Arc<Event> {
     if event.kind == crate::events::TASK {
         Arc::make_mut(&mut event).actor.attributes.remove("error");
     }
-    event
+    (event.kind != "volume").then_some(event)
 }

@@ -8,8 +8,8 @@ use crate::hijack::Connection;
 use crate::login::Login;
 use crate::peer::Peer;
 use crate::refusal::RejectionRewriter;
-use crate::{router, version};
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use crate::{Quota, router, version};
+use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -35,6 +35,9 @@ use tokio_util::sync::CancellationToken;
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// A pause after the process ran out of file descriptors, so that accepting does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The open connections of one user. Each holds a descriptor and is confirmed with the leader. `docker stats` opens
+/// one for each container.
+const MAX_USER_CONNECTIONS: usize = 256;
 
 /// The backends that the API serves. Cheap to clone.
 #[derive(Clone)]
@@ -99,9 +102,18 @@ pub async fn serve_users<C, T: Send + Sync + 'static>(
 ) where
     C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let logins = connections.map_ok(|accepted| {
-        let (stream, login) = Login::start(api.clone(), accepted, changes.clone(), stop.clone());
-        (stream, Some(login))
+    let mut quota = Quota::new(MAX_USER_CONNECTIONS);
+    let logins = connections.try_filter_map(|accepted| {
+        let (_, Fingerprint(certificate)) = accepted;
+        let login = quota.take(certificate).map(|share| {
+            let (changes, stop) = (changes.clone(), stop.clone());
+            let (stream, login) = Login::start(api.clone(), accepted, share, changes, stop);
+            (stream, Some(login))
+        });
+        if login.is_none() {
+            tracing::info!("a connection was closed, because its user has too many");
+        }
+        future::ok(login)
     });
     serve_peers(api.clone(), logins, Peer::User, stop.clone()).await;
 }

@@ -15,5 +15,9 @@ pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
         return Some(previous.clone());
     }
     let older = service.history.iter().rev().find(|r| differs(&r.spec))?;
-    Some(Arc::new(service.spec.back_to(&older.spec)))
+    Some(Arc::new(ServiceSpec {
+        // The current credentials may be for another registry.
+        registry_auth: older.spec.registry_auth.clone(),
+        ..service.spec.back_to(&older.spec)
+    }))
 }

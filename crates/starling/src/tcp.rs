@@ -2,7 +2,7 @@
 
 use crate::config::{self, TcpConfig, TlsFiles};
 use anyhow::{Context, ensure};
-use api::{Api, Peer, serve_connections};
+use api::{Api, Peer, Quota, serve_connections};
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -11,6 +11,7 @@ use rustls::{RootCertStore, ServerConfig};
 use socket2::{SockRef, TcpKeepalive};
 use std::future::ready;
 use std::io;
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,9 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of concurrent handshakes per socket. It bounds the descriptors that unauthenticated clients hold.
-const MAX_HANDSHAKES: usize = 256;
+const MAX_HANDSHAKES: usize = 1024;
+/// The handshakes of one source, so that it cannot use up the slots. All clients of a TCP load balancer share them.
+const MAX_HANDSHAKES_PER_SOURCE: usize = 128;
 /// The handshake timeout, which keeps silent connections from using up the handshake slots.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle time before a TCP keep-alive probe. Event and log streams have no other way to detect a dead client.
@@ -91,15 +94,30 @@ pub(crate) fn handshakes<S, F: Future<Output = Handshake<S>>>(
     plain: impl Stream<Item = io::Result<TcpStream>>,
     accept: impl Fn(TcpStream) -> F + Clone,
 ) -> impl Stream<Item = io::Result<S>> {
-    let handshakes = plain.map(move |accepted| {
+    let mut quota = Quota::new(MAX_HANDSHAKES_PER_SOURCE);
+    let admitted = plain.try_filter_map(move |tcp| {
+        let client = tcp.peer_addr().ok();
+        let share = client.and_then(|client| quota.take(source(client.ip())));
+        ready(Ok(share.map(|share| (tcp, share))))
+    });
+    let handshakes = admitted.map(move |accepted| {
         let accept = accept.clone();
         async move {
-            let result = timeout(HANDSHAKE_TIMEOUT, handshake(accepted?, accept)).await;
+            let (tcp, _share) = accepted?;
+            let result = timeout(HANDSHAKE_TIMEOUT, handshake(tcp, accept)).await;
             Ok(result.ok().flatten())
         }
     });
     let completed = handshakes.buffer_unordered(MAX_HANDSHAKES);
     completed.filter_map(|result: io::Result<_>| ready(result.transpose()))
+}
+
+/// What counts as one source: an IPv4 address, or the IPv6 /64 from which a host picks its addresses.
+fn source(client: IpAddr) -> IpAddr {
+    match client.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
 }
 
 async fn handshake<S, F: Future<Output = Handshake<S>>>(
@@ -165,4 +183,44 @@ fn pem<T: PemObject>(setting: &str, what: &str, path: &Path) -> anyhow::Result<V
         unreadable()
     );
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::pin::pin;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpSocket;
+
+    #[tokio::test]
+    async fn silent_connections_use_only_the_slots_of_their_source() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let completed = tokio::spawn(async {
+            let plain = TcpListenerStream::new(listener);
+            pin!(handshakes(plain, |tcp| ready(Ok(tcp)))).next().await
+        });
+        let mut silent = Vec::new();
+        for _ in 0..MAX_HANDSHAKES_PER_SOURCE {
+            silent.push(TcpStream::connect(address).await.unwrap());
+        }
+        let mut surplus = TcpStream::connect(address).await.unwrap();
+        let closed = timeout(HANDSHAKE_TIMEOUT / 2, surplus.read_u8()).await;
+        assert!(closed.unwrap().is_err());
+        let other = TcpSocket::new_v4().unwrap();
+        other.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        let mut other = other.connect(address).await.unwrap();
+        other.write_u8(HANDSHAKE_RECORD).await.unwrap();
+        let completed = timeout(HANDSHAKE_TIMEOUT, completed).await.unwrap();
+        let completed = completed.unwrap().unwrap().unwrap();
+        assert_eq!(completed.peer_addr().unwrap(), other.local_addr().unwrap());
+    }
+
+    #[test]
+    fn an_ipv6_prefix_is_one_source() {
+        let of = |text: &str| source(text.parse().unwrap());
+        assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:2"));
+        assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
+        assert_ne!(of("::ffff:192.0.2.1"), of("::ffff:192.0.2.2"));
+    }
 }

@@ -60,6 +60,7 @@ impl Store {
         let mut run = Run {
             tables: &mut self.tables,
             index,
+            format: self.format,
             at: proposal.at,
             user: audit_record(proposal).map_or("", |record| &record.user),
             events: Vec::new(),
@@ -140,6 +141,8 @@ fn audit_record(proposal: &Proposal) -> Option<&Arc<AuditRecord>> {
 struct Run<'a> {
     tables: &'a mut Tables,
     index: u64,
+    /// The newest format that all managers can read.
+    format: u32,
     at: Timestamp,
     /// Who requested the proposal; empty if it is not recorded.
     user: &'a str,

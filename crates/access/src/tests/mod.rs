@@ -279,6 +279,7 @@ impl World {
 
     fn exec(&self, service: &str) -> Result<(), ControlError> {
         let found = Found {
+            services: self.0.services().cloned().collect(),
             networks: self.0.networks().cloned().collect(),
             secrets_and_configs: self
                 .0

@@ -287,14 +287,84 @@ fn alias_that_shadows_another_stack() {
     );
 }
 
+fn from(image: &str, auth: &str) -> Arc<ServiceSpec> {
+    web(|s| {
+        container(s).image = image.into();
+        s.registry_auth = Some(RegistryAuth(auth.into()));
+    })
+}
+
 #[test]
-fn stored_credentials_for_another_registry() {
-    let from = |image: &str, auth: &str| {
+fn credentials_of_a_held_update_that_is_superseded() {
+    let superseded = |format| {
+        let mut held = from("registry.example/app", "admin's");
+        Arc::make_mut(&mut held).depends_on.push(Dependency {
+            service: "shop_db".into(),
+            condition: Condition::Started,
+        });
+        let mut world = World::with([from("mine.example/app", "mine")]);
+        world.apply(Change::RaiseFormat { format });
+        world.put(held);
+        world.put(from("registry.example/app:2", "admin's"));
+        world
+    };
+    let previous = |world: &World| {
+        let service = world.0.service_by_name("shop_web").unwrap();
+        service.previous_spec.as_ref()?.registry_auth.clone()
+    };
+    let world = superseded(model::user::FORMAT_WITH_USERS);
+    assert_eq!(previous(&world), Some(RegistryAuth("mine".into())));
+    refused(
+        world.update(from("mine.example/app", "admin's")),
+        "another registry",
+    );
+    // A manager of 0.2.0 applies the same entries. Such a swarm has no users.
+    let mixed = superseded(3);
+    assert_eq!(previous(&mixed), Some(RegistryAuth("admin's".into())));
+}
+
+#[test]
+fn credentials_in_a_rollback_to_a_revision() {
+    let current = from("registry.example/app:2", "new");
+    for (image, auth) in [("mine.example/app", "old"), ("registry.example/app", "new")] {
+        let spec = crate::back_to(&current, &from(image, "old"));
+        assert_eq!(spec, *from(image, auth));
+    }
+}
+
+#[test]
+fn rollback_to_a_volume_that_no_node_checks() {
+    let with_data = |mark: Option<&str>| {
         web(|s| {
-            container(s).image = image.into();
-            s.registry_auth = Some(RegistryAuth(auth.into()));
+            volume(s, "shop_data");
+            task(s).volumes_of = mark.map(String::from);
         })
     };
+    let (of_admin, marked, without) = (with_data(None), with_data(Some("shop")), web(|_| {}));
+    let mut world = World::with([of_admin.clone(), without.clone()]);
+    for to in [None, Some(1)] {
+        refused(world.roll_back(to), "an admin chose the volume shop_data");
+    }
+    // Naming the volume again does not help, because the node may reject that template.
+    world.put(marked.clone());
+    refused(world.roll_back(Some(1)), "an admin chose the volume");
+    for specs in [[of_admin, marked.clone()], [marked, without]] {
+        let world = World::with(specs);
+        world.roll_back(None).unwrap();
+        world.roll_back(Some(1)).unwrap();
+    }
+}
+
+#[test]
+fn exec_into_a_task_whose_service_was_moved() {
+    let mut world = World::with([web(|_| {})]);
+    world.exec("shop_web").unwrap();
+    world.put(web(|s| s.labels = of_stack("bank")));
+    refused(world.exec("shop_web"), "no longer in one of your stacks");
+}
+
+#[test]
+fn stored_credentials_for_another_registry() {
     let world = World::with([
         from("mine.example/app", "mine"),
         from("registry.example/app:1", "admin's"),
@@ -303,7 +373,6 @@ fn stored_credentials_for_another_registry() {
         world.update(from("mine.example/app", "admin's")),
         "another registry",
     );
-    refused(world.roll_back(Some(1)), "another registry");
     world
         .update(from("registry.example/app:2", "admin's"))
         .unwrap();

@@ -70,9 +70,9 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     let actor = call.api.actor;
     // Trim before filtering, so that a filter cannot test for hidden text.
     let is_monitor = actor.grant.role == model::actor::UserRole::Monitor;
-    let events = events.map(move |event| match is_monitor {
-        true => crate::monitor::event(event),
-        false => event,
+    let events = events.filter_map(move |event| match is_monitor {
+        true => future::ready(crate::monitor::event(event)),
+        false => future::ready(Some(event)),
     });
     let events = events.filter(move |e| {
         future::ready(

@@ -110,6 +110,11 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         plan.notes.extend(warning);
         return Ok(json(&plan));
     }
+    // The write has parts of the copy that was read, such as its credentials. The service may have reached the named
+    // version since, and then the leader would accept them.
+    if service.meta.version != params.version {
+        return Err(model::control::ControlError::OutOfSequence.into());
+    }
     api.write(write).await?;
     let mut warnings = Vec::from_iter(warning);
     let old = &service.spec;
@@ -198,5 +203,5 @@ fn rollback(
             numbers.join(", ")
         ))
     })?;
-    Ok((write, Arc::new(service.spec.back_to(&known.spec))))
+    Ok((write, Arc::new(access::back_to(&service.spec, &known.spec))))
 }

@@ -67,6 +67,8 @@ async fn container(api: &Api, node: &NodeId, id: &str) -> Result<(), ApiError> {
         ))
     })?;
     let mut found = api.swarm.query(Query::Networks(Selector::All)).await?;
+    let service = Query::Services(Selector::Id(task.service.clone()));
+    found.services = api.swarm.query(service).await?.services;
     for id in model::secret_or_config::used_by(&task.spec.container) {
         for kind in [SecretOrConfigKind::Secret, SecretOrConfigKind::Config] {
             let query = Query::SecretsAndConfigs(kind, Selector::Id(id.clone()));

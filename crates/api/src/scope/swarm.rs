@@ -71,6 +71,17 @@ impl Swarm for Scoped {
         let mut found = self.all.query(query).await?;
         found.services.retain(|it| grant.owns(&it.spec.labels));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));
+        if !found.tasks.is_empty() {
+            // A task keeps its labels when an admin moves its service to another stack. The tasks of a removed service
+            // stay visible, because clients wait for them to end.
+            let all = self.all.query(Query::Services(Selector::All)).await?;
+            let foreign = all
+                .services
+                .iter()
+                .filter(|it| !grant.owns(&it.spec.labels));
+            let foreign = BTreeSet::from_iter(foreign.map(|it| &it.id));
+            found.tasks.retain(|it| !foreign.contains(&it.task.service));
+        }
         found
             .networks
             .retain(|it| access::sees(grant, &it.spec.labels));

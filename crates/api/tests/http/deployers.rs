@@ -148,3 +148,52 @@ async fn exec_reaches_only_its_own_allowed_tasks_and_is_never_privileged() {
     fake.state().tasks[0].task = task;
     exec("n1", "shop", json!({})).await.expect(403);
 }
+
+#[tokio::test]
+async fn an_exec_that_an_admin_created_is_not_reached_by_its_id() {
+    let (server, fake, _) = start().await;
+    for (container, privileged, status) in [
+        ("shop", false, 200),
+        ("shop", true, 403),
+        ("bank", false, 404),
+    ] {
+        let exec = json!({"ContainerID": container, "ProcessConfig": {"privileged": privileged}});
+        fake.state().node_answer = Some(exec.to_string());
+        let path = "/nodes/n1/engine/exec/e1";
+        let started = server.post(&format!("{path}/start"), json!({})).await;
+        started.expect(status);
+        server.get(&format!("{path}/json")).await.expect(status);
+    }
+}
+
+#[tokio::test]
+async fn the_tasks_of_a_service_that_left_the_stack_are_not_found() {
+    let (server, fake, _) = start().await;
+    let bank = fake.service("bank_x").spec.labels.clone();
+    Arc::make_mut(&mut Arc::make_mut(&mut fake.state().services[0]).spec).labels = bank;
+    assert_eq!(server.get("/tasks").await.expect(200).json(), json!([]));
+    server.get("/tasks/shop/logs?stdout=1").await.expect(404);
+    let exec = "/nodes/n1/engine/containers/shop/exec";
+    server.post(exec, json!({})).await.expect(404);
+    // A client can wait for the tasks of a removed service, but not enter them.
+    fake.state().services.remove(0);
+    server.get("/tasks/shop").await.expect(200);
+    server.post(exec, json!({})).await.expect(403);
+}
+
+#[tokio::test]
+async fn the_claims_of_other_stacks_are_not_listed() {
+    let (server, fake, _) = start().await;
+    let node = fake.state().nodes[0].node.clone();
+    let tasks = fake.state().tasks.clone();
+    for task in tasks.iter().map(|found| &found.task) {
+        let volume = format!("{}_claimed", task.id);
+        let claim = model::Claim::new(volume, task, &node, model::claim::ClaimState::Marked);
+        fake.state().claims.push(Arc::new(claim));
+    }
+    let list = server.get("/volumes?claims=1").await.expect(200).text();
+    assert!(
+        list.contains("shop_claimed") && !list.contains("bank"),
+        "{list}"
+    );
+}

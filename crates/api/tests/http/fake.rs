@@ -45,6 +45,9 @@ pub(crate) struct FakeState {
     pub(crate) tasks: Vec<FoundTask>,
     pub(crate) secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     pub(crate) networks: Vec<Arc<Network>>,
+    pub(crate) claims: Vec<Arc<model::Claim>>,
+    /// The body with which a node answers every request. Without it, the nodes are down.
+    pub(crate) node_answer: Option<String>,
     pub(crate) writes: Vec<Write>,
     pub(crate) volumes: BTreeMap<String, Volume>,
     /// `None` simulates a leader that is too old to produce a diagnosis.
@@ -420,7 +423,7 @@ impl FakeState {
                     |p| p.spec.name.clone(),
                 );
             }
-            Query::Claims => {}
+            Query::Claims => found.claims.clone_from(&self.claims),
             Query::Plan(..) => found.plan = Some(plan()),
             Query::Audit => {}
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
@@ -527,9 +530,15 @@ impl Swarm for Fake {
         }
     }
     async fn tunnel(&self, node: &NodeId) -> Result<tokio::io::DuplexStream, ControlError> {
-        Err(ControlError::FailedPrecondition(format!(
-            "node {node} is down"
-        )))
+        let down = || ControlError::FailedPrecondition(format!("node {node} is down"));
+        let answer = self.state().node_answer.clone().ok_or_else(down)?;
+        let service = hyper::service::service_fn(move |_| {
+            std::future::ready(http::Response::builder().body(answer.clone()))
+        });
+        let (near, far) = tokio::io::duplex(4096);
+        let server = hyper::server::conn::http1::Builder::new();
+        tokio::spawn(server.serve_connection(hyper_util::rt::TokioIo::new(far), service));
+        Ok(near)
     }
 
     async fn logs(

@@ -192,3 +192,14 @@ async fn rollbacks() {
         "busybox:2"
     );
 }
+
+#[tokio::test]
+async fn an_update_for_a_version_that_was_not_read_is_not_sent_to_the_leader() {
+    let (server, fake) = start();
+    server.create("web").await;
+    let next = fake.service("web").meta.version + 1;
+    let path = format!("/services/web/update?version={next}");
+    let response = server.post(&path, spec("web", json!({}))).await;
+    assert!(response.expect(500).message().ends_with("out of sequence"));
+    assert!(matches!(fake.last_write(), Write::CreateService(_)));
+}

@@ -172,6 +172,36 @@ async fn a_monitor_sees_labels_but_no_variables_or_commands() {
 }
 
 #[tokio::test]
+async fn a_monitor_learns_nothing_about_mounts() {
+    let servers = Servers::start(Peer::Monitor);
+    let mount = event("volume", "mount", "data", [].into(), "local", NOW - 1);
+    servers.events.publish(mount);
+    let events = "/events?until=1700000000";
+    assert!(servers.root.get(events).await.text().contains("data"));
+    assert_eq!(servers.other.get(events).await.expect(200).text(), "");
+    for filter in ["volume", "annotation"] {
+        let path = format!(r#"/containers/json?filters={{"{filter}":{{"data":true}}}}"#);
+        let refusal = servers.other.get(&path).await.expect(403).message();
+        assert!(refusal.contains(filter), "{refusal}");
+        // These backends have no engine, so this status means that the filter was admitted.
+        servers.root.get(&path).await.expect(501);
+    }
+}
+
+#[tokio::test]
+async fn the_connections_of_a_user_are_limited() {
+    let servers = Servers::start(Peer::User);
+    servers.set_user(Some(UserRole::Viewer), 0);
+    let mut open = Vec::new();
+    for _ in 0..256 {
+        open.push(servers.follow().await);
+    }
+    let mut surplus = UnixStream::connect(servers.other.socket()).await.unwrap();
+    assert!(timeout(DEADLINE, surplus.read_u8()).await.unwrap().is_err());
+    servers.root.get("/_ping").await.expect(200);
+}
+
+#[tokio::test]
 async fn bad_requests_about_users_change_nothing() {
     let (server, fake) = crate::start();
     for (spec, certificate, why) in [

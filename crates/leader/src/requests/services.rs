@@ -129,7 +129,7 @@ fn revision(service: &Service, number: u64) -> Result<Arc<ServiceSpec>, Rejected
             numbers()
         ));
     }
-    Ok(Arc::new(service.spec.back_to(&revision.spec)))
+    Ok(Arc::new(access::back_to(&service.spec, &revision.spec)))
 }
 
 pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {

@@ -137,6 +137,7 @@ fn scaling_during_an_update_does_not_hide_the_rollback_target() {
     world.update(|s| {
         image(s, "hung");
         s.labels.insert("a".into(), "b".into());
+        s.registry_auth = Some(model::service::RegistryAuth("for hung".into()));
     });
     world.update(|s| s.mode = Mode::Replicated { replicas: Some(4) });
     world.behaviours.insert("hung", Behaviour::Fails);
@@ -145,6 +146,7 @@ fn scaling_during_an_update_does_not_hide_the_rollback_target() {
     let service = world.service();
     assert_eq!(service.spec.task.container.image, "good");
     assert_eq!(service.spec.replicas(), 4, "the scale stays");
+    assert_eq!(service.spec.registry_auth, None, "the revision had none");
     assert_eq!(
         (world.update_state(), world.running()),
         (Some(UpdateState::RollbackCompleted), 4)

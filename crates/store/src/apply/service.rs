@@ -9,6 +9,7 @@ use model::network::Endpoint;
 use model::service::{
     JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateStatus,
 };
+use model::user::FORMAT_WITH_USERS;
 use model::{Service, ServiceId};
 use std::sync::Arc;
 
@@ -126,7 +127,15 @@ impl Run<'_> {
         let mut new = Service::clone(old);
         // A spec that was held and never ran is not a rollback target.
         new.previous_spec = Some(match old.hold {
-            Some(_) => Arc::new(old.spec.back_to(old.serving_spec())),
+            Some(_) => {
+                let serving = old.serving_spec();
+                let mut previous = old.spec.back_to(serving);
+                // The held credentials may be for another registry. Older managers keep them, and all must agree.
+                if self.format >= FORMAT_WITH_USERS {
+                    previous.registry_auth.clone_from(&serving.registry_auth);
+                }
+                Arc::new(previous)
+            }
             None => old.spec.clone(),
         });
         new.spec = spec.clone();

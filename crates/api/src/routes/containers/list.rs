@@ -52,8 +52,10 @@ const KNOWN_VALUES: [(&str, &[&str]); 3] = [
 ];
 
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
+    let filters = call.query.filters(&FILTERS)?;
+    crate::monitor::admit_filters(&call.api.actor, &filters)?;
     let engine = call.engine()?;
-    let wanted = ContainerFilters::read(&engine, call.query.filters(&FILTERS)?)?;
+    let wanted = ContainerFilters::read(&engine, filters)?;
     let limit = match call.query.get("limit") {
         "" => 0,
         text => text
