@@ -198,10 +198,12 @@ fn every_field_that_may_be_a_secret_is_known() {
         if path.extension().is_none_or(|ending| ending != "proto") {
             continue;
         }
-        let package = path.file_stem().unwrap().to_str().unwrap().to_owned();
-        let mut message = String::new();
+        let (mut package, mut message) = (String::new(), String::new());
         for line in std::fs::read_to_string(&path).unwrap().lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
+            if let ["package", name] = words[..] {
+                package = name.trim_start_matches("starling.").replace(';', "");
+            }
             if let ["message", name, ..] = words[..] {
                 message = name.to_owned();
             }
