@@ -177,7 +177,7 @@ impl Authorizer {
             let view = self.machine.view();
             let known = view.node(&certificate.node).map(|node| node.role);
             if known.is_none() && (self.leads() || is_gone(&view, certificate)) {
-                return Err(was_removed(&certificate.node));
+                return Err(unknown_node(&view, &certificate.node));
             }
             known
         };
@@ -201,8 +201,20 @@ fn is_gone(view: &Store, certificate: &NodeCertificate) -> bool {
     view.was_removed(&certificate.node) || issued + MAX_CLOCK_SKEW < state
 }
 
+/// The error for a node that the state lacks. A node that is denied permission removes its containers, so a restored
+/// cluster does that only if it has recorded the removal.
+pub(crate) fn unknown_node(view: &Store, node: &NodeId) -> Status {
+    if view.recovery().is_none() || view.was_removed(node) {
+        return was_removed(node);
+    }
+    Status::failed_precondition(format!(
+        "node {node} is not in the backup that this swarm was restored from, and its containers keep running until \
+         `starling swarm leave --force`"
+    ))
+}
+
 /// The error for a node that is no longer in the cluster. The text is Docker's.
-pub(crate) fn was_removed(node: &NodeId) -> Status {
+fn was_removed(node: &NodeId) -> Status {
     Status::permission_denied(format!(
         "Permission denied: node {node} was removed from swarm"
     ))

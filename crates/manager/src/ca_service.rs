@@ -106,6 +106,10 @@ impl Ca for CaService {
             }
         };
         let reply = self.leader.ask(LEADER_WAIT, attempt).await;
+        let reply = reply.or_else(|error| {
+            let cluster = self.without_leader(error, proof)?;
+            self.sign(&cluster, &request.csr_pem, &proof.node, Role::Manager)
+        });
         reply.map(Response::new).map_err(|e| status(&e))
     }
 
@@ -133,6 +137,13 @@ impl Ca for CaService {
             }
         };
         let reply = self.leader.ask(LEADER_WAIT, attempt).await;
+        let reply = reply.or_else(|error| {
+            let cluster = self.without_leader(error, proof)?;
+            Ok(pb::ReportReply {
+                current: false,
+                serial: cluster.trust.serial,
+            })
+        });
         reply.map(Response::new).map_err(|e| status(&e))
     }
 

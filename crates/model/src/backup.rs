@@ -15,8 +15,8 @@ pub const RETRY_DELAY: Duration = Duration::from_secs(300);
 pub struct Backups {
     /// Written by the API.
     pub schedule: Option<Schedule>,
-    /// When the next scheduled backup is due. It also names that backup, so a new leader writes the same file again.
-    /// Written by the store.
+    /// When the next scheduled backup is due. It also names that backup, so a retry or a new leader writes the same
+    /// file again. Written by the store.
     pub due: Timestamp,
     /// The last run of the schedule. Written by the leader.
     pub last_run: Option<Run>,
@@ -96,11 +96,24 @@ pub enum BackupChange {
     Saved,
 }
 
+impl Backups {
+    /// When the leader next tries to make the backup that is due.
+    pub fn next_run(&self) -> Timestamp {
+        match (&self.schedule, &self.last_run) {
+            (Some(schedule), Some(failed)) if failed.due == self.due => {
+                failed.at.max(self.due) + schedule.every.min(RETRY_DELAY)
+            }
+            _ => self.due,
+        }
+    }
+}
+
 impl Schedule {
-    /// When the backup after `run` is due. Runs that were missed are not made up for.
+    /// When the backup after `run` is due. Runs that were missed are not made up for. A backup stays due until its file
+    /// is verified: a file for each attempt would count towards [`Schedule::keep`], and displace the good ones.
     pub fn due_after(&self, run: &Run) -> Timestamp {
-        if !run.error.is_empty() {
-            return run.at.max(run.due) + self.every.min(RETRY_DELAY);
+        if run.file.is_empty() {
+            return run.due;
         }
         let late = run.at.since(run.due).as_nanos() % self.every.as_nanos().max(1);
         let late = Duration::from_nanos(u64::try_from(late).unwrap_or_default());
@@ -143,23 +156,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_schedule_keeps_its_rhythm_and_retries_failures_soon() {
+    fn the_schedule_keeps_its_rhythm_and_retries_soon_under_the_same_name() {
         let at = |seconds: i64| Timestamp(seconds * 1_000_000_000);
         let hourly = Schedule {
             every: Duration::from_secs(3600),
             ..Schedule::default()
         };
-        let next = |ended, error: &str| {
-            hourly.due_after(&Run {
+        let after = |ended, file: &str, error: &str| {
+            let run = Run {
                 due: at(100),
                 at: at(ended),
+                file: file.into(),
                 error: error.into(),
                 ..Run::default()
-            })
+            };
+            let backups = Backups {
+                due: hourly.due_after(&run),
+                schedule: Some(hourly.clone()),
+                last_run: Some(run),
+                ..Backups::default()
+            };
+            (backups.due, backups.next_run())
         };
-        assert_eq!(next(107, ""), at(3700));
-        assert_eq!(next(7400, ""), at(10_900), "missed runs are dropped");
-        assert_eq!(next(50, ""), at(3700), "the clock went back");
-        assert_eq!(next(107, "full"), at(407));
+        let next = |ended| after(ended, "file", "").1;
+        assert_eq!(next(107), at(3700));
+        assert_eq!(next(7400), at(10_900), "missed runs are dropped");
+        assert_eq!(next(50), at(3700), "the clock went back");
+        assert_eq!(after(107, "file", "not pruned"), (at(3700), at(3700)));
+        assert_eq!(after(107, "", "not read back"), (at(100), at(407)));
+        assert_eq!(after(7400, "", "not read back"), (at(100), at(7700)));
     }
 }

@@ -226,9 +226,11 @@ impl Identity {
             not_after,
             ..
         } = self.certificate;
-        let whole = not_after.duration_since(not_before).unwrap_or_default();
+        // With the backdated hour, a certificate for one hour would be due as soon as it is issued.
+        let issued = not_before + crate::BACKDATE;
+        let whole = not_after.duration_since(issued).unwrap_or_default();
         let part = RENEWAL.start + (RENEWAL.end - RENEWAL.start) * fraction;
-        let due = not_before + whole.mul_f64(part);
+        let due = issued + whole.mul_f64(part);
         due.duration_since(now).unwrap_or_default()
     }
 }

@@ -86,7 +86,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
                 ..types::S3::default()
             }),
         }),
-        next_run: is_active.then(|| time(backups.due)),
+        next_run: is_active.then(|| time(backups.next_run())),
         last_run: backups.last_run.as_ref().map(|run| types::Run {
             due: time(run.due),
             ended_at: time(run.at),

@@ -20,13 +20,43 @@ const LEADERLESS_LIMIT: Duration = Duration::from_secs(5);
 impl CaService {
     fn authenticate(&self, proof: &Proof) -> Result<(Arc<Cluster>, Arc<Node>), ControlError> {
         let cluster = self.cluster()?;
-        let Some(node) = self.machine.view().node(&proof.node).cloned() else {
-            let text = crate::auth::was_removed(&proof.node).message().to_owned();
-            return Err(ControlError::FailedPrecondition(text));
+        let view = self.machine.view();
+        let Some(node) = view.node(&proof.node).cloned() else {
+            let refusal = crate::auth::unknown_node(&view, &proof.node);
+            return Err(ControlError::FailedPrecondition(refusal.message().into()));
         };
+        drop(view);
         let checked = proof.check(&cluster.id, &cluster.ca, node.certificate.as_ref());
         checked.map_err(unusable)?;
         Ok((cluster, node))
+    }
+
+    /// The local state, if it may answer in place of a leader; otherwise `error`.
+    ///
+    /// A manager that has missed a rotation cannot vote until it is renewed, and there may be no leader without its
+    /// vote. Its issuer must be one that this state has replaced, so that an older state undoes no rotation.
+    pub(super) fn without_leader(
+        &self,
+        error: ControlError,
+        proof: &Proof,
+    ) -> Result<Arc<Cluster>, ControlError> {
+        let (ControlError::Unavailable(_), Ok((cluster, node))) =
+            (&error, self.authenticate(proof))
+        else {
+            return Err(error);
+        };
+        let members = self.machine.members();
+        let is_member = (members.borrow().iter()).any(|it| it.node_id == node.id.as_str());
+        // Neither a standby key nor a new one, which only a leader can record.
+        let is_own_key = proof.requested_key == proof.key
+            && node.certificate.iter().any(|it| it.has_key(&proof.key));
+        let replaced = cluster.endorsements().map(|it| it.signer_pem.as_str());
+        let replaced = replaced.filter(|root| *root != cluster.signer().cert_pem);
+        let is_behind = roots::issuer(&proof.certificate, replaced).is_some();
+        match node.role == Role::Manager && is_member && is_own_key && is_behind {
+            true => Ok(cluster),
+            false => Err(error),
+        }
     }
 
     async fn record(&self, node: &Node, record: CertificateRecord) -> Result<(), Failed> {

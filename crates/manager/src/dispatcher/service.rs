@@ -1,7 +1,7 @@
 //! The gRPC side of sessions.
 
 use super::sessions::{Capabilities, Opened, Sessions, message};
-use crate::auth::{Authorizer, Caller, was_removed};
+use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
 use crate::driver::DriverHandle;
 use crate::logs::LogBroker;
@@ -68,7 +68,7 @@ impl Dispatcher for DispatcherService {
         let addr = own.map_or(addr, |own| own.ip().to_string());
         let known_role = || self.machine.view().node(&node).map(|known| known.role);
         if known_role().is_none() {
-            return Err(was_removed(&node));
+            return Err(unknown_node(&self.machine.view(), &node));
         }
         let Hello {
             description,
@@ -97,7 +97,7 @@ impl Dispatcher for DispatcherService {
         }
         let epoch = self.epoch();
         let Some(role) = known_role() else {
-            return Err(was_removed(&node));
+            return Err(unknown_node(&self.machine.view(), &node));
         };
         let silence = silence(&self.machine.view(), &self.driver.limits());
         let capabilities = Capabilities {

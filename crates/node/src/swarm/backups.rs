@@ -130,7 +130,7 @@ async fn lead(manager: &Manager) {
         if let Some(cluster) = cluster
             && let Some(schedule) = active_schedule(&cluster)
         {
-            pause = pause.min(cluster.backups.due.since(Timestamp(unix_nanos())));
+            pause = pause.min(cluster.backups.next_run().since(Timestamp(unix_nanos())));
             if pause.is_zero() {
                 let run = run(manager, &cluster, schedule).await;
                 record(manager, run).await;

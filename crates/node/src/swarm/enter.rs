@@ -207,9 +207,10 @@ pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u6
 pub(super) async fn until_outdated(
     identity: &Identity,
     connector: &Connector,
-    managers: &[String],
+    managers: impl Fn() -> Vec<String>,
 ) {
     loop {
+        let managers = &managers();
         match report(identity, None, managers).await {
             Ok(None) => return,
             Ok(Some(serial)) if watch(connector, managers, serial).await => {}
@@ -247,7 +248,7 @@ async fn ask<T, F: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
 }
 
 /// Connects to a manager, even if the CA was rotated while this node was absent.
-async fn reach(identity: &Identity, manager: &str) -> Result<Channel, SwarmError> {
+pub(super) async fn reach(identity: &Identity, manager: &str) -> Result<Channel, SwarmError> {
     match connect(manager, identity.root_pem()).await {
         Ok(channel) => return Ok(channel),
         Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {

@@ -5,24 +5,22 @@ mod rewrite;
 use super::init::{InitialCredentials, with_port};
 use super::local_node::{LocalNode, credentials, raft_config};
 use super::state::{self, Deposed, RaftState, State};
-use super::{Phase, Swarm, SwarmError};
+use super::{Phase, Swarm, SwarmError, enter};
 use crate::host::unix_nanos;
 use api_types::backup::Restored;
 use backup::Archive;
 use manager::{Connector, Manager};
-use model::control::Query;
 use model::node::ManagerStatus;
 use model::snapshot::Snapshot;
 use model::{Availability, Cluster, NodeId, Timestamp};
+use pki::Identity;
 use pki::random::{self, OsIds};
-use pki::{Credentials, Identity};
 use rewrite::Target;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-use tonic::Code;
 use wire::log::formats;
 
 /// How long the backup's managers have to show that they still run. One that does answers within milliseconds.
@@ -78,7 +76,7 @@ impl Swarm {
         state.raft = Some(RaftState::new(raft_id, true, &cluster.spec));
         if !request.clone {
             state.deposed = old_managers(&saved, &addr);
-            none_runs(&state.deposed, &credentials(founder.identity.clone())?).await?;
+            none_runs(&state.deposed, &founder.identity).await?;
         }
         let manager = ManagerStatus {
             raft_id,
@@ -222,16 +220,10 @@ fn old_managers(saved: &Snapshot, own_addr: &str) -> Vec<Deposed> {
 }
 
 /// Fails if one of the managers runs. It has a newer state than the backup, and a recovery would depose it.
-async fn none_runs(managers: &[Deposed], credentials: &Arc<Credentials>) -> Result<(), SwarmError> {
-    let connector = &Connector::new(Arc::clone(credentials));
-    let runs = |addr| async move {
-        let channel = connector.channel(addr).await.ok()?;
-        let question = tonic::Request::new((&Query::Cluster).into());
-        let answer = manager::control_client(channel).query(question).await;
-        // Its state does not have this node, so a refusal is an answer too.
-        let runs = answer.map_or_else(|it| it.code() == Code::PermissionDenied, |_| true);
-        runs.then_some(addr)
-    };
+///
+/// A handshake is proof enough. It also succeeds after a rotation of the CA, when a call would be refused.
+async fn none_runs(managers: &[Deposed], identity: &Identity) -> Result<(), SwarmError> {
+    let runs = |addr| async move { enter::reach(identity, addr).await.ok().map(|_| addr) };
     let asked = managers.iter();
     let asked = asked.map(|it| timeout(LOOK_FOR_MANAGERS, runs(it.addr.as_str())));
     let asked: Vec<_> = asked.collect();

@@ -7,7 +7,7 @@ use super::key_source::KeySource;
 use super::local_node::{self, RETRY_DELAY};
 use super::restore::Found;
 use super::state::State;
-use super::{Phase, Swarm, SwarmError, enter};
+use super::{Membership, Phase, Swarm, SwarmError, enter};
 use model::Role;
 use pki::{Credentials, WrappingKey};
 use std::sync::Arc;
@@ -174,9 +174,58 @@ impl Swarm {
         Err(failure)
     }
 
+    /// Records what the agent of a locked manager has learned, and stores it for the next start.
+    pub(super) fn note_while_locked(&self, change: impl FnOnce(&mut Membership)) {
+        let mut is_news = false;
+        if self.is_locked() {
+            // This is not a reason to start the agent again.
+            self.inner.membership.send_if_modified(|membership| {
+                if let Some(known) = membership {
+                    let before = (known.epoch, known.managers.clone());
+                    change(known);
+                    is_news = before != (known.epoch, known.managers.clone());
+                }
+                false
+            });
+        }
+        if is_news {
+            tokio::spawn(self.clone().store_while_locked());
+        }
+    }
+
+    async fn store_while_locked(self) {
+        // Without a turn, this could write the file again after a leave has removed it.
+        let _turn = self.inner.changing.lock().await;
+        if !self.is_locked() {
+            return;
+        }
+        let paths = self.inner.config.paths();
+        let store = |state| self.with_news(state).store(&paths);
+        if let Err(error) = State::load(&paths).and_then(|found| found.map_or(Ok(()), store)) {
+            tracing::error!(%error, "cannot write the state of the swarm");
+        }
+    }
+
+    /// Adds what [`Swarm::note_while_locked`] has recorded.
+    fn with_news(&self, mut state: State) -> State {
+        if let Some(known) = &*self.inner.membership.borrow() {
+            state.managers.clone_from(&known.managers);
+            state.epoch = state.epoch.max(known.epoch);
+        }
+        state
+    }
+
+    /// An announced leader, and the other managers that are known now.
+    fn managers_for_standby(&self, state: &State) -> Vec<String> {
+        let hint = self.inner.config.hint.borrow().clone();
+        let known = self.with_news(state.clone()).managers;
+        let all = hint.into_iter().chain(known);
+        all.filter(|addr| *addr != state.advertise_addr).collect()
+    }
+
     /// Renews the standby certificate when that is due, the CA is rotated or the node was demoted, until the CA issues a worker's.
-    async fn keep_standby(&self, credentials: &Arc<Credentials>, mut state: State) {
-        state.managers.retain(|addr| *addr != state.advertise_addr);
+    async fn keep_standby(&self, credentials: &Arc<Credentials>, state: State) {
+        let managers = || self.managers_for_standby(&state);
         let mut role = self.inner.role.subscribe();
         loop {
             let identity = credentials.get().identity.clone();
@@ -186,11 +235,11 @@ impl Swarm {
                 let connector = state.connector(credentials);
                 let until_due = timeout(due.min(MAX_CHECK_INTERVAL), role.changed());
                 tokio::select! {
-                    () = enter::until_outdated(&identity, &connector, &state.managers) => {}
+                    () = enter::until_outdated(&identity, &connector, managers) => {}
                     _ = until_due => continue,
                 }
             }
-            let renewed = enter::renew(&identity, &state.managers).await;
+            let renewed = enter::renew(&identity, &managers()).await;
             let kept = match renewed {
                 Ok(renewed) if renewed.is_standby() => self.use_standby(credentials, renewed).await,
                 Ok(worker) => {
@@ -205,6 +254,9 @@ impl Swarm {
             if let Err(error) = kept {
                 tracing::warn!(%error, "the standby certificate was not renewed; trying again");
             }
+            // If this host's clock is far ahead, a renewal is always due, and a rotation must not wait for that to end.
+            let identity = credentials.get().identity.clone();
+            drop(enter::report(&identity, None, &managers()).await);
             sleep(RETRY_DELAY).await;
         }
     }
@@ -227,13 +279,15 @@ impl Swarm {
     async fn become_worker_without_key(
         self,
         identity: pki::Identity,
-        mut state: State,
+        state: State,
     ) -> Result<(), SwarmError> {
         let _turn = self.inner.changing.lock().await;
         if !self.is_locked() {
             return Ok(());
         }
         tracing::info!("this manager was demoted while it was locked");
+        let mut state = self.with_news(state);
+        state.managers.retain(|addr| *addr != state.advertise_addr);
         state.raft = None;
         let found = Found {
             credentials: local_node::credentials(identity.clone())?,

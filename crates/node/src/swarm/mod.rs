@@ -312,10 +312,12 @@ impl Swarm {
 
     /// Stores the agent's list of managers for the next start. On workers it is the most recent one.
     pub fn note_managers(&self, addrs: Vec<String>) {
-        if let Some(local_node) = self.local_node()
-            && !addrs.is_empty()
-        {
-            local_node.update(|state| state.managers = addrs);
+        if addrs.is_empty() {
+            return;
+        }
+        match self.local_node() {
+            Some(local_node) => local_node.update(|state| state.managers = addrs),
+            None => self.note_while_locked(|known| known.managers = addrs),
         }
     }
 
@@ -324,6 +326,7 @@ impl Swarm {
         if let Some(local_node) = self.local_node() {
             local_node.update(|state| state.epoch = state.epoch.max(epoch));
         }
+        self.note_while_locked(|known| known.epoch = known.epoch.max(epoch));
         // An agent that is started again takes its epoch from here. This is not a reason to start it again.
         self.inner.membership.send_if_modified(|membership| {
             if let Some(membership) = membership {

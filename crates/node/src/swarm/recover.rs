@@ -243,7 +243,12 @@ async fn query_remote(connector: Connector, addr: String) -> Option<Response> {
                         return Some(Response::Leader(format!("at {addr}")));
                     }
                 }
-                Err(status) if status.code() == Code::PermissionDenied => {
+                Err(status)
+                    if matches!(
+                        status.code(),
+                        Code::PermissionDenied | Code::FailedPrecondition
+                    ) =>
+                {
                     return Some(Response::Denied(addr));
                 }
                 Err(_) => {}

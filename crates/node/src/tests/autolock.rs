@@ -272,3 +272,34 @@ fn autolock_is_refused_by_name_while_a_manager_is_older() {
     let news = wire::log::formats::news_of_write(&write, 3).unwrap();
     assert!(news.what.contains("autolock"), "{}", news.what);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_manager_follows_managers_to_new_addresses() {
+    let (first, _) = TestNode::with_autolock().await;
+    let _second = TestNode::joined(&first, Role::Manager).await;
+    let node = TestNode::joined(&first, Role::Manager).await;
+    let is_recorded = || node.record().is_some_and(|it| !it.standby_key.is_empty());
+    eventually("the CA knows the standby key", is_recorded).await;
+    let file = "swarm/state.json";
+    let mut state: serde_json::Value = serde_json::from_str(&node.read(file)).unwrap();
+    state["managers"] = vec![node.addr()].into();
+    let node = node.restarted_with(&[(file, state.to_string())]).await;
+
+    // A rotation ends only after the locked manager has confirmed each step.
+    let rotates = async || {
+        let root = first.rotate(false).await;
+        let has_ended = || first.swarm.info().cluster.unwrap().ca.cert_pem == root;
+        eventually("the end of the rotation", has_ended).await;
+    };
+    node.swarm.hint().send_replace(Some(first.addr()));
+    rotates().await;
+    node.swarm.hint().send_replace(None);
+    node.swarm.note_managers(vec![first.addr()]);
+    node.swarm.note_epoch(7);
+    rotates().await;
+
+    let node = node.restarted().await;
+    assert!(node.swarm.is_locked());
+    let known = node.membership();
+    assert_eq!((known.managers, known.epoch), (vec![first.addr()], 7));
+}

@@ -98,10 +98,10 @@ fn certificates_are_renewed_between_half_and_four_fifths_of_their_time() {
     let ca = CertificateAuthority::create().unwrap();
     let identity = identity(&ca, Role::Worker);
     let now = SystemTime::now();
-    // Backdated by an hour: 101 h in all, of which one has passed.
+    // The hour by which it is backdated does not count, or a certificate for one hour would be due at once.
     let hours = |fraction| identity.renew_in(now, fraction).as_secs_f64() / 3600.0;
-    assert!((hours(0.0) - 49.5).abs() < 0.1, "{}", hours(0.0));
-    assert!((hours(1.0) - 79.8).abs() < 0.1, "{}", hours(1.0));
+    assert!((hours(0.0) - 50.0).abs() < 0.1, "{}", hours(0.0));
+    assert!((hours(1.0) - 80.0).abs() < 0.1, "{}", hours(1.0));
     let late = now + Duration::from_secs(90 * 3600);
     assert_eq!(identity.renew_in(late, 0.0), Duration::ZERO);
 }

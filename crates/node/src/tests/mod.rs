@@ -6,6 +6,7 @@ mod certificates;
 mod cluster;
 mod failures;
 mod formats;
+mod from_backup;
 mod lifecycle;
 mod logs;
 mod promotion;

@@ -26,7 +26,7 @@ impl TestNode {
         found.unwrap().cluster.unwrap()
     }
 
-    async fn change_ca(&self, change: CaChange, skip_absent: bool) {
+    pub(super) async fn change_ca(&self, change: CaChange, skip_absent: bool) {
         let version = self.cluster_now().await.meta.version;
         let write = Write::RotateCa {
             version,
@@ -37,7 +37,7 @@ impl TestNode {
     }
 
     /// Starts a rotation, and returns the new root.
-    async fn rotate(&self, skip_absent: bool) -> String {
+    pub(super) async fn rotate(&self, skip_absent: bool) -> String {
         let (to, endorsement) = crate::ca::next_root(&*self.cluster_now().await, None).unwrap();
         let root = to.cert_pem.clone();
         let change = CaChange::Start {
@@ -49,7 +49,7 @@ impl TestNode {
         root
     }
 
-    async fn trusts_only(&self, root: &str) {
+    pub(super) async fn trusts_only(&self, root: &str) {
         test_support::eventually("one root", || self.stored().root_pem() == root).await;
     }
 
@@ -119,7 +119,7 @@ async fn renewal(identity: &Identity, at: &TestNode) -> Result<(), String> {
     reply.map(drop).map_err(|status| status.message().into())
 }
 
-async fn shut_down(nodes: impl IntoIterator<Item = TestNode>) {
+pub(super) async fn shut_down(nodes: impl IntoIterator<Item = TestNode>) {
     for node in nodes {
         node.swarm.shutdown().await;
     }
@@ -282,4 +282,33 @@ async fn a_node_replaces_its_key_and_the_old_one_renews_nothing() {
     let root = manager.rotate(false).await;
     manager.trusts_only(&root).await;
     shut_down([manager]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manager_that_missed_a_rotation_is_renewed_without_a_leader() {
+    let first = TestNode::first_manager().await;
+    let second = TestNode::joined(&first, Role::Manager).await;
+    let absent = TestNode::joined(&first, Role::Manager).await;
+    absent.swarm.shutdown().await;
+    let old = first.cluster_now().await.ca.clone();
+    let root = first.rotate(true).await;
+    first.trusts_only(&root).await;
+    second.trusts_only(&root).await;
+    first.swarm.shutdown().await;
+
+    let hour = Duration::from_secs(3600);
+    let other_key = signed(&old, &absent.stored(), new_key().unwrap(), hour);
+    let request = RenewRequest {
+        csr_pem: other_key.signing_request().unwrap(),
+        cert_pem: other_key.certificate_pem().into(),
+        ..Default::default()
+    };
+    let channel = connect_with(&second.addr(), tls::anonymous(&root).unwrap()).await;
+    let mut ca = CaClient::new(channel.unwrap());
+    let back = absent.restarted().await;
+    assert!(ca.renew(request).await.is_err());
+    back.trusts_only(&root).await;
+    test_support::eventually("a leader", || second.leads() || back.leads()).await;
+    back.create_service("web").await;
+    shut_down([second, back]).await;
 }

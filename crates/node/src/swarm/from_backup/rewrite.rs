@@ -57,8 +57,10 @@ pub(super) fn rewrite(
     let now = target.now;
     let epoch = u64::try_from(now.0).unwrap_or(0) / NANOS_PER_INDEX;
     let epoch = epoch.max(index.saturating_add(MIN_INDEX_GAP));
+    let earlier = cluster.backups.recovery.as_ref();
     let mut recovery = Recovery {
         epoch,
+        frozen: earlier.map(|it| it.frozen.clone()).unwrap_or_default(),
         wait_until: now + target.node_wait,
         ..Recovery::default()
     };
@@ -82,6 +84,8 @@ pub(super) fn rewrite(
     }
     // These may have been placed since. Their nodes report them, and the orchestrator creates the rest again.
     tasks.retain(|task| task.placed_on().is_some());
+    // The records of keys stay, although a node may have replaced its key since. Without them, a key that was replaced
+    // earlier would count again, and whoever has the backup could take a node's identity through a later rotation.
     for node in nodes.iter_mut().map(Arc::make_mut) {
         advance(&mut node.meta, epoch);
         // Former managers are not asked for their tasks: if they return with a quorum, they start second copies.
@@ -229,11 +233,16 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
         "Volumes on those hosts, whose tasks wait until the host returns or the claim is released",
         claims.map(|claim| claim.volume.as_str()).collect(),
     );
-    let services = state.services.iter();
-    let frozen = services.filter(|it| recovery.frozen.contains_key(&it.id));
+    let frozen = |is_job: bool| {
+        let services = state.services.iter();
+        let frozen = services.filter(|it| recovery.frozen.contains_key(&it.id));
+        let frozen = frozen.filter(|it| it.spec.mode.is_job() == is_job);
+        frozen.map(|it| it.spec.name.as_str()).collect()
+    };
+    list("Jobs that do not run until they are updated", frozen(true));
     list(
-        "Jobs that do not run until they are updated",
-        frozen.map(|it| it.spec.name.as_str()).collect(),
+        "Services that stay frozen until they are updated",
+        frozen(false),
     );
     list(
         "Users who have access, even if they were removed after the backup",
@@ -351,6 +360,31 @@ mod tests {
         assert!(cluster.users.ca.is_some() && cluster.spec.unlock_key.is_some());
         assert!(restored(false, 1_800_000_001).index() > recovery.epoch + 10_000);
         assert!(restored(false, 0).index() > MIN_INDEX_GAP);
+    }
+
+    #[test]
+    fn a_second_restore_keeps_frozen_services_and_the_records_of_keys() {
+        for clone in [false, true] {
+            let saved = restored(false, 1).snapshot();
+            let mut cluster = Cluster::clone(saved.cluster.as_ref().unwrap());
+            let recovery = cluster.backups.recovery.as_mut().unwrap();
+            recovery.frozen.insert("web".into(), "it is newer".into());
+            let target = Target {
+                clone,
+                cluster: cluster.id.clone(),
+                ca: cluster.ca.clone(),
+                node: node("newer", Role::Manager),
+                key: String::new(),
+                now: Timestamp(2_000_000_000),
+                node_wait: Duration::ZERO,
+            };
+            let state = rewrite(saved, &cluster, target, &mut OsIds);
+            let note = "Services that stay frozen until they are updated: web.";
+            assert!(notes(&state, &cluster).contains(&note.into()));
+            let store = Store::restore(state);
+            assert!(store.is_frozen(&"web".into()));
+            assert!(clone || store.node(&"new".into()).unwrap().certificate.is_some());
+        }
     }
 
     #[test]
