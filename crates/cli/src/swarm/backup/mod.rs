@@ -23,7 +23,7 @@ Examples:
   age-keygen -o key.txt
   starling swarm backup --output swarm.age --recipient age1...
   starling swarm backup inspect swarm.age --identity key.txt
-  starling swarm backup schedule set /mnt/backups --every 6h --keep 28 --recipient age1...";
+  starling swarm backup schedule set /mnt/backups --recipient age1...";
 
 /// Flags of `swarm backup`.
 #[derive(Debug, Clone, Args)]
