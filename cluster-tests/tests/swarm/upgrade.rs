@@ -16,6 +16,8 @@ use test_support::DEADLINE;
 
 const PUBLISHED: u16 = 8000;
 const REPLICAS: usize = 10;
+/// Any public key of age.
+const RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 const TURN_CLAIMS_ON: &str = "swarm update --volume-claims";
 
 #[test]
@@ -74,7 +76,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
                     !has_networks,
                 )?;
                 if !old_managers.is_empty() {
-                    claims_are_refused(host)?;
+                    new_features_are_refused(host)?;
                     crate::audit::is_refused_beside_older_managers(host)?;
                 }
             }
@@ -120,9 +122,15 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     cluster.take_down()
 }
 
-fn claims_are_refused(manager: &Host) -> Result<()> {
+fn new_features_are_refused(manager: &Host) -> Result<()> {
+    let schedule = format!(
+        "swarm backup schedule set {} --recipient {RECIPIENT}",
+        manager.dir().display()
+    );
     for (line, word) in [
         (TURN_CLAIMS_ON, "volume claims"),
+        (&schedule, "backups"),
+        ("swarm update --autolock", "autolock"),
         ("swarm ca --rotate", "CA rotation"),
         ("swarm update --api-port 2376", "api port"),
         ("service update -d --host-wait 1m web", "host wait"),
