@@ -354,13 +354,25 @@ fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
     exceeds(host, "container_network_transmit_bytes_total", busy, 3e6)?;
     ensure!(Scrape::of(host)?.value("container_network_receive_bytes_total", busy)? < 1e6);
 
-    let second = "starling daemon --log-format json --metrics-addr 127.0.0.1:9323 --data-root $PWD/other \
-        --exec-root /run/other --pidfile /run/other.pid -H unix:///run/other.sock";
-    refuses(
+    let second = "starling daemon --log-format json --data-root $PWD/other --exec-root /run/other \
+        --pidfile /run/other.pid -H unix://$PWD/starling.sock";
+    refuses(host, second, r#"{"error":""#)?;
+
+    // A port in use delays only the metrics.
+    host.stop_daemon()?;
+    let taken = host.in_network(|| Ok(std::net::TcpListener::bind("0.0.0.0:9323")?))?;
+    host.start()?;
+    eventually("the daemon warns of the port", DEADLINE, || {
+        let log = fs::read_to_string(host.log_file())?;
+        ensure!(log.contains("cannot listen on metrics-addr"), "{log}");
+        Ok(())
+    })?;
+    drop(taken);
+    shows(
         host,
-        second,
-        r#"{"error":"cannot listen on metrics-addr 127.0.0.1:9323: "#,
+        &[("engine_daemon_container_states_containers", "running", 2)],
     )?;
+
     let lines = || -> Result<Vec<Value>> {
         let log = fs::read_to_string(host.log_file())?;
         let whole = log

@@ -124,10 +124,6 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         listeners.extend(socket::of_systemd()?);
     }
     let tcp = TcpSockets::listen(&config.tcp).await?;
-    let metrics = match &config.metrics_addr {
-        Some(address) => Some(exporter::listen(address).await?),
-        None => None,
-    };
     let _pidfile = PidFile::write(&config.pidfile)?;
     raise_open_files();
 
@@ -197,8 +193,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
     let members = tokio::spawn(membership::follow(parts, stop.clone()));
-    if let Some(listener) = metrics {
-        exporter::start(listener, &host, engine.clone(), swarm.clone());
+    if let Some(address) = config.metrics_addr.clone() {
+        exporter::start(address, &host, engine.clone(), swarm.clone());
     }
     let reloader = Reloader {
         args,

@@ -1,12 +1,12 @@
 //! The listener of `metrics-addr`, and the components that write to its page.
 
 use crate::host::Host;
-use anyhow::Context;
 use api::backend::Host as _;
 use engine::Engine;
 use metrics::Labels;
 use node::Swarm;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 use tokio::net::TcpListener;
 
 /// The container labels that become labels of series. Others may hold secrets, and would multiply the page's size.
@@ -21,23 +21,40 @@ const SHOWN_LABELS: [&str; 8] = [
     executor::TASK_NAME_LABEL,
 ];
 
+/// The delay before the address is tried again.
+const LISTEN_RETRY: Duration = Duration::from_secs(2);
+
 /// Listens on a host and a port. An empty host means all addresses.
-pub(crate) async fn listen((host, port): &(String, u16)) -> anyhow::Result<TcpListener> {
+///
+/// It waits for a port that is in use, or an address that the host does not have yet: a daemon that refused to start
+/// would cost the host its tasks.
+async fn listen((host, port): (String, u16)) -> TcpListener {
     let address = format!("{host}:{port}");
-    let listener = if host.is_empty() {
-        // The second is for kernels without IPv6.
-        let all: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
-        TcpListener::bind(&all.map(|ip| SocketAddr::new(ip, *port))[..]).await
-    } else {
-        TcpListener::bind(&address).await
-    };
-    let listener = listener.with_context(|| format!("cannot listen on metrics-addr {address}"))?;
-    tracing::info!(address, "serving metrics");
-    Ok(listener)
+    let mut warned = false;
+    loop {
+        let listener = if host.is_empty() {
+            // The second is for kernels without IPv6.
+            let all: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
+            TcpListener::bind(&all.map(|ip| SocketAddr::new(ip, port))[..]).await
+        } else {
+            TcpListener::bind(&address).await
+        };
+        match listener {
+            Ok(listener) => {
+                tracing::info!(address, "serving metrics");
+                return listener;
+            }
+            Err(error) if !std::mem::replace(&mut warned, true) => {
+                tracing::warn!(address, %error, "cannot listen on metrics-addr; free the port or choose another address");
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(LISTEN_RETRY).await;
+    }
 }
 
-/// Serves the metrics until the daemon exits.
-pub(crate) fn start(listener: TcpListener, host: &Host, engine: Engine, swarm: Swarm) {
+/// Serves the metrics at `address` until the daemon exits.
+pub(crate) fn start(address: (String, u16), host: &Host, engine: Engine, swarm: Swarm) {
     let (info, started) = (host.info(), node::unix_nanos() / 1_000_000_000);
     let about = Labels::of([
         ("architecture", info.architecture.as_str()),
@@ -50,7 +67,7 @@ pub(crate) fn start(listener: TcpListener, host: &Host, engine: Engine, swarm: S
         ("version", &info.server_version),
     ]);
     let (cpus, memory) = (info.ncpu, info.mem_total);
-    tokio::spawn(metrics::serve(listener, move |page| {
+    let collect = move |page: &mut metrics::Page| {
         let mut info = page.gauges("engine_daemon_engine_info", "The daemon and its host");
         info.add(&about, 1);
         page.gauge("engine_daemon_engine_cpus_cpus", "The host's CPUs", cpus);
@@ -66,5 +83,6 @@ pub(crate) fn start(listener: TcpListener, host: &Host, engine: Engine, swarm: S
         );
         swarm.write_metrics(page);
         engine.write_metrics(page, &SHOWN_LABELS);
-    }));
+    };
+    tokio::spawn(async move { metrics::serve(listen(address).await, collect).await });
 }
