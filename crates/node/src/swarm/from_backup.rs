@@ -19,11 +19,11 @@ use rewrite::Target;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use wire::log::formats;
 
-/// How long the backup's managers have to show that they still run. One that does answers within milliseconds.
+/// How long one of the backup's managers has to accept a connection, and then to show whose it is.
 const LOOK_FOR_MANAGERS: Duration = Duration::from_secs(2);
 
 /// The options of `swarm restore`.
@@ -76,7 +76,7 @@ impl Swarm {
         state.raft = Some(RaftState::new(raft_id, true, &cluster.spec));
         if !request.clone {
             state.deposed = old_managers(&saved, &addr);
-            none_runs(&state.deposed, &founder.identity).await?;
+            none_runs(&state.deposed, listen, &founder.identity).await?;
         }
         let manager = ManagerStatus {
             raft_id,
@@ -222,13 +222,25 @@ fn old_managers(saved: &Snapshot, own_addr: &str) -> Vec<Deposed> {
 /// Fails if one of the managers runs. It has a newer state than the backup, and a recovery would depose it.
 ///
 /// A handshake is proof enough. It also succeeds after a rotation of the CA, when a call would be refused.
-async fn none_runs(managers: &[Deposed], identity: &Identity) -> Result<(), SwarmError> {
-    let runs = |addr| async move { enter::reach(identity, addr).await.ok().map(|_| addr) };
-    let asked = managers.iter();
-    let asked = asked.map(|it| timeout(LOOK_FOR_MANAGERS, runs(it.addr.as_str())));
-    let asked: Vec<_> = asked.collect();
+async fn none_runs(
+    managers: &[Deposed],
+    listen: SocketAddr,
+    identity: &Identity,
+) -> Result<(), SwarmError> {
+    let runs = |addr| async move {
+        let connected = timeout(LOOK_FOR_MANAGERS, TcpStream::connect(addr)).await;
+        let peer = connected.ok()?.ok()?.peer_addr().ok()?;
+        let is_bound_here = listen.ip().is_unspecified() || listen.ip() == peer.ip();
+        if is_bound_here && listen.port() == peer.port() && manager::is_local(peer.ip()) {
+            return None;
+        }
+        // A port that accepts and then stays silent may belong to an overloaded manager.
+        let answer = timeout(LOOK_FOR_MANAGERS, enter::reach(identity, addr)).await;
+        (!matches!(answer, Ok(Err(_)))).then_some(addr)
+    };
+    let asked: Vec<_> = managers.iter().map(|it| runs(it.addr.as_str())).collect();
     let answers = futures_util::future::join_all(asked).await;
-    match answers.into_iter().find_map(|answer| answer.ok().flatten()) {
+    match answers.into_iter().flatten().next() {
         None => Ok(()),
         Some(addr) => Err(SwarmError::Refused(format!(
             "a manager of this swarm is running at {addr}: recover there with `starling swarm init --force-new-cluster`, \

@@ -39,7 +39,11 @@ async fn a_running_manager_prevents_a_recovery_during_and_after_a_rotation() {
     manager.change_ca(CaChange::Continue, true).await;
     manager.trusts_only(&root).await;
     is_refused().await;
+    // An overloaded manager accepts connections and does not answer in time.
+    let addr = manager.addr();
     shut_down([manager]).await;
+    let _silent = manager::listen(&addr).await.unwrap();
+    is_refused().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
