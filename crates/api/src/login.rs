@@ -23,7 +23,7 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(5);
 /// How long a confirmation may take before the connection is closed: enough for several elections.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(10);
 /// The time to send the response to the request that ended its own connection.
-const LAST_RESPONSE: Duration = Duration::from_millis(300);
+const LAST_RESPONSE: Duration = Duration::from_secs(1);
 
 /// The state of one user's connection.
 pub(crate) struct Login {
