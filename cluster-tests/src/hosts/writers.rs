@@ -22,6 +22,7 @@ const WRITE_LIMIT: Duration = Duration::from_secs(2);
 /// Clients that create services without replicas, each through one manager after the other.
 pub struct Writers {
     stop: Arc<AtomicBool>,
+    has_written: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Vec<String>>>,
 }
 
@@ -29,6 +30,7 @@ impl Writers {
     /// Starts them; the names of their services begin with `prefix`.
     pub fn start(cluster: &Cluster, prefix: &str) -> Writers {
         let stop = Arc::new(AtomicBool::new(false));
+        let has_written = Arc::new(AtomicBool::new(false));
         let managers: Vec<Api> = cluster
             .managers()
             .map(|host| host.api().within(WRITE_LIMIT))
@@ -36,12 +38,23 @@ impl Writers {
         let threads = (0..CLIENTS).map(|client| {
             let (stop, managers) = (Arc::clone(&stop), managers.clone());
             let prefix = format!("{prefix}-w{client}");
-            std::thread::spawn(move || write_until(&stop, &managers, client, &prefix))
+            let has_written = Arc::clone(&has_written);
+            std::thread::spawn(move || write_until(&stop, &has_written, &managers, client, &prefix))
         });
         Writers {
             threads: threads.collect(),
             stop,
+            has_written,
         }
+    }
+
+    /// Waits until a write has been acknowledged.
+    pub fn under_way(self, limit: Duration) -> Result<Writers> {
+        eventually("a write is acknowledged", limit, || {
+            ensure!(self.has_written.load(Ordering::Relaxed), "none yet");
+            Ok(())
+        })?;
+        Ok(self)
     }
 
     /// Stops them and returns the names whose creation was acknowledged.
@@ -60,7 +73,13 @@ impl Writers {
     }
 }
 
-fn write_until(stop: &AtomicBool, managers: &[Api], client: usize, prefix: &str) -> Vec<String> {
+fn write_until(
+    stop: &AtomicBool,
+    has_written: &AtomicBool,
+    managers: &[Api],
+    client: usize,
+    prefix: &str,
+) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for (count, api) in managers.iter().cycle().skip(client).enumerate() {
         if stop.load(Ordering::Relaxed) {
@@ -69,6 +88,7 @@ fn write_until(stop: &AtomicBool, managers: &[Api], client: usize, prefix: &str)
         let name = format!("{prefix}-{count}");
         if Service::named(&name).replicas(0).create(api).is_ok() {
             acknowledged.push(name);
+            has_written.store(true, Ordering::Relaxed);
         }
     }
     acknowledged

@@ -110,11 +110,11 @@ fn writes_and_execs_are_recorded_with_their_user() -> Result<()> {
         ensure!(history.trim() == "root", "{history}");
         let events = "events --since 1 --until 0s --filter type=service --filter label=user=root";
         // Docker's client rounds the end down to a second.
-eventually("the event names its user", DEADLINE, || {
-let events = leader.docker_words(events, &[])?;
-ensure!(events.contains("service create"), "{events}");
-Ok(())
-})?;
+        eventually("the event names its user", DEADLINE, || {
+            let events = leader.docker_words(events, &[])?;
+            ensure!(events.contains("service create"), "{events}");
+            Ok(())
+        })?;
         ensure_once(&records(leader, "")?, "root service.create web")
     })?;
     story.step(

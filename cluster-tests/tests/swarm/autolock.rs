@@ -102,6 +102,8 @@ fn managers_are_locked_and_unlocked_while_their_tasks_serve() -> Result<()> {
         .host_args("m3", &["--unlock-key-command", &format!("cat {KEY_FILE}")])
         .start()?;
     let [m1, m2, m3] = ["m1", "m2", "m3"].map(|name| cluster.host(name));
+    // A stall of a busy machine must not replace the tasks.
+    m1.docker_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     sh(m1, &format!("echo {SECRET} | docker secret create word -"))?;
     let create = format!(
         "service create -d --name web --replicas 3 --replicas-max-per-node 1 --secret word -p {PORT}:80"

@@ -73,12 +73,13 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
     let workers = || WORKERS.map(|name| cluster.host(name));
     let (m1, fresh) = (cluster.host("m1"), cluster.host("w3"));
     let original = m1.api().get("/swarm")?;
-    let (saved, writers) = story.step("a follower makes a backup while clients write", || {
-        let saved = Writers::start(&cluster, "early");
+    let write = |prefix| Writers::start(&cluster, prefix).under_way(DEADLINE);
+    let saved = story.step("a follower makes a backup while clients write", || {
+        let early = write("early")?;
         files.back_up(cluster.follower()?, "first", "")?;
-        let (saved, writers) = (saved.stop()?, Writers::start(&cluster, "late"));
+        let (saved, late) = (early.stop()?, write("late")?);
         files.back_up(cluster.follower()?, "swarm", "")?;
-        Ok((saved, writers))
+        late.stop().map(|_| saved)
     })?;
     let web = story.step("tasks are replaced, and a service is created", || {
         let api = m1.api();
@@ -96,6 +97,9 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
     let containers = || workers().map(containers_of);
     let before = containers();
     let visitors = Visitors::start(&cluster, workers().into_iter(), PUBLISHED)?;
+    eventually("both workers serve", DEADLINE, || {
+        visitors.take().all_answered()
+    })?;
     story.step("a recovery is refused while a manager runs", || {
         let line = format!("swarm restore {}", files.open("swarm"));
         let address = fresh.address().to_string();
@@ -105,6 +109,7 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
     story.step(
         "the managers are destroyed; the last saves its copy",
         || {
+            let writers = write("last")?;
             cluster.host("m2").crash()?;
             cluster.host("m3").crash()?;
             has(
@@ -185,8 +190,10 @@ fn a_locked_swarm_is_recovered_and_its_only_manager_gives_way() -> Result<()> {
     has(&audit, "swarm.backup").and(has(&audit, "swarm.restore"))?;
     old.heal()?;
     is_worker_of(new, old)?;
-    let state = fs::read_to_string(old.dir().join("data/swarm/state.json"))?;
-    has(&state, "\"epoch\"")?;
+    eventually("the epoch is stored", DEADLINE, || {
+        let state = fs::read_to_string(old.dir().join("data/swarm/state.json"))?;
+        has(&state, "\"epoch\"")
+    })?;
     cluster.take_down()
 }
 
@@ -217,8 +224,14 @@ fn begin() -> Result<Cluster> {
 
 /// Pid and start of the programs of the services.
 fn containers_of(host: &Host) -> BTreeSet<(i32, u64)> {
-    let all = host.container_processes().into_iter();
-    all.filter(|it| it.args.contains("hostname >") || it.args.contains("& wait"))
+    let mut found = host.container_processes();
+    found.retain(|it| it.args.contains("hostname >") || it.args.contains("& wait"));
+    // A shell's children have its arguments at first, and are younger.
+    found.sort_by_key(|it| (it.id.start_time, it.id.pid));
+    let mut groups = BTreeSet::new();
+    found.retain(|it| groups.insert(it.group.clone()));
+    found
+        .iter()
         .map(|process| (process.id.pid, process.id.start_time))
         .collect()
 }

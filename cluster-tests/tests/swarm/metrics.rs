@@ -24,16 +24,33 @@ swarm_manager_secrets_total non-counter metrics should not have "_total" suffix
 swarm_manager_services_total non-counter metrics should not have "_total" suffix
 swarm_manager_tasks_total non-counter metrics should not have "_total" suffix"#;
 
-fn shows(host: &Host, expected: &[(&str, &str, u32)]) -> Result<Scrape> {
+/// A host, or whichever manager of a cluster leads at the moment.
+trait Target {
+    fn scrape(&self) -> Result<Scrape>;
+}
+
+impl Target for Host {
+    fn scrape(&self) -> Result<Scrape> {
+        Scrape::of(self)
+    }
+}
+
+impl Target for Cluster {
+    fn scrape(&self) -> Result<Scrape> {
+        Scrape::of(self.leader_now()?)
+    }
+}
+
+fn shows(target: &impl Target, expected: &[(&str, &str, u32)]) -> Result<Scrape> {
     eventually("the metrics", DEADLINE, || {
-        let page = Scrape::of(host)?;
+        let page = target.scrape()?;
         page.has(expected).map(|()| page)
     })
 }
 
-fn exceeds(host: &Host, name: &str, labels: &str, least: f64) -> Result<()> {
+fn exceeds(target: &impl Target, name: &str, labels: &str, least: f64) -> Result<()> {
     eventually("the metric grows", DEADLINE, || {
-        let value = Scrape::of(host)?.value(name, labels)?;
+        let value = target.scrape()?.value(name, labels)?;
         ensure!(value > least, "{name} is {value}");
         Ok(())
     })
@@ -144,11 +161,11 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
         ),
         ("starling_certificate_expiry_timestamp_seconds", "node", now),
     ] {
-        exceeds(leader, name, labels, least)?;
+        exceeds(&cluster, name, labels, least)?;
     }
     let (web, broken) = (r#"service="web",stack="shop""#, r#"service="broken""#);
-    shows(
-        leader,
+    let of_leader = shows(
+        &cluster,
         &[
             (
                 "starling_service_update_state",
@@ -170,17 +187,18 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
         ],
     )?;
     exceeds(
-        leader,
+        &cluster,
         "starling_service_last_failure_timestamp_seconds",
         broken,
         0.0,
     )?;
-    exceeds(
-        leader,
-        "swarm_dispatcher_scheduling_delay_seconds_count",
-        "",
-        3.0,
-    )?;
+    eventually("the starts of tasks are counted", DEADLINE, || {
+        let count =
+            |host| Scrape::of(host)?.value("swarm_dispatcher_scheduling_delay_seconds_count", "");
+        let starts = cluster.managers().map(count).sum::<Result<f64>>()?;
+        ensure!(starts > 3.0, "{starts}");
+        Ok(())
+    })?;
     exceeds(follower, "starling_raft_sync_seconds_count", "", 0.0)?;
     shows(
         worker,
@@ -193,8 +211,10 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     exceeds(worker, "starling_network_repairs_total", "", 0.0)?;
 
     let manual = fs::read_to_string(format!("{DOCS}/monitoring.md"))?;
-    for (host, faults) in [(leader, DOCKERS_FAULTS), (worker, "")] {
-        let page = Scrape::of(host)?.0;
+    for (host, page, faults) in [
+        (leader, of_leader.0, DOCKERS_FAULTS),
+        (worker, worker.scrape()?.0, ""),
+    ] {
         fs::write(host.dir().join("page"), &page)?;
         let said = sh(host, "promtool check metrics <page 2>&1 | sort")?;
         ensure!(said == faults, "{said}");
@@ -246,6 +266,9 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     }
 
     // The cluster's series move to the next leader, and end with the quorum.
+    let leader = cluster.leader()?;
+    let follower = cluster.managers().find(|it| it.name() != leader.name());
+    let follower = follower.context("a follower")?;
     let changes = Scrape::of(follower)?.value("starling_raft_leader_changes_total", "")?;
     leader.kill_daemon()?;
     exceeds(follower, "starling_raft_leader_changes_total", "", changes)?;
@@ -254,7 +277,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     // The rotation waits for the former leader.
     next.docker_words("swarm ca --rotate --detach", &[])?;
     shows(
-        next,
+        &cluster,
         &[
             ("starling_ca_rotation_in_progress", "", 1),
             ("starling_raft_reachable_voters", "", 2),
@@ -264,7 +287,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     // Tasks keep running without their daemon, but nobody checks their health.
     worker.kill_daemon()?;
     shows(
-        next,
+        &cluster,
         &[
             ("starling_cluster_node_ready", r#"node="w1""#, 0),
             ("starling_service_running_replicas", web, 2),

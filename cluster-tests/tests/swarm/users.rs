@@ -124,6 +124,9 @@ fn users_connect_with_their_roles_until_they_lose_them() -> Result<()> {
             w1.cli_words("node ls", &[])
         })?;
         clients.create(w1, "late", "--role viewer")?;
+        eventually("the new manager serves users", DEADLINE, || {
+            clients.ok("docker -c late node ls")
+        })?;
         m1.docker_words("swarm ca --rotate --quiet", &[])?;
         clients.ok("docker -c late node ls")?;
         follow_a_move(&clients, "late")
@@ -172,12 +175,9 @@ fn roles(clients: &Clients<'_>) -> Result<()> {
             "{program} -c ci stack deploy --detach=true --resolve-image never -c {file} shop"
         ))?;
     }
-    ensure!(
-        clients
-            .ok("docker -c ci stack ps shop")?
-            .contains("shop_app.1")
-    );
     eventually("the deployer runs a command", DEADLINE, || {
+        let tasks = clients.ok("docker -c ci stack ps shop")?;
+        ensure!(tasks.contains("shop_app.1"), "{tasks}");
         clients.ok("starling -c ci service exec shop_app true")
     })?;
     clients.ok("docker -c ci stack rm shop").map(drop)

@@ -55,19 +55,20 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
         fs::create_dir(&dir)?;
         Ok(fs::write(format!("{dir}/{FOREIGN}"), "")?)
     })?;
+    let leader = cluster.leader()?;
+    let host = cluster.managers().find(|it| it.name() != leader.name());
+    let host = host.context("a follower")?;
     story.step("the next leader makes the backup that is due", || {
         host.cli_words(&set, &["--every", "5s", "--keep", "2"])?;
         host.docker_words("swarm update --task-history-limit 3", &[])?;
-        let first = last_file(host)?;
-        let leader = cluster.leader()?;
         leader.kill_daemon()?;
+        let first = last_file(host)?;
         let second = eventually("the second backup", DEADLINE, || {
             let file = last_file(host)?;
-            ensure!(file != first);
+            let run = &host.api().get(SCHEDULE)?["LastRun"];
+            ensure!(file != first && run["Host"] != leader.name(), "{run}");
             Ok(file)
         })?;
-        let run = &host.api().get(SCHEDULE)?["LastRun"];
-        ensure!(run["Host"] != leader.name(), "{run}");
         let inspect = files.open(&format!("backups/{second}"));
         host.cli_words(&format!("swarm backup inspect {inspect}"), &[])?;
         host.cli_words(&set, &["--keep", "2"])?;
