@@ -22,7 +22,7 @@ With --clone, a separate swarm is made that has the same services and secrets, a
 
 Examples:
   starling swarm restore swarm.age --identity key.txt --dry-run
-  starling swarm restore swarm.age --identity key.txt --advertise-addr 10.0.0.9";
+  starling swarm restore swarm.age --identity key.txt --advertise-addr eth0";
 
 /// Flags of `swarm restore`.
 #[derive(Debug, Clone, Args)]

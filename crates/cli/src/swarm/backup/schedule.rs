@@ -21,7 +21,8 @@ The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 
 Examples:
   starling swarm backup schedule set /mnt/backups --recipient age1...
-  starling swarm backup schedule set s3://backups/swarm --s3-endpoint https://s3.example.com --recipient age1...";
+  starling swarm backup schedule set s3://backups/swarm --recipient age1... \\
+      --s3-endpoint https://s3.example.com";
 
 #[derive(Debug, Clone, Subcommand)]
 pub(super) enum ScheduleCommand {
