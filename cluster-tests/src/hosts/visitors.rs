@@ -24,8 +24,12 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Requests a web server's page over a new connection.
 pub fn ask(address: SocketAddr) -> Result<String> {
+    ask_within(address, PATIENCE)
+}
+
+fn ask_within(address: SocketAddr, patience: Duration) -> Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE).context("no connection")?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(patience))?;
     let question = b"GET / HTTP/1.0\r\n\r\n";
     stream.write_all(question).context("nobody listens")?;
     let mut answer = String::new();
@@ -72,6 +76,17 @@ impl Visitors {
         hosts: impl Iterator<Item = &'a Host>,
         port: u16,
     ) -> Result<Visitors> {
+        Visitors::start_within(cluster, hosts, port, PATIENCE)
+    }
+
+    /// As [`Visitors::start`], with this limit for an answer. A connection must still be accepted as quickly, because
+    /// that needs only the kernel, while a server may wait for a busy disk.
+    pub fn start_within<'a>(
+        cluster: &Cluster,
+        hosts: impl Iterator<Item = &'a Host>,
+        port: u16,
+        patience: Duration,
+    ) -> Result<Visitors> {
         let addresses = hosts.map(|host| SocketAddr::new(host.address().into(), port));
         let addresses: Arc<[SocketAddr]> = addresses.collect();
         ensure!(!addresses.is_empty(), "no host to visit");
@@ -82,6 +97,7 @@ impl Visitors {
                 outside: Arc::clone(&outside),
                 addresses: Arc::clone(&addresses),
                 number: visitor,
+                patience,
                 stop: Arc::clone(&stop),
                 visits: Arc::clone(&visits),
                 over: Arc::clone(&over),
@@ -192,6 +208,7 @@ struct Visitor {
     addresses: Arc<[SocketAddr]>,
     /// Also the address that it begins with.
     number: usize,
+    patience: Duration,
     stop: Arc<AtomicBool>,
     visits: Arc<Mutex<Visits>>,
     over: Arc<[AtomicUsize; VISITORS]>,
@@ -205,7 +222,7 @@ impl Visitor {
                     break;
                 }
                 let begin = Instant::now();
-                let answer = ask(*address);
+                let answer = ask_within(*address, self.patience);
                 note(&self.visits, *address, begin, answer);
                 self.over[self.number].fetch_add(1, Ordering::Relaxed);
                 std::thread::sleep(PAUSE);

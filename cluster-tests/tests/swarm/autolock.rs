@@ -117,7 +117,7 @@ fn managers_are_locked_and_unlocked_while_their_tasks_serve() -> Result<()> {
         exposed(m1, raft_key)?.lines().count() == 2,
         "the check finds nothing"
     );
-    let visitors = Visitors::start(&cluster, cluster.hosts(), PORT)?;
+    let visitors = Visitors::start_within(&cluster, cluster.hosts(), PORT, DEADLINE)?;
     eventually("all hosts serve", DEADLINE, || {
         visitors.take().all_answered()
     })?;

@@ -96,7 +96,7 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
     })?;
     let containers = || workers().map(containers_of);
     let before = containers();
-    let visitors = Visitors::start(&cluster, workers().into_iter(), PUBLISHED)?;
+    let visitors = Visitors::start_within(&cluster, workers().into_iter(), PUBLISHED, DEADLINE)?;
     eventually("both workers serve", DEADLINE, || {
         visitors.take().all_answered()
     })?;

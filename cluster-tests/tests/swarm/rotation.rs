@@ -127,9 +127,13 @@ fn troubled(cluster: &Cluster, host: &Host) -> Result<()> {
         ensure!(info.contains("w2 (it is down)"), "{info}");
         Ok(())
     })?;
-    let doctor = host.try_cli(&["swarm", "doctor"])?.stdout;
-    let doctor = String::from_utf8_lossy(&doctor);
-    ensure!(doctor.contains("rotation of the CA waits for"), "{doctor}");
+    // The finding comes through a session, which the new leader may not have yet.
+    eventually("the doctor names the rotation", DEADLINE, || {
+        let doctor = host.try_cli(&["swarm", "doctor"])?.stdout;
+        let doctor = String::from_utf8_lossy(&doctor);
+        ensure!(doctor.contains("rotation of the CA waits for"), "{doctor}");
+        Ok(())
+    })?;
     let finished = host.try_cli(&["swarm", "ca", "--skip-absent"])?;
     let progress = String::from_utf8_lossy(&finished.stderr);
     ensure!(finished.status.success(), "{progress}");

@@ -117,7 +117,7 @@ fn services(listed: &Listed<'_>) -> Result<()> {
     let format = "{{.Action}} {{json .Actor.Attributes}}";
     let received = listed("--filter type=service --filter service=evt", format)?;
     for expected in [
-        "create {\"name\":\"evt\"}",
+        "create {\"name\":\"evt\",\"user\":\"root\"}",
         "\"replicas.new\":\"2\",\"replicas.old\":\"1\"",
         "\"image.new\":\"nosuch:3\",\"image.old\":\"starling-test:1\"",
         "\"image.new\":\"starling-test:1\",\"image.old\":\"nosuch:3\"",
@@ -126,7 +126,7 @@ fn services(listed: &Listed<'_>) -> Result<()> {
         "\"updatestate.new\":\"paused\",\"updatestate.old\":\"updating\"",
         "\"updatestate.new\":\"rollback_started\",\"updatestate.old\":\"paused\"",
         "\"updatestate.new\":\"rollback_completed\",\"updatestate.old\":\"rollback_started\"",
-        "remove {\"name\":\"evt\"}",
+        "remove {\"name\":\"evt\",\"user\":\"root\"}",
     ] {
         ensure!(received.contains(expected), "no {expected} in:\n{received}");
     }
@@ -139,8 +139,8 @@ fn nodes(listed: &Listed<'_>) -> Result<()> {
         "{{.Action}} {{json .Actor.Attributes}}",
     )?;
     for expected in [
-        "update {\"availability.new\":\"drain\",\"availability.old\":\"active\",\"name\":\"w1\"}",
-        "update {\"availability.new\":\"active\",\"availability.old\":\"drain\",\"name\":\"w1\"}",
+        "update {\"availability.new\":\"drain\",\"availability.old\":\"active\",\"name\":\"w1\",\"user\":\"root\"}",
+        "update {\"availability.new\":\"active\",\"availability.old\":\"drain\",\"name\":\"w1\",\"user\":\"root\"}",
         "\"role.new\":\"manager\",\"role.old\":\"worker\"",
         "\"role.new\":\"worker\",\"role.old\":\"manager\"",
     ] {
