@@ -140,6 +140,12 @@ impl Checker {
                 Ok(()) => check_all(&step, &mut self.memory),
                 Err(_) => Ok(()),
             };
+            let before = whole.events.len();
+            for (events, record) in applied.causes {
+                whole
+                    .causes
+                    .push((before + events.start..before + events.end, record));
+            }
             whole.outcomes.append(&mut applied.outcomes);
             whole.events.append(&mut applied.events);
             rule?;
