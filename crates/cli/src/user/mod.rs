@@ -14,7 +14,7 @@ const ROLES: [&str; 4] = ["monitor", "viewer", "deployer", "admin"];
 
 const CREATE_HELP: &str = "\
 Roles:
-  monitor    Lists what Traefik and Prometheus need, without variables and commands
+  monitor    Lists what Traefik and Prometheus need, without variables
   viewer     Also inspects objects and reads logs
   deployer   Manages the stacks named with --stack
   admin      May do everything, which equals root on all hosts
