@@ -3,7 +3,7 @@
 
 use super::io::Output;
 use super::members::{names, sends_from_host};
-use super::{Leader, Step};
+use super::{Leader, Step, recovery};
 use model::network::{
     Fact, FactKey, Facts, HostEndpoint, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
     TunnelKey,
@@ -24,6 +24,11 @@ impl Leader {
         let Some(session) = self.sessions.get_mut(node) else {
             return;
         };
+        // Until all nodes have told what they run, a host's own facts are newer than those of the backup.
+        session.awaits_facts = recovery::wait_until(step.view).is_some();
+        if session.awaits_facts {
+            return;
+        }
         let wanted = wanted(step.view, node);
         let seen = FactSource {
             view: step.view,
@@ -69,6 +74,12 @@ impl Leader {
         self.inform(step, index, &touched, |node| {
             has_new_network || moved.contains(node)
         });
+        if step.view.recovery().is_some_and(|it| it.awaited.is_empty()) {
+            let waiting = self.sessions.iter().filter(|(_, it)| it.awaits_facts);
+            for node in Vec::from_iter(waiting.map(|(node, _)| node.clone())) {
+                self.send_all_facts(step, &node);
+            }
+        }
     }
 
     /// Notifies every node that the tasks on `node` have become available or unavailable for new connections.
@@ -98,7 +109,7 @@ impl Leader {
         let touched = touched.iter().map(|key| (key, seen.find(key)));
         let touched: Vec<(&FactKey, Option<Fact>)> = touched.collect();
         for (node, session) in &mut self.sessions {
-            if touched.is_empty() && !may_differ(node) {
+            if session.awaits_facts || (touched.is_empty() && !may_differ(node)) {
                 continue;
             }
             let mut facts = Facts {

@@ -35,7 +35,8 @@ impl Leader {
         };
         let is_back = |id: &NodeId| {
             view.node(id).is_none_or(|node| {
-                node.status.state == NodeState::Ready && !recovery.unheard.contains(id)
+                let is_heard = !recovery.unheard.contains(id) && self.sessions.contains_key(id);
+                node.status.state == NodeState::Ready && is_heard
             })
         };
         if step.now >= recovery.wait_until || recovery.awaited.iter().all(is_back) {

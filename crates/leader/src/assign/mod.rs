@@ -29,6 +29,8 @@ pub(super) struct Session {
     secrets_and_configs: SecretsAndConfigs,
     /// The networks whose facts the node has received.
     pub(super) networks: BTreeSet<NetworkId>,
+    /// Whether its facts are held back until a recovery has heard the other nodes.
+    pub(super) awaits_facts: bool,
 }
 
 impl Leader {
@@ -53,6 +55,7 @@ impl Leader {
                 sent_states: BTreeMap::new(),
                 secrets_and_configs: SecretsAndConfigs::default(),
                 networks: BTreeSet::new(),
+                awaits_facts: false,
             },
         ) {
             step.out.push(Output::CloseSession {

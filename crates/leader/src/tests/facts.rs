@@ -8,7 +8,7 @@ use model::{Driver, NetworkId, NetworkSpec};
 use std::net::IpAddr;
 
 /// Two nodes that accept tasks, one that does not, and the network `shop`.
-fn shop() -> Harness {
+pub(super) fn shop() -> Harness {
     let mut harness = Harness::new(&["a", "b", "c"]);
     let version = harness.store.node(&"c".into()).unwrap().meta.version;
     let spec = NodeSpec {
@@ -37,7 +37,7 @@ fn overlay(name: &str, options: &[&str]) -> Write {
     }))
 }
 
-fn web(replicas: u64) -> ServiceSpec {
+pub(super) fn web(replicas: u64) -> ServiceSpec {
     changed(&replicated("web", replicas), |task| {
         task.networks = vec![NetworkAttachment {
             target: "shop".into(),

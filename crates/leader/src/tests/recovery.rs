@@ -147,3 +147,32 @@ fn a_late_node_does_not_displace_the_task_that_took_its_slot() {
     assert_eq!(adopt(&h.store, &"b".into(), &copy, h.now), None);
     assert_eq!(h.running(&web), before);
 }
+
+#[test]
+fn a_host_keeps_its_network_facts_until_all_nodes_are_heard() {
+    let mut h = facts::shop();
+    let web = h.create(facts::web(2));
+    h.settle();
+    let backup = h.store.snapshot();
+    let tasks = h.running(&web).into_iter().collect();
+    h.execute(Write::RestartTasks(tasks)).unwrap();
+    h.advance(Duration::from_secs(60));
+    let served = |h: &Harness| {
+        let facts = h.agents[&NodeId::from("a")].facts.values();
+        BTreeSet::from_iter(facts.filter_map(|fact| match fact {
+            Fact::Member(member) if member.serves => Some(member.task.clone()),
+            _ => None,
+        }))
+    };
+    let newer = h.running(&web);
+    assert_eq!((served(&h), newer.len()), (newer.clone(), 2));
+
+    let lost = h.restore(backup);
+    for node in ["a", "b", "c"] {
+        h.come_back(&lost, node);
+        assert_eq!(served(&h), newer, "after {node} came back");
+    }
+    h.update(&web, facts::web(3)).unwrap();
+    h.advance(Duration::from_secs(30));
+    assert_eq!(served(&h).len(), 3);
+}
