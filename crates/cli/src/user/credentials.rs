@@ -7,10 +7,13 @@ use client::{Error, Result};
 use commands::session::Session;
 use notation::units::parse_positive_duration;
 use rcgen::{CertificateParams, KeyPair};
+use std::io::Write as _;
 use std::path::Path;
 
 /// The value of `--output` for standard output.
 const STDOUT: &str = "-";
+/// The free space in bytes that is checked beforehand. A context takes less than half of it.
+const CONTEXT_BYTES: usize = 32 << 10;
 
 /// The flags that `user create` and `user renew` share.
 #[derive(Debug, Clone, Args)]
@@ -38,8 +41,12 @@ impl<'a> Pending<'a> {
     pub(super) fn prepare(session: &Session, flags: &'a CertificateFlags) -> Result<Pending<'a>> {
         let output = flags.output.as_str();
         if output != STDOUT {
-            let probe =
-                std::fs::File::create_new(output).and_then(|_| std::fs::remove_file(output));
+            let probe = std::fs::File::create_new(output).and_then(|mut file| {
+                let written = file
+                    .write_all(&[0; CONTEXT_BYTES])
+                    .and_then(|()| file.sync_all());
+                written.and(std::fs::remove_file(output))
+            });
             probe.map_err(|source| Error::File {
                 what: format!("cannot create {output}"),
                 source,

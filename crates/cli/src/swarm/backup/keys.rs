@@ -50,7 +50,8 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String> {
-    client::text::decode(&read(path)?).map_err(|why| unusable(path, why))
+    let text = client::text::decode(&read(path)?).map_err(|why| unusable(path, why))?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 async fn passphrase(session: &mut Session, file: Option<&Path>, question: &str) -> Result<String> {
@@ -73,7 +74,10 @@ async fn passphrase(session: &mut Session, file: Option<&Path>, question: &str) 
 /// Reads a new passphrase from `file`, or asks for it twice.
 pub(super) async fn passphrase_lock(session: &mut Session, file: Option<&Path>) -> Result<Lock> {
     let first = passphrase(session, file, "Passphrase: ").await?;
-    if file.is_none() && first != passphrase(session, None, "Passphrase again: ").await? {
+    if file.is_none()
+        && !first.is_empty()
+        && first != passphrase(session, None, "Passphrase again: ").await?
+    {
         return Err(Error::usage("the passphrases differ"));
     }
     Lock::passphrase(first).map_err(|error| Error::usage(error.to_string()))
@@ -119,7 +123,8 @@ impl OpenFlags {
                 return Err(unusable(path, why));
             }
         };
-        let archive = key.decrypt(&file).map_err(|why| unusable(path, why))?;
+        let archive = super::blocking(move || key.decrypt(&file)).await?;
+        let archive = archive.map_err(|why| unusable(path, why))?;
         let decoded = Archive::decode(&archive).map_err(|why| unusable(path, why))?;
         Ok((decoded.header, archive))
     }

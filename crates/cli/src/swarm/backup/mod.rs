@@ -11,7 +11,8 @@ use commands::session::Session;
 use commands::template::{Missing, Template, unescape};
 use keys::{OpenFlags, RecipientFlags};
 use serde::Serialize;
-use std::io::Write;
+use std::fs::File;
+use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 const NOT_INSIDE: &str = "Volumes and images are not in the backup: save them separately.";
@@ -37,7 +38,7 @@ Examples:
 pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// The file to write
+    /// The file to write; it replaces only an earlier backup
     #[arg(short, long, value_name = "FILE", required = true)]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -72,13 +73,44 @@ enum BackupCommand {
 
 pub(super) async fn run(session: &mut Session, args: &BackupArgs) -> Result<()> {
     match &args.command {
-        None => create(session, args).await,
+        None => interruptible(create(session, args)).await,
         Some(BackupCommand::Schedule { command }) => schedule::run(session, command).await,
         Some(BackupCommand::Inspect { open, format }) => {
-            let (header, _) = open.open(session).await?;
+            let (header, _) = interruptible(open.open(session)).await?;
             let text = format!("{}\nThe backup is intact. {NOT_INSIDE}", describe(&header));
             print(session, format.as_deref(), &header, &text)
         }
+    }
+}
+
+/// Ends `work` at Ctrl-C. After a prompt for a passphrase, the signal no longer ends the process by itself.
+async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => Err(Error::Failed("interrupted".into())),
+        done = work => done,
+    }
+}
+
+/// Runs `work` on another thread, because deriving a key from a passphrase takes a second.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|why| Error::Failed(why.to_string()))
+}
+
+/// Refuses to replace a file that is neither empty nor encrypted with age. It may be the key to the backups.
+fn may_replace(output: &Path) -> Result<()> {
+    const START: &[u8] = b"age-encryption.org/";
+    let mut start = Vec::new();
+    let read =
+        File::open(output).and_then(|it| it.take(START.len() as u64).read_to_end(&mut start));
+    match read {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Ok(_) if start.is_empty() || start == START => Ok(()),
+        _ => Err(Error::usage(format!(
+            "{} exists and is not a backup: remove it, or choose another --output",
+            output.display()
+        ))),
     }
 }
 
@@ -88,6 +120,7 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
     if output == Path::new("-") || output.metadata().is_ok_and(|it| !it.is_file()) {
         return Err(Error::usage("--output must name a regular file"));
     }
+    may_replace(output)?;
     let lock = match args.passphrase || args.passphrase_file.is_some() {
         true => keys::passphrase_lock(session, args.passphrase_file.as_deref()).await?,
         false => args.recipients.read()?.1,
@@ -97,7 +130,8 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
     let archive = archive.await.map_err(unless_older)?;
     let decoded = Archive::decode(&archive);
     let decoded = decoded.map_err(|why| Error::Failed(format!("cannot use the state: {why}")))?;
-    let file = lock.encrypt(&archive);
+    let header = describe(&decoded.header);
+    let file = blocking(move || lock.encrypt(&archive)).await?;
     let written = disk::replace(output, disk::PRIVATE).write_with(|it| it.write_all(&file));
     written.map_err(Error::file(format!("cannot write {}", output.display())))?;
     if !args.stale {
@@ -108,7 +142,7 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
             session.console.line_err(text);
         }
     }
-    let (header, output) = (describe(&decoded.header), output.display());
+    let output = output.display();
     let text = format!("{header}\nSaved to {output}. {NOT_INSIDE}");
     session.console.line(text)
 }
@@ -157,6 +191,27 @@ fn print(
             session
                 .console
                 .line(template.render(&value, Missing::Empty)?)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_replaces_only_a_backup() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("file");
+        assert!(may_replace(&file).is_ok());
+        for (content, may) in [
+            ("", true),
+            ("age-encryption.org/v1\n", true),
+            ("AGE-SECRET-KEY-1", false),
+            ("open sesame", false),
+        ] {
+            std::fs::write(&file, content).unwrap();
+            assert_eq!(may_replace(&file).is_ok(), may, "{content}");
         }
     }
 }

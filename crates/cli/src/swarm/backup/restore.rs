@@ -56,7 +56,7 @@ pub struct RestoreArgs {
 }
 
 pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()> {
-    let (header, archive) = args.open.open(session).await?;
+    let (header, archive) = super::interruptible(args.open.open(session)).await?;
     let restored = unless_interrupted(send(session, args, archive), "restoring").await?;
     let Restored {
         node_id,
