@@ -10,6 +10,7 @@ mod base64_bytes;
 mod cgroup;
 pub mod client;
 mod container;
+mod heap;
 mod identity;
 mod kernel;
 mod logfile;
@@ -38,6 +39,7 @@ pub use client::{
 pub use container::apparmor::Confinement;
 pub use container::filesystems::{MASKED_PATHS, READONLY_PATHS};
 pub use container::view::{Owners, View, volatile_overlay};
+pub use heap::return_freed_memory;
 pub use kernel::{acts_old, takes_single_layers};
 pub use orphans::{OrphanError, kill_orphans};
 pub use remap::{IdRange, Remap};

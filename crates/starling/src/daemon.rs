@@ -82,6 +82,7 @@ fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
     // The modes of files that containers read must not depend on the inherited umask.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(UMASK));
     log::set_json(config.json_log);
+    sandbox::return_freed_memory();
     let log = log::start(&config.log_level);
     for warning in &config.warnings {
         tracing::warn!("{warning}");
