@@ -300,7 +300,9 @@ fn clone(host: &Host, files: &Files, original: &Value) -> Result<()> {
     host.cli_words(&line, &["--advertise-addr", &host.address().to_string()])?;
     let (api, swarm) = (host.api(), host.api().get("/swarm")?);
     ensure!(swarm["ID"] != original["ID"] && swarm["TLSInfo"] != original["TLSInfo"]);
-    host.docker_words("node update --label-add runs=services", &[host.name()])?;
+    // A node has no host name until its first session.
+    let node = host.docker_words("node ls -q", &[])?;
+    host.docker_words("node update --label-add runs=services", &[node.trim()])?;
     serves(&api, "web", 2, DEADLINE)?;
     ensure!(host.docker_words("node ls -q", &[])?.lines().count() == 1);
     Ok(())
