@@ -87,17 +87,14 @@ fn managers_change_their_addresses_and_workers_find_them() -> Result<()> {
         for other in [m1, m2, m3].map(Host::name) {
             if other != leader.name() {
                 leader.cli(&["node", "demote", other])?;
-                eventually("it is a worker", DEADLINE, || {
-                    let swarm = &cluster.host(other).api().get("/info")?["Swarm"];
-                    let is_active = swarm["LocalNodeState"] == "active";
-                    ensure!(is_active && swarm["ControlAvailable"] == false, "{swarm}");
-                    Ok(())
-                })?;
             }
         }
         eventually("one manager is left", DEADLINE, || {
-            let known = &leader.api().get("/info")?["Swarm"]["RemoteManagers"];
-            ensure!(known.as_array().map(Vec::len) == Some(1), "{known}");
+            for host in cluster.hosts() {
+                let swarm = &host.api().get("/info")?["Swarm"];
+                let known = swarm["RemoteManagers"].as_array().map(Vec::len);
+                ensure!(known == Some(1), "{}: {swarm}", host.name());
+            }
             Ok(())
         })?;
         let to = renumber(leader, at.trim().parse()?, 150)?;

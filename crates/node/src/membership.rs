@@ -326,6 +326,7 @@ async fn watch_agent(swarm: Swarm, mut status: tokio::sync::watch::Receiver<agen
             swarm.note_removed(&now.error);
         }
         swarm.note_epoch(now.epoch);
+        swarm.note_leader(now.leader.clone());
         if let Some(role) = now.role {
             swarm.note_role(role);
         }

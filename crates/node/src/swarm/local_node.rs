@@ -36,6 +36,7 @@ pub(super) fn credentials(identity: Identity) -> Result<Arc<Credentials>, SwarmE
 pub(super) struct LocalNode {
     pub(super) paths: Paths,
     pub(super) hint: crate::announce::Hint,
+    leader: watch::Receiver<Option<String>>,
     credentials: Arc<Credentials>,
     pub(super) renewals: tokio::sync::Mutex<Renewals>,
     /// Why the CA refuses this node, or an empty string.
@@ -82,6 +83,7 @@ impl LocalNode {
         let local_node = Arc::new(LocalNode {
             paths: config.paths(),
             hint: config.hint.clone(),
+            leader: config.leader.subscribe(),
             connector: state.connector(&credentials),
             renewals: Default::default(),
             refusal: watch::Sender::default(),
@@ -167,10 +169,13 @@ impl LocalNode {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The known managers other than this one.
+    /// The known managers other than this one. The leader comes first, because one that was demoted as well takes
+    /// seconds to find that it has no leader.
     pub(super) fn other_managers(&self) -> Vec<String> {
-        let state = self.state();
-        let others = state.managers.iter();
+        let (state, leader) = (self.state(), self.leader.borrow().clone());
+        let rest = state.managers.iter();
+        let rest = rest.filter(|addr| Some(*addr) != leader.as_ref());
+        let others = leader.iter().chain(rest);
         others
             .filter(|addr| **addr != state.advertise_addr)
             .cloned()

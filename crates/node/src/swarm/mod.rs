@@ -67,6 +67,8 @@ pub struct SwarmConfig {
     pub limits: leader::Limits,
     /// Where a manager may be found, besides the known addresses.
     pub hint: Hint,
+    /// The address of the manager with which the agent has a session.
+    leader: watch::Sender<Option<String>>,
 }
 
 /// The Raft timeouts, which must be the same on all managers.
@@ -101,6 +103,7 @@ impl SwarmConfig {
             raft: RaftTiming::default(),
             limits: leader::Limits::default(),
             hint: Hint::default(),
+            leader: watch::Sender::default(),
         }
     }
 
@@ -213,12 +216,7 @@ impl Swarm {
     /// Handles a stopped manager. A removed one loses its membership; one whose disk or state failed is restarted.
     async fn manager_ended(&self, local_node: &Arc<LocalNode>, end: End) {
         match end {
-            End::Removed(reason) => {
-                if !self.was_demoted(local_node).await {
-                    self.fail(reason, Some(Arc::clone(local_node)), None);
-                    local_node.stop().await;
-                }
-            }
+            End::Removed(reason) => self.follow_removal(local_node, reason).await,
             End::Failed(reason) => {
                 let _turn = self.inner.changing.lock().await;
                 if self.is_taken(local_node) {
@@ -319,6 +317,12 @@ impl Swarm {
             Some(local_node) => local_node.update(|state| state.managers = addrs),
             None => self.note_while_locked(|known| known.managers = addrs),
         }
+    }
+
+    /// Records the agent's session. A manager that was cut off from its group knows no other way to the leader.
+    pub fn note_leader(&self, addr: Option<String>) {
+        let leader = &self.inner.config.leader;
+        leader.send_if_modified(|known| std::mem::replace(known, addr.clone()) != addr);
     }
 
     /// Stores the agent's epoch for the next start.

@@ -158,12 +158,14 @@ impl LocalNode {
         Ok(())
     }
 
-    /// The known managers, from a random one on so that nodes spread over them. This node's own manager comes last: if
-    /// it has missed a rotation, it knows no leader.
-    fn managers_to_ask(&self) -> Vec<String> {
+    /// The known managers. Workers begin at a random one, so that they spread over them. This node's own manager comes
+    /// last: if it has missed a rotation, it knows no leader.
+    pub(super) fn managers_to_ask(&self) -> Vec<String> {
         let mut managers = self.other_managers();
-        let first = usize::from_ne_bytes(random::bytes()) % managers.len().max(1);
-        managers.rotate_left(first);
+        if self.manager.is_none() {
+            let first = usize::from_ne_bytes(random::bytes()) % managers.len().max(1);
+            managers.rotate_left(first);
+        }
         // A node whose certificate has expired has no session in which it could learn a new address.
         managers.splice(..0, self.hint.borrow().clone());
         if self.manager.is_some() {

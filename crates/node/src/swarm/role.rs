@@ -7,13 +7,13 @@ use super::init::with_port;
 use super::local_node::LocalNode;
 use super::restore::Found;
 use super::state::RaftState;
-use super::{PoisonError, Swarm, SwarmError, enter};
+use super::{Phase, PoisonError, Swarm, SwarmError, enter};
 use model::{ClusterSpec, Role};
 use pki::Identity;
 use pki::random;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The delay before a role change is retried. The CA may not know of it yet, or no manager may be reachable.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -22,8 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const QUICK_TRIES: u32 = 10;
 /// The maximum delay, which bounds how long an operator waits after fixing the cause.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// How long a manager that was removed from the Raft group waits for its new role before it counts as removed from the
-/// swarm. This is Docker's timeout for a role change.
+/// How long a manager that was removed from the Raft group waits for its new role before it reports an error. This is
+/// Docker's timeout for a role change.
 const ROLE_WAIT: Duration = Duration::from_secs(16);
 
 impl Swarm {
@@ -146,20 +146,15 @@ impl Swarm {
 
     async fn become_worker(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
         let _renewals = local_node.renewals.lock().await;
-        let others = local_node.other_managers();
-        let identity = enter::renew(&local_node.identity(), &others).await?;
+        let identity = enter::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
         must_be(&identity, Role::Worker)?;
-        self.settle_as_worker(local_node, identity, others).await;
+        self.settle_as_worker(local_node, identity).await;
         Ok(())
     }
 
     /// Switches to the worker role immediately. State that cannot be written now (the disk is full) is written later.
-    async fn settle_as_worker(
-        &self,
-        local_node: &Arc<LocalNode>,
-        identity: Identity,
-        managers: Vec<String>,
-    ) {
+    async fn settle_as_worker(&self, local_node: &Arc<LocalNode>, identity: Identity) {
+        let managers = local_node.other_managers();
         local_node.stop().await;
         let mut state = local_node.state().clone();
         (state.raft, state.managers) = (None, managers);
@@ -181,35 +176,40 @@ impl Swarm {
         }
     }
 
-    /// Asks the other managers for this node's role after its removal from the group. Returns whether it was demoted.
-    pub(super) async fn was_demoted(&self, local_node: &Arc<LocalNode>) -> bool {
+    /// Asks for this node's role after its removal from the group, until it is a worker or has left the swarm. A node
+    /// that reaches no manager reports `reason` as an error, and keeps asking.
+    pub(super) async fn follow_removal(&self, local_node: &Arc<LocalNode>, reason: String) {
         let deadline = Instant::now() + ROLE_WAIT;
-        while Instant::now() < deadline {
-            {
-                let _turn = self.inner.changing.lock().await;
-                if !self.is_taken(local_node) {
-                    return true;
+        let mut leader = self.inner.config.leader.subscribe();
+        for failures in 0.. {
+            let turn = self.inner.changing.lock().await;
+            let runs = match &*self.inner.phase.borrow() {
+                Phase::Inside(it) if Arc::ptr_eq(it, local_node) => true,
+                Phase::Failed {
+                    local_node: Some(it),
+                    again: None,
+                    ..
+                } if Arc::ptr_eq(it, local_node) => false,
+                _ => return,
+            };
+            let is_removed = match self.become_worker(local_node).await {
+                Ok(()) => return,
+                Err(SwarmError::Remote { code, .. }) if code == "FailedPrecondition" => true,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot get this node's role from any manager");
+                    false
                 }
-                let _renewals = local_node.renewals.lock().await;
-                let others = local_node.other_managers();
-                match enter::renew(&local_node.identity(), &others).await {
-                    Ok(identity) if identity.role() == Role::Worker => {
-                        self.settle_as_worker(local_node, identity, others).await;
-                        return true;
-                    }
-                    Ok(_) => {}
-                    // It is not in the cluster any more.
-                    Err(SwarmError::Remote { code, .. }) if code == "FailedPrecondition" => {
-                        return false;
-                    }
-                    Err(error) => {
-                        tracing::debug!(%error, "cannot get this node's role from any manager")
-                    }
-                }
+            };
+            if runs && (is_removed || Instant::now() >= deadline) {
+                self.fail(reason.clone(), Some(Arc::clone(local_node)), None);
+                local_node.stop().await;
             }
-            sleep(RETRY_DELAY).await;
+            if is_removed {
+                return;
+            }
+            drop(turn);
+            drop(timeout(pause(failures), leader.changed()).await);
         }
-        false
     }
 }
 

@@ -78,6 +78,28 @@ async fn force_new_cluster_keeps_the_state_and_demotes_the_other_managers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lost_manager_becomes_a_worker_of_a_leader_that_only_its_agent_knows() {
+    let first_manager = TestNode::first_manager().await;
+    let lost = TestNode::joined(&first_manager, Role::Manager).await;
+    lost.create_service("web").await;
+    lost.swarm.shutdown().await;
+    let elsewhere = Recover {
+        listen: Some(LOOPBACK),
+        advertise: Some(LOOPBACK),
+    };
+    let alone = first_manager.swarm.force_new_cluster(elsewhere).await;
+    alone.unwrap();
+
+    let lost = lost.restarted().await;
+    lost.swarm.note_leader(Some(first_manager.addr()));
+    promotion::deliver_role(&first_manager, &lost, Role::Worker).await;
+    assert_eq!(lost.membership().managers[0], first_manager.addr());
+    for node in [lost, first_manager] {
+        node.swarm.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn force_new_cluster_is_refused_while_there_is_a_quorum() {
     let outside = TestNode::new().await;
     assert_eq!(refusal(&outside).await, "This node is not part of a swarm");
