@@ -129,12 +129,13 @@ fn new_features_are_refused(manager: &Host) -> Result<()> {
     );
     for (line, word) in [
         (TURN_CLAIMS_ON, "volume claims"),
-        (&schedule, "backups"),
+        (&schedule, "backup"),
         ("swarm update --autolock", "autolock"),
         ("swarm ca --rotate", "CA rotation"),
         ("swarm update --api-port 2376", "api port"),
         ("service update -d --host-wait 1m web", "host wait"),
     ] {
+        // The wording depends on the version of the leader.
         let refusal = manager.cli_refuses(line, &[])?;
         let is_named = refusal.contains(word) && refusal.contains("upgrade");
         ensure!(is_named, "{line}: {refusal}");
