@@ -40,7 +40,7 @@ groups:
   - name: starling-nodes
     rules:
       - alert: StarlingScrapeFailed
-        expr: up{job="starling"} == 0
+        expr: up{job=~"starling.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -97,6 +97,11 @@ fn managers_change_their_addresses_and_workers_find_them() -> Result<()> {
             }
             Ok(())
         })?;
+        for wrong in [w1.address(), Ipv4Addr::LOCALHOST] {
+            let line = format!("swarm change-address --advertise-addr {wrong}");
+            let refusal = leader.cli_refuses(&line, &[])?;
+            ensure!(refusal.contains("the leader cannot reach"), "{refusal}");
+        }
         let to = renumber(leader, at.trim().parse()?, 150)?;
         at = format!("{to}:2377");
         change(leader, to)?;

@@ -274,8 +274,14 @@ impl Leader {
         let Some(node) = step.view.node(id) else {
             return;
         };
+        let known = &node.status;
+        // At another address the port may refuse, which would be taken for the end of the host's tasks.
+        let presence_port = known
+            .presence_port
+            .filter(|port| Some(*port) == hello.presence_port && known.addr == hello.addr);
         if hello.absence_limit.is_some() {
-            self.probe_new_session(step, node, &hello);
+            let unverified = hello.presence_port.filter(|_| presence_port.is_none());
+            self.probe_new_session(step, node, &hello.addr, unverified);
         }
         let mut changes = Vec::new();
         if node.description.as_ref() != Some(&hello.description) {
@@ -284,10 +290,6 @@ impl Leader {
                 description: Box::new(hello.description),
             });
         }
-        let known = &node.status;
-        let presence_port = known
-            .presence_port
-            .filter(|port| Some(*port) == hello.presence_port);
         if known.state != NodeState::Ready
             || known.addr != hello.addr
             || known.absence_limit != hello.absence_limit
@@ -475,13 +477,17 @@ impl Leader {
     }
 
     /// Tests whether the host can be probed at all, in preparation for the end of its session.
-    fn probe_new_session(&mut self, step: &mut Step<'_>, node: &Node, hello: &NodeHello) {
-        let Some(kernel) = hosts::kernel(node, &hello.addr) else {
+    fn probe_new_session(
+        &mut self,
+        step: &mut Step<'_>,
+        node: &Node,
+        addr: &str,
+        unverified: Option<u16>,
+    ) {
+        let Some(kernel) = hosts::kernel(node, addr) else {
             return;
         };
-        let new = hello.presence_port;
-        let new = new.filter(|port| node.status.presence_port != Some(*port));
-        let presence = new.map(|port| {
+        let presence = unverified.map(|port| {
             let presence = Presence {
                 port,
                 reached: false,

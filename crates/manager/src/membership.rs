@@ -8,6 +8,7 @@ use crate::machine::Machine;
 use consensus::{Member, MembershipError, Raft};
 use model::control::ControlError;
 use model::{NodeId, Role};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
@@ -131,11 +132,20 @@ impl MembershipService {
         let member = members.iter().find(is_caller).cloned();
         let mut member =
             member.ok_or_else(|| member_error(MembershipError::NotFound(request.raft_id)))?;
-        member.addr.clone_from(&addr);
-        // A wrong address could cost the quorum. A sole manager needs none, and its router may forward only for others.
-        if members.len() > 1
-            && let Err(error) = consensus::Connector::channel(&self.connector, &member).await
-        {
+        let is_loopback = |addr: &str| {
+            addr.parse::<SocketAddr>()
+                .is_ok_and(|it| it.ip().is_loopback())
+        };
+        let old = std::mem::replace(&mut member.addr, addr.clone());
+        // A wrong address could cost the quorum, and would replace the one that workers know.
+        let reached = match is_loopback(&addr) && !is_loopback(&old) {
+            true => Err("other hosts cannot connect to a loopback address".to_owned()),
+            false => {
+                let channel = consensus::Connector::channel(&self.connector, &member).await;
+                channel.map_err(|error| error.to_string())
+            }
+        };
+        if let Err(error) = reached {
             return Err(Failed::Final(ControlError::FailedPrecondition(format!(
                 "the leader cannot reach this manager at {addr}, so its address is unchanged: {error}"
             ))));

@@ -34,7 +34,7 @@ pub(super) async fn at_join(
     Ok((listen, Some(advertise)))
 }
 
-/// The same for `--force-new-cluster` and `swarm change-address`. Unspecified addresses stay unchanged, so that workers find the manager again.
+/// The same for `--force-new-cluster`. Unspecified addresses stay unchanged, so that workers find the manager again.
 pub(super) async fn at_recovery(
     listen: &str,
     advertise: &str,
@@ -60,6 +60,37 @@ pub(super) async fn at_recovery(
         let listen = listen.or(before).unwrap_or(asked);
         Some(network::resolve_advertise(advertise, listen, &interfaces).map_err(wrong)?)
     };
+    Ok(Recover { listen, advertise })
+}
+
+/// The same for `swarm change-address`. Without a new advertised address, only its port follows the listener.
+pub(super) async fn at_change(
+    listen: &str,
+    advertise: &str,
+    known: &Addresses,
+) -> Result<Recover, ControlError> {
+    let interfaces = network::interfaces().await.map_err(no_interfaces)?;
+    let before: Option<SocketAddr> = known.listen.parse().ok();
+    let asked = network::resolve_listen(listen, &interfaces).map_err(wrong)?;
+    let listen = (!listen.is_empty()).then_some(asked);
+    let advertise = if advertise.is_empty() {
+        let old = known.advertise.parse().ok();
+        let follows = |old: &SocketAddr| before.is_some_and(|it| it.port() == old.port());
+        let moved = old.filter(follows).zip(listen);
+        moved.map(|(old, listen)| SocketAddr::new(old.ip(), listen.port()))
+    } else {
+        let listen = listen.or(before).unwrap_or(asked);
+        Some(network::resolve_advertise(advertise, listen, &interfaces).map_err(wrong)?)
+    };
+    if let (Some(listen), Some(advertise)) = (listen, advertise)
+        && !listen.ip().is_unspecified()
+        && listen.ip() != advertise.ip()
+        && is_local(advertise.ip())
+    {
+        return Err(ControlError::InvalidArgument(format!(
+            "a node that listens on {listen} cannot be reached at {advertise}: give --advertise-addr the same address"
+        )));
+    }
     Ok(Recover { listen, advertise })
 }
 
@@ -107,6 +138,27 @@ mod tests {
 
     fn addr(text: &str) -> SocketAddr {
         text.parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_new_listener_moves_only_the_advertised_port() {
+        let change = async |listen, advertise: &str| {
+            let known = Addresses {
+                listen: "0.0.0.0:3000".into(),
+                advertise: advertise.into(),
+            };
+            at_change(listen, "", &known).await.map(|it| it.advertise)
+        };
+        let behind_a_router = change("0.0.0.0:2377", "192.0.2.1:3000").await;
+        assert_eq!(behind_a_router.unwrap(), Some(addr("192.0.2.1:2377")));
+        assert_eq!(change("0.0.0.0:2377", "192.0.2.1:443").await.unwrap(), None);
+        let unreachable = change("127.0.0.2:3000", "127.0.0.1:3000").await;
+        assert!(
+            unreachable
+                .unwrap_err()
+                .to_string()
+                .contains("cannot be reached")
+        );
     }
 
     #[tokio::test]

@@ -255,7 +255,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     .await?;
     let facts_view = networks.facts_view();
     let networks_closed = AbortOnDropHandle::new(tokio::spawn(networks.closed()));
-    let presence_port = presence::open(&parts.engine, &membership.managers).await;
+    let presence_port = presence::open(&parts.engine, &membership).await;
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
         parts.host.clone(),

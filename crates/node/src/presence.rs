@@ -2,6 +2,7 @@
 //! managers probe it to learn whether the host's tasks may still be running.
 
 use super::networks::own_address;
+use crate::swarm::Membership;
 use engine::Engine;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
@@ -10,8 +11,10 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 const PORT: u16 = 7946;
 
 /// Opens the port and returns it. Returns `None` if there is no route to the managers, or the supervisor fails.
-pub(super) async fn open(engine: &Engine, managers: &[String]) -> Option<u16> {
-    let own = own_address(managers)?;
+pub(super) async fn open(engine: &Engine, membership: &Membership) -> Option<u16> {
+    // The leader probes a manager at its advertised address, and a worker where its session comes from.
+    let advertised = membership.advertised.filter(|it| manager::is_local(*it));
+    let own = advertised.or_else(|| own_address(&membership.managers))?;
     let kept = engine.presence().await;
     let kept = kept.filter(|at| at.local_addr().is_ok_and(|at| at.ip() == own));
     let listener = kept.map_or_else(|| listen(own), Ok);

@@ -158,14 +158,7 @@ impl backend::Swarm for SwarmBackend {
         let outside = || ControlError::NotManager("This node is not part of a swarm".into());
         let known = self.swarm.addresses()?.ok_or_else(outside)?;
         let data_path = address::data_path(&data_path_addr).await?;
-        let mut new = swarm::Recover::default();
-        if !(advertise_addr.is_empty() && listen_addr.is_empty()) {
-            new = address::at_recovery(&listen_addr, &advertise_addr, &known).await?;
-        }
-        if !listen_addr.is_empty() {
-            // Unlike at a recovery, the default address was asked for.
-            new.listen = Some(address::at_join(&listen_addr, "").await?.0);
-        }
+        let new = address::at_change(&listen_addr, &advertise_addr, &known).await?;
         if !manager.is_empty() {
             let manager = network::resolve_remote(&manager);
             self.swarm.try_manager(manager).await?;

@@ -427,3 +427,15 @@ fn the_presence_port_is_cleared_when_the_node_reports_another() {
         assert_eq!(presence(&harness, "a"), None);
     }
 }
+
+#[test]
+fn the_presence_port_is_verified_again_at_a_new_address() {
+    let mut harness = supervised(&["a"]);
+    for (addr, expected) in [("10.0.0.2", Some(7946)), ("10.0.0.3", None)] {
+        harness.addr = addr;
+        harness.connect(&"a".into());
+        harness.settle();
+        assert_eq!(presence(&harness, "a"), expected);
+        harness.supervised.clear();
+    }
+}

@@ -185,6 +185,8 @@ struct Harness {
     supervised: BTreeSet<NodeId>,
     /// The presence port that nodes report when they connect.
     presence_port: Option<u16>,
+    /// The address that sessions come from.
+    addr: &'static str,
 }
 
 fn cluster() -> Cluster {
@@ -309,6 +311,7 @@ impl Harness {
             answering: BTreeSet::new(),
             supervised: BTreeSet::new(),
             presence_port: None,
+            addr: "127.0.0.1",
         };
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster())),
@@ -425,7 +428,7 @@ impl Harness {
             node: id.clone(),
             session,
             description: description(id.as_str()),
-            addr: "127.0.0.1".into(),
+            addr: self.addr.into(),
             absence_limit: self.absence_limit,
             presence_port: self.presence_port,
             held,

@@ -14,8 +14,8 @@ use wire::pb::membership::ChangeAddressRequest;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl Swarm {
-    /// Changes this node's addresses. Those that are not given stay, but an address that equals the old advertised one
-    /// follows it.
+    /// Changes this node's addresses. Those that are not given stay, but a specific listen address, and a data path
+    /// address that equals the old advertised one, follow the new one.
     ///
     /// # Errors
     /// Fails if the node is outside a swarm, or a manager has no leader that can reach it at the new address. The node
@@ -100,7 +100,7 @@ impl Swarm {
         };
         let mut state = found.state.clone();
         let before: Option<SocketAddr> = state.listen_addr.parse().ok();
-        let follows = before.filter(|before| Some(before.ip()) == state.advertised());
+        let follows = before.filter(|before| !before.ip().is_unspecified());
         let follows = follows.zip(request.advertise.filter(|new| manager::is_local(new.ip())));
         let follows = follows.map(|(before, new)| SocketAddr::new(new.ip(), before.port()));
         if let Some(listen) = request.listen.or(follows) {
@@ -161,8 +161,11 @@ impl LocalNode {
             addr: addr.into(),
             forwarded: false,
         };
-        let others = self.other_managers();
-        if others.is_empty() || manager.leadership().borrow().leader.is_some() {
+        // A leader would check the address by connecting to itself, which proves nothing about the other hosts.
+        manager.raft().step_down().await;
+        let (others, known) = (self.other_managers(), manager.leadership().borrow().clone());
+        let follows = known.leader.is_some_and(|it| it.raft_id != request.raft_id);
+        if others.is_empty() || known.is_leader || follows {
             return manager.change_address(&request).await.map_err(refusal);
         }
         // The leader's heartbeats go to the old address, so only the others know who leads.
@@ -187,7 +190,7 @@ impl LocalNode {
 fn refusal(error: ControlError) -> SwarmError {
     SwarmError::Refused(match error {
         ControlError::Unavailable(text) => format!(
-            "{text} If most managers have new addresses, run 'starling swarm init --force-new-cluster \
+            "{text} Run the command again. If most managers have new addresses, run 'starling swarm init --force-new-cluster \
              --advertise-addr NEW' on one of them."
         ),
         error => error.to_string(),

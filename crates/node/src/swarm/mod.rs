@@ -129,6 +129,8 @@ pub struct Membership {
     pub epoch: u64,
     /// The initial managers, as `host:port`.
     pub managers: Vec<String>,
+    /// The address that a manager advertises; `None` on a worker.
+    pub advertised: Option<IpAddr>,
     /// Opens connections to managers.
     pub connector: Connector,
 }
@@ -248,6 +250,7 @@ impl Swarm {
             cluster: identity.cluster().clone(),
             epoch: state.epoch,
             managers: state.managers.clone(),
+            advertised: state.advertised().filter(|_| state.raft.is_some()),
             connector: state.connector(credentials),
         }));
     }
