@@ -54,9 +54,11 @@ impl Switch {
         };
         in_network(&switch.namespace, || {
             netlink(async |links| {
-                for bridge in [BRIDGE, BRIDGE_APART] {
-                    let bridge = LinkBridge::new(bridge).up().build();
-                    links.link().add(bridge).execute().await?;
+                // A bridge without an address of its own changes it as ports come and go, and the hosts' replies to
+                // the outside would go to the old one.
+                let main = LinkBridge::new(BRIDGE).address(hardware_address(address));
+                for bridge in [main, LinkBridge::new(BRIDGE_APART)] {
+                    links.link().add(bridge.up().build()).execute().await?;
                 }
                 let bridge = index(&links, BRIDGE).await?;
                 let address = links.address().add(bridge, address.into(), PREFIX_LENGTH);
