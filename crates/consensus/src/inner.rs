@@ -54,6 +54,8 @@ pub(crate) struct Inner {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// The newest format that all members can read, as far as this leader knows.
     pub(crate) common_format: watch::Sender<u32>,
+    /// What [`Inner::members`] last returned.
+    pub(crate) known_members: watch::Sender<Vec<Member>>,
     /// When openraft's loop, which blocks on the disk, last made progress.
     pub(crate) last_progress: Mutex<Instant>,
     /// Set when the member shuts down gracefully.

@@ -42,9 +42,11 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
                 inner.timeout_scale.note_gap(Instant::now(), heard - last);
             }
         }
+        let members = members_of(now.membership_config.membership());
+        inner.peers.retain(&members);
         inner
-            .peers
-            .retain(&members_of(now.membership_config.membership()));
+            .known_members
+            .send_if_modified(|known| std::mem::replace(known, members) != *known);
         if let Err(fatal) = &now.running_state {
             inner.halt(Halt::Failed(
                 inner.wal.failure().unwrap_or_else(|| fatal.to_string()),

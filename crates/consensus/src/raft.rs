@@ -293,6 +293,12 @@ impl Raft {
         self.handle.inner.members()
     }
 
+    /// Signals each change of [`Raft::members`]. The state machine is no substitute: it may learn of a change first.
+    #[must_use]
+    pub fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
+        self.handle.inner.known_members.subscribe()
+    }
+
     /// Index of the last entry that the state machine has applied.
     #[must_use]
     pub fn applied_index(&self) -> u64 {

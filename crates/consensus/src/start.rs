@@ -93,6 +93,7 @@ pub(crate) async fn start(
             ..Leadership::default()
         }),
         common_format: watch::Sender::default(),
+        known_members: watch::Sender::default(),
         last_progress: Mutex::new(Instant::now()),
         closing: watch::Sender::new(false),
         stepping_down: false.into(),

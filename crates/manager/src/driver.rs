@@ -120,7 +120,7 @@ impl Driver {
     ) {
         let mut common_format = self.raft.common_format();
         let mut leadership = self.raft.leadership();
-        let mut members = self.machine.members();
+        let mut members = self.raft.watch_members();
         // Members recovered from disk would not trigger a change notification.
         members.mark_changed();
         let mut commands = Vec::with_capacity(COMMAND_BATCH);

@@ -357,7 +357,7 @@ impl Manager {
 
     /// Watches the members of the Raft group.
     pub fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
-        self.inner.here.machine.members()
+        self.inner.here.raft.watch_members()
     }
 
     /// This manager's ID in the Raft group.
