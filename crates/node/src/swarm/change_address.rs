@@ -12,6 +12,8 @@ use wire::pb::membership::ChangeAddressRequest;
 
 /// The timeout for a manager's response. It may have to wait for a leader, which then connects to the new address.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
+/// How often a moving manager tries to hand over its leadership before it checks its address itself.
+const HAND_OVERS: usize = 2;
 
 impl Swarm {
     /// Changes this node's addresses. Those that are not given stay, but a specific listen address, and a data path
@@ -161,14 +163,30 @@ impl LocalNode {
             addr: addr.into(),
             forwarded: false,
         };
-        // A leader would check the address by connecting to itself, which proves nothing about the other hosts.
-        manager.raft().step_down().await;
-        let (others, known) = (self.other_managers(), manager.leadership().borrow().clone());
-        let follows = known.leader.is_some_and(|it| it.raft_id != request.raft_id);
-        if others.is_empty() || known.is_leader || follows {
-            return manager.change_address(&request).await.map_err(refusal);
+        let mut leadership = manager.leadership();
+        for _ in 0..HAND_OVERS {
+            // A leader would check the address by connecting to itself, which proves nothing about the other hosts.
+            manager.raft().step_down().await;
+            let (others, known) = (self.other_managers(), leadership.borrow().clone());
+            let follows = known.leader.is_some_and(|it| it.raft_id != request.raft_id);
+            if others.is_empty() || known.is_leader || follows {
+                break;
+            }
+            tokio::select! {
+                recorded = self.record_through(others, &request) => return recorded,
+                // A leader that was restarted goes on leading, and the others would call it at its old address.
+                _ = leadership.wait_for(|now| now.is_leader) => {}
+            }
         }
-        // The leader's heartbeats go to the old address, so only the others know who leads.
+        manager.change_address(&request).await.map_err(refusal)
+    }
+
+    /// The leader's heartbeats go to the old address, so only the other managers know who leads.
+    async fn record_through(
+        &self,
+        others: Vec<String>,
+        request: &ChangeAddressRequest,
+    ) -> Result<(), SwarmError> {
         let connector = self.state().connector(self.credentials());
         let mut failure = ControlError::Unavailable(ControlError::NO_LEADER.into());
         for other in others {
