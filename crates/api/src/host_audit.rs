@@ -4,6 +4,7 @@
 //! user's records. Nothing is synced: a record survives the daemon's death, but not always a power loss.
 
 use api_types::audit::AuditRecord;
+use std::fmt::Display;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -18,6 +19,8 @@ const FILE_BYTES: u64 = 1 << 20;
 const MAX_FILES: usize = 256;
 /// How long a request waits for its record. A stalled disk must not keep an operator from repairing the cluster.
 const DISK_WAIT: Duration = Duration::from_secs(1);
+/// The records that may wait for a stalled disk: about a megabyte.
+const MAX_QUEUED: usize = 4096;
 
 /// The audit log of this host. Cheap to clone.
 #[derive(Clone)]
@@ -25,6 +28,7 @@ pub struct HostAudit {
     dir: Arc<Mutex<PathBuf>>,
     /// Refusals queue here first, so that at most one of them is ahead of an admitted request.
     refusals: Arc<Semaphore>,
+    queue: Arc<Semaphore>,
 }
 
 impl HostAudit {
@@ -33,6 +37,7 @@ impl HostAudit {
         HostAudit {
             dir: Arc::new(Mutex::new(dir)),
             refusals: Arc::new(Semaphore::new(1)),
+            queue: Arc::new(Semaphore::new(MAX_QUEUED)),
         }
     }
 
@@ -44,11 +49,21 @@ impl HostAudit {
             false => None,
         };
         let (name, line) = (file_name(owner, record.refused), record.clone());
-        let appended = self.with_dir(move |dir| append(dir, &name, &line));
-        let appended = tokio::time::timeout(DISK_WAIT, appended).await;
-        if let Err(error) = appended.unwrap_or_else(|late| Err(late.into())) {
+        let lost = |error: &dyn Display, record: &AuditRecord| {
             tracing::warn!(%error, ?record, "cannot write an audit record");
-        }
+        };
+        let Ok(place) = Arc::clone(&self.queue).try_acquire_owned() else {
+            return lost(&"too many records wait for the disk", record);
+        };
+        let (log, record) = (self.clone(), record.clone());
+        // In a task of its own, so that a record that is late is still written.
+        let appended = tokio::spawn(async move {
+            if let Err(error) = log.with_dir(move |dir| append(dir, &name, &line)).await {
+                lost(&error, &record);
+            }
+            drop(place);
+        });
+        drop(tokio::time::timeout(DISK_WAIT, appended).await);
     }
 
     /// The records that `wanted` selects, oldest first.
