@@ -23,8 +23,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use wire::log::formats;
 
-/// How long one of the backup's managers has to accept a connection, and then to show whose it is.
+/// How long one of the backup's managers has to accept a connection.
 const LOOK_FOR_MANAGERS: Duration = Duration::from_secs(2);
+/// How long it then has to show whose it is, which takes up to three handshakes.
+const HANDSHAKES: Duration = Duration::from_secs(10);
 
 /// The options of `swarm restore`.
 pub struct Restore {
@@ -235,7 +237,7 @@ async fn none_runs(
             return None;
         }
         // A port that accepts and then stays silent may belong to an overloaded manager.
-        let answer = timeout(LOOK_FOR_MANAGERS, enter::reach(identity, addr)).await;
+        let answer = timeout(HANDSHAKES, enter::reach(identity, addr)).await;
         (!matches!(answer, Ok(Err(_)))).then_some(addr)
     };
     let asked: Vec<_> = managers.iter().map(|it| runs(it.addr.as_str())).collect();

@@ -244,6 +244,12 @@ impl Swarm {
     /// Publishes the membership to the agent.
     fn publish(&self, credentials: &Arc<Credentials>, state: &State) {
         let identity = &credentials.get().identity;
+        if self.inner.membership.borrow().is_none() {
+            // The agent of an earlier membership may have sent its role while it stopped.
+            self.inner
+                .role
+                .send_if_modified(|role| role.take().is_some());
+        }
         self.inner.membership.send_replace(Some(Membership {
             node: identity.node().clone(),
             role: identity.role(),

@@ -8,9 +8,14 @@ use manager::Manager;
 use model::{NodeId, NodeState};
 use pki::Identity;
 use std::sync::Arc;
+use std::time::Duration;
 use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
+
+/// How long a session must last to count. An agent calls all managers at once, and drops this session if the leader of
+/// its old group answers first.
+const SESSION_PROOF: Duration = Duration::from_secs(5);
 
 /// Completes `--force-new-cluster` by forming a Raft group with only this member. It uses a new ID, so that messages
 /// from the lost members are not addressed to it. Does nothing if no recovery is pending.
@@ -93,12 +98,18 @@ impl LocalNode {
     }
 }
 
-/// Completes when the node was removed, or has opened a session, from which it learns its role.
+/// Completes when the node was removed, or keeps a session, from which it learns its role.
 async fn is_settled(manager: &Manager, id: &NodeId) {
     let mut events = manager.all_events();
+    let is_ready = |node: &Arc<model::Node>| node.status.state == NodeState::Ready;
     loop {
         match events.recv().await {
-            Ok(batch) if batch.events.iter().any(|event| settles(event, id)) => return,
+            Ok(batch) if batch.events.iter().any(|event| settles(event, id)) => {
+                sleep(SESSION_PROOF).await;
+                if manager.local(|view| view.node(id).is_none_or(is_ready)) {
+                    return;
+                }
+            }
             Ok(_) | Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => std::future::pending().await,
         }

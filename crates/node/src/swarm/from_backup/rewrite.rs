@@ -89,7 +89,13 @@ pub(super) fn rewrite(
     for node in nodes.iter_mut().map(Arc::make_mut) {
         advance(&mut node.meta, epoch);
         // Former managers are not asked for their tasks: if they return with a quorum, they start second copies.
-        if node.manager.take().is_some() {
+        if let Some(manager) = node.manager.take() {
+            // A backup may be older than the manager's first session.
+            if node.status.addr.is_empty()
+                && let Ok(addr) = manager.addr.parse::<std::net::SocketAddr>()
+            {
+                node.status.addr = addr.ip().to_string();
+            }
             node.status = NodeStatus {
                 state: NodeState::Down,
                 message: "it was a manager before the swarm was restored".into(),
