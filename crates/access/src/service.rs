@@ -110,8 +110,9 @@ pub(crate) fn template(stack: &str, service: &str, task: &TaskSpec) -> Verdict {
         runtime,
         // `references` checks these.
         networks: _,
-        // `settle` writes it.
+        // `settle` writes these.
         volumes_of: _,
+        image_pin: _,
         resources: _,
         restart: _,
         placement: _,

@@ -10,6 +10,7 @@ mod control;
 mod dispatcher;
 mod doctor;
 mod driver;
+mod image_directory;
 mod logs;
 mod machine;
 mod manager;

@@ -17,6 +17,7 @@ pub mod control;
 pub mod dependency;
 pub mod doctor;
 pub mod id;
+pub mod image;
 pub mod logs;
 pub mod network;
 pub mod node;

@@ -1,6 +1,7 @@
 //! Tasks. A task is one attempt to run one replica on one node, and its state only moves forward.
 
 use crate::container::ContainerSpec;
+use crate::image::ImagePin;
 use crate::network::{Attachment, OWN_PORTS, Port, PublishMode};
 use crate::{Driver, Labels, Meta, NodeId, ServiceId, TaskId, Timestamp};
 use std::fmt;
@@ -29,6 +30,8 @@ pub struct TaskSpec {
     /// The stack whose volumes alone the task may mount, which its node checks. Written by the leader when a deployer
     /// changes a template that has named volumes.
     pub volumes_of: Option<String>,
+    /// Set if the image was built or loaded on a manager. Written by the API.
+    pub image_pin: Option<ImagePin>,
 }
 
 /// A network that tasks are attached to.

@@ -43,6 +43,10 @@ pub mod pb {
     pub mod guests {
         tonic::include_proto!("starling.guests");
     }
+    /// Which node holds which image (`image_directory.proto`).
+    pub mod image_directory {
+        tonic::include_proto!("starling.image_directory");
+    }
     /// Log entries and snapshots (`log.proto`).
     pub mod log {
         tonic::include_proto!("starling.log");

@@ -149,6 +149,7 @@ fn task_spec(spec: json_task::TaskSpec) -> Result<TaskSpec, ApiError> {
         force_update: spec.force_update,
         runtime: spec.runtime,
         volumes_of: None,
+        image_pin: None,
     })
 }
 

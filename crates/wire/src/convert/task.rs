@@ -5,6 +5,7 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
+use model::image::ImagePin;
 use model::task::{
     ContainerStatus, GenericResource, GenericValue, Limits, NetworkAttachment, Placement,
     ResourceRequirements, RestartPolicy,
@@ -23,6 +24,10 @@ impl From<&TaskSpec> for pb::TaskSpec {
             force_update: spec.force_update,
             runtime: spec.runtime.clone(),
             volumes_of: spec.volumes_of.clone(),
+            image_pin: spec.image_pin.as_ref().map(|pin| pb::ImagePin {
+                id: pin.id.clone(),
+                platform: Some((&pin.platform).into()),
+            }),
         }
     }
 }
@@ -40,6 +45,10 @@ impl TryFrom<pb::TaskSpec> for TaskSpec {
             force_update: spec.force_update,
             runtime: spec.runtime,
             volumes_of: spec.volumes_of,
+            image_pin: spec.image_pin.map(|pin| ImagePin {
+                id: pin.id,
+                platform: pin.platform.unwrap_or_default().into(),
+            }),
         })
     }
 }

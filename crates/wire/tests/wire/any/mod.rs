@@ -168,6 +168,13 @@ pub fn task_spec() -> BoxedStrategy<TaskSpec> {
                     log_driver,
                     force_update,
                     volumes_of: (force_update % 2 == 1).then(|| runtime.clone()),
+                    image_pin: (force_update % 3 == 1).then(|| model::image::ImagePin {
+                        id: runtime.clone(),
+                        platform: model::task::Platform {
+                            architecture: force_update.to_string(),
+                            os: "linux".into(),
+                        },
+                    }),
                     runtime,
                 }
             },

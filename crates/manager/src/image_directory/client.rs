@@ -1,0 +1,40 @@
+//! The calls of a node to the leader's directory.
+
+use crate::Connector;
+use model::NodeId;
+use tonic::Status;
+use tonic::transport::Channel;
+use wire::pb::image_directory::image_directory_client::ImageDirectoryClient;
+use wire::pb::image_directory::{Fetcher, Sources, WhichImage};
+
+impl Connector {
+    async fn directory(&self, leader: &str) -> Result<ImageDirectoryClient<Channel>, Status> {
+        let channel = self.channel(leader).await;
+        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(ImageDirectoryClient::new(channel))
+    }
+
+    /// The ID of an image, given as an ID or a reference, and the nodes from which this node can fetch it.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    /// `PermissionDenied` if this node does not need the image, and `NotFound` if a reference has no known ID.
+    pub async fn find_image(&self, leader: &str, image: &str) -> Result<Sources, Status> {
+        let image = image.to_owned();
+        let mut directory = self.directory(leader).await?;
+        Ok(directory.find(WhichImage { image }).await?.into_inner())
+    }
+
+    /// Whether `node` may fetch the image with this ID.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    pub async fn may_fetch(&self, leader: &str, node: &NodeId, id: &str) -> Result<bool, Status> {
+        let fetcher = Fetcher {
+            node: node.to_string(),
+            id: id.to_owned(),
+        };
+        let mut directory = self.directory(leader).await?;
+        Ok(directory.may_fetch(fetcher).await?.into_inner().granted)
+    }
+}

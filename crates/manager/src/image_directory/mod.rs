@@ -1,0 +1,3 @@
+//! The leader's directory of which node holds which image.
+
+mod client;
