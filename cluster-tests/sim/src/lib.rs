@@ -91,6 +91,8 @@ pub struct Summary {
     pub taken_back: u64,
     /// Rollbacks that completed.
     pub rolled_back: u64,
+    /// Updates that were promoted beyond their canaries.
+    pub promoted: u64,
     /// Updates that exceeded their progress deadline.
     pub overdue: u64,
     /// Tasks of jobs that completed.
@@ -136,6 +138,7 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.paused += other.paused;
         self.taken_back += other.taken_back;
         self.rolled_back += other.rolled_back;
+        self.promoted += other.promoted;
         self.overdue += other.overdue;
         self.completions += other.completions;
         self.unhealthy += other.unhealthy;

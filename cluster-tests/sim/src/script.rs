@@ -193,6 +193,11 @@ impl World {
                     to,
                 }
             }
+            ["promote", name] => {
+                let service = self.named(name)?;
+                let (id, version) = (service.id.clone(), service.meta.version);
+                Write::PromoteService { id, version }
+            }
             ["node", host, options @ ..] => self.change_node(number(host)?, options)?,
             ["rebalance", names @ ..] => {
                 let ids = names.iter().map(|name| Ok(self.named(name)?.id.clone()));
@@ -258,6 +263,7 @@ impl World {
                 let status = service.update_status.as_ref();
                 status.map_or("none", |s| s.state.name()).to_owned()
             }
+            "canary" => service.canary_state().map_or("none", |s| s.name()).into(),
             "failures" => {
                 let status = service.update_status.as_ref();
                 status.map_or(0, |s| s.failures).to_string()
@@ -283,6 +289,7 @@ impl World {
             match key {
                 "mode" => spec.mode = mode_of(value)?,
                 "deadline" => spec.progress_deadline = Some(seconds(value)?),
+                "canary" => spec.update_canary = number(value)?,
                 "auto-rebalance" => spec.auto_rebalance = true,
                 "stopped" => spec.stopped = Some(number(value)?),
                 "started" => spec.stopped = None,

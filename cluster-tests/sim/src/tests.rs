@@ -37,6 +37,7 @@ fn assert_all_events_occurred(total: &Summary) {
         total.paused,
         total.taken_back,
         total.rolled_back,
+        total.promoted,
         total.overdue,
         total.completions,
         total.unhealthy,

@@ -52,6 +52,11 @@ impl World {
         if services.len() < 2 || (dice < 8 && services.len() < MAX_SERVICES) {
             return Some(Write::CreateService(Arc::new(self.new_spec())));
         }
+        let promotable = services.iter().find(|s| s.why_not_promotable().is_none());
+        if let Some(service) = promotable.filter(|_| dice < 20) {
+            let (id, version) = (service.id.clone(), service.meta.version);
+            return Some(Write::PromoteService { id, version });
+        }
         let service = services[self.rng.below(services.len())].clone();
         match dice {
             0..=53 => Some(self.update(&service)),
@@ -344,6 +349,11 @@ impl World {
             auto_rebalance: self.rng.chance(20),
             ..Default::default()
         };
+        spec.update_canary = match spec.name.as_str() {
+            "mail" | "queue" => 1,
+            "cache" => 2,
+            _ => 0,
+        };
         fit_to_mode(&mut spec);
         connect(&mut spec);
         super::volumes::add_volumes(&mut spec);
@@ -532,6 +542,7 @@ fn fit_to_mode(spec: &mut ServiceSpec) {
         spec.update = None;
         spec.rollback = None;
         spec.progress_deadline = None;
+        spec.update_canary = 0;
     }
     let task = Arc::make_mut(&mut spec.task);
     if let (true, Some(placement)) = (spec.mode.is_global(), &mut task.placement) {

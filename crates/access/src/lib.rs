@@ -52,6 +52,7 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
             Write::CreateService(_)
             | Write::UpdateService { .. }
             | Write::RollbackService { .. }
+            | Write::PromoteService { .. }
             | Write::RemoveService(_)
             | Write::RestartTasks(_)
             | Write::Rebalance(_)
@@ -117,6 +118,7 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
             let to = *to;
             existing(id, &|old| service::rollback(view, grant, old, to))?;
         }
+        Write::PromoteService { id, .. } => existing(id, &manageable)?,
         // A removal gives no access, so the spec does not matter.
         Write::RemoveService(id) => existing(id, &|old| owned(grant, "service", &old.spec.labels))?,
         Write::RestartTasks(tasks) => {

@@ -78,6 +78,7 @@ fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a 
         update: _,
         rollback: _,
         progress_deadline: _,
+        update_canary: _,
         stopped: _,
         auto_rebalance: _,
         host_wait: _,

@@ -107,6 +107,13 @@ pub enum Change {
         /// Refused unless the service still has this spec version.
         if_spec_version: u64,
     },
+    /// Lets an update continue beyond its canaries. Refused unless they are healthy.
+    PromoteService {
+        /// Which service.
+        id: ServiceId,
+        /// Refused unless the service has this version.
+        if_version: u64,
+    },
     /// Sets a service's virtual IPs and published ports.
     SetEndpoint {
         /// Which service.
@@ -303,7 +310,7 @@ pub enum Change {
     },
 }
 
-/// A task to be created. Its spec is its service's current one.
+/// A task to be created. Its spec is the one that its service has for `spec_version`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTask {
     /// Its id.

@@ -46,6 +46,13 @@ pub enum Write {
         /// The revision number; the complete previous spec when absent.
         to: Option<u64>,
     },
+    /// Lets an update continue beyond its canaries. Answers [`Written::Done`].
+    PromoteService {
+        /// The service's ID.
+        id: ServiceId,
+        /// The version that the client read.
+        version: u64,
+    },
     /// Answers [`Written::Done`].
     RemoveService(ServiceId),
     /// Replaces these tasks according to their services' update configuration. Answers [`Written::Done`].

@@ -55,13 +55,12 @@ impl Hold {
     /// The hold of the service `old` after an update to `spec`, if it needs one.
     pub fn after(old: &Service, spec: &ServiceSpec, cause: RevisionCause) -> Option<Hold> {
         let in_force = old.in_force().filter(|_| !spec.mode.is_job());
-        let Some((running, version)) = in_force else {
+        let Some((running, _)) = in_force else {
             return Hold::at_first(spec);
         };
         let waits = cause == RevisionCause::Update;
-        let replaces = running.task != spec.task || running.endpoint != spec.endpoint;
-        (waits && replaces && !spec.depends_on.is_empty()).then(|| Hold {
-            meanwhile: Some((running.clone(), version)),
+        (waits && spec.replaces_tasks_of(running) && !spec.depends_on.is_empty()).then(|| Hold {
+            meanwhile: old.stable().map(|(spec, version)| (spec.clone(), version)),
         })
     }
 }
@@ -77,12 +76,14 @@ impl Service {
 
     /// The spec that determines ports, addresses and names. They stay with the running tasks while an update waits.
     pub fn serving_spec(&self) -> &Arc<ServiceSpec> {
-        self.in_force().map_or(&self.spec, |(spec, _)| spec)
+        self.stable().map_or(&self.spec, |(spec, _)| spec)
     }
 
-    /// The specs whose secrets, networks and images must be kept: the current one, and the one that runs during a hold.
+    /// The specs whose secrets, networks and images must be kept: the current one, and the one that runs during a hold or
+    /// beside canaries.
     pub fn specs_in_use(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
-        let meanwhile = self.hold.iter().flat_map(|hold| &hold.meanwhile);
-        std::iter::once(&self.spec).chain(meanwhile.map(|(spec, _)| spec))
+        let waits = self.hold.is_some() || self.canary.is_some();
+        let stable = self.stable().filter(|_| waits);
+        std::iter::once(&self.spec).chain(stable.map(|(spec, _)| spec))
     }
 }

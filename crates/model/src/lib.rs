@@ -8,6 +8,7 @@ pub mod actor;
 pub mod assignment;
 pub mod audit;
 pub mod backup;
+pub mod canary;
 pub mod change;
 pub mod claim;
 pub mod cluster;

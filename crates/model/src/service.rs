@@ -1,5 +1,6 @@
 //! Services: what should run, and how it is replaced.
 
+use crate::canary::Canary;
 use crate::dependency::{Dependency, Hold};
 use crate::network::{Endpoint, Port, PublishMode};
 use crate::{Labels, Meta, ServiceId, TaskSpec, Timestamp};
@@ -35,6 +36,8 @@ pub struct Service {
     pub endpoint: Endpoint,
     /// Set while it waits for its dependencies. Set by the store with the spec, and cleared by the orchestrator.
     pub hold: Option<Hold>,
+    /// Set from an update with canaries until its promotion or rollback. Written by the store.
+    pub canary: Option<Canary>,
 }
 
 /// The number of revisions kept, including the current one: enough to roll back past a few bad deployments, and few
@@ -101,6 +104,8 @@ pub struct ServiceSpec {
     pub registry_auth: Option<RegistryAuth>,
     /// An update fails if it makes no progress for this long. A Starling extension; Docker waits forever.
     pub progress_deadline: Option<Duration>,
+    /// An update replaces this many tasks and then waits to be promoted; 0 for no wait. A Starling extension.
+    pub update_canary: u64,
     /// Set by `service stop`: the replicas to restore (0 for a global service). A Starling extension.
     pub stopped: Option<u64>,
     /// Whether tasks may be moved, slowly, to nodes that joined later. A Starling extension.
@@ -186,13 +191,17 @@ impl ServiceSpec {
     pub fn rollback_config(&self) -> UpdateConfig {
         self.rollback.clone().unwrap_or_default()
     }
+    /// Whether a change from `old` to this spec makes its tasks outdated.
+    pub fn replaces_tasks_of(&self, old: &ServiceSpec) -> bool {
+        self.task != old.task || self.endpoint != old.endpoint
+    }
     /// Whether a change from `old` to this spec starts a new [`Revision`].
     pub fn begins_revision(&self, old: &ServiceSpec) -> bool {
-        self.task != old.task
-            || self.endpoint != old.endpoint
+        self.replaces_tasks_of(old)
             || self.update != old.update
             || self.rollback != old.rollback
             || self.progress_deadline != old.progress_deadline
+            || self.update_canary != old.update_canary
             || !self.mode.is_same_kind(&old.mode)
     }
     /// This spec after a rollback to the revision with the spec `old`. Everything that defines a revision comes from
@@ -356,6 +365,8 @@ pub enum UpdateState {
     Updating,
     /// Too many failures; waits for another update of the service.
     Paused,
+    /// The canaries are healthy and still monitored. Docker has no such state, so its API says `paused`.
+    AwaitingPromotion,
     /// All slots run the new spec and stayed up for the monitoring time.
     Completed,
     /// As `Updating`, back to the previous spec, under the rollback configuration.
@@ -371,7 +382,7 @@ impl UpdateState {
     pub fn name(self) -> &'static str {
         match self {
             UpdateState::Updating => "updating",
-            UpdateState::Paused => "paused",
+            UpdateState::Paused | UpdateState::AwaitingPromotion => "paused",
             UpdateState::Completed => "completed",
             UpdateState::RollbackStarted => "rollback_started",
             UpdateState::RollbackPaused => "rollback_paused",

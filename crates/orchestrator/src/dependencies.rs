@@ -3,6 +3,7 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Decision, global, jobs, slot};
+use model::canary::BEHIND_PROMOTION;
 use model::dependency::{Condition, Dependency};
 use model::service::{UpdateState, UpdateStatus};
 use model::{Change, Service, ServiceSpec, TaskState, Timestamp};
@@ -129,10 +130,16 @@ fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
         state,
         Some(UpdateState::Paused | UpdateState::RollbackPaused)
     );
+    let is_behind = |status: &UpdateStatus| status.message.ends_with(BEHIND_PROMOTION);
+    if state == Some(UpdateState::AwaitingPromotion) || other.update_status.iter().any(is_behind) {
+        return stuck(BEHIND_PROMOTION);
+    }
     match (&other.hold, paused) {
         (Some(_), true) => return stuck("it waits for a service that has failed or is missing"),
         (Some(_), false) => return Err(Unmet::NotYet),
         (None, _) if other.spec.stopped.is_some() => return stuck("it is stopped"),
+        (None, true) if other.canary.is_some() => return stuck("its canaries have failed"),
+        (None, false) if other.canary.is_some() => return Err(Unmet::NotYet),
         (None, _) => {}
     }
     // The plan is only used to read the slots; its decision is discarded.

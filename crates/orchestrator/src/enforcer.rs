@@ -2,9 +2,7 @@
 
 use crate::suits::NodeRequirements;
 use model::task::{GenericResource, GenericValue, Resources};
-use model::{
-    Availability, Change, ClaimState, Node, NodeId, NodeState, Service, Task, TaskId, TaskStatus,
-};
+use model::{Availability, Change, ClaimState, Node, NodeId, NodeState, Task, TaskId, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
@@ -14,11 +12,12 @@ const MESSAGE: &str = "assigned node no longer meets constraints";
 
 /// Whether a task must leave a node that otherwise keeps its tasks.
 ///
-/// Only changes to the node count. The updater handles changes to the service, step by step.
+/// Only changes to the node count. The updater handles changes to the service, step by step. `needs` are those of
+/// `spec_version`.
 pub(crate) fn is_unfit(
     view: &Store,
     capacity: &mut CapacityCache,
-    service: &Service,
+    spec_version: u64,
     needs: &NodeRequirements<'_>,
     task: &Task,
 ) -> bool {
@@ -31,7 +30,7 @@ pub(crate) fn is_unfit(
     if node.status.state == NodeState::Down || node.spec.availability != Availability::Active {
         return false;
     }
-    breaks_constraints(service, needs, task, node)
+    breaks_constraints(spec_version, needs, task, node)
         || reads_another_volume(view, task, node)
         || capacity.lack(view, task, node)
 }
@@ -56,13 +55,13 @@ fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
 /// A node's spec, such as its labels, is versioned. Its description is not, so the time of a change to it is unknown;
 /// if it changed after a task was kept, the updater moves that task.
 fn breaks_constraints(
-    service: &Service,
+    spec_version: u64,
     needs: &NodeRequirements<'_>,
     task: &Task,
     node: &Node,
 ) -> bool {
-    let placed_by_them = task.spec_version == service.spec_version;
-    let changed_since = node.meta.version > service.spec_version;
+    let placed_by_them = task.spec_version == spec_version;
+    let changed_since = node.meta.version > spec_version;
     needs.forbid(node)
         && (placed_by_them || changed_since || NodeRequirements::of(&task.spec).forbid(node))
 }

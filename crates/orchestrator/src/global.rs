@@ -25,7 +25,7 @@ fn eligibility(plan: &ServicePlan<'_>, node: &Node) -> NodeEligibility {
     if is_down && silence::wait(plan.service, node, plan.now).is_some() {
         return NodeEligibility::Keeps;
     }
-    let out = is_down || node.status.away == Away::Host || !plan.needs.suit(node);
+    let out = is_down || node.status.away == Away::Host || !plan.needs_on(node).suit(node);
     match node.spec.availability {
         _ if out => NodeEligibility::Leaves,
         Availability::Active => NodeEligibility::Takes,
@@ -54,6 +54,7 @@ pub(crate) fn wanted_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
 
 /// Reconciles a global service's tasks with its spec, in the same steps as for a replicated service.
 pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
+    updater::choose_canaries(plan);
     if updater::watch(ctx, plan) == updater::MonitorOutcome::RollsBack {
         return;
     }

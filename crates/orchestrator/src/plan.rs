@@ -6,6 +6,7 @@ use crate::enforcer::{self, CapacityCache};
 use crate::silence::{self, WaitEnd};
 use crate::suits::NodeRequirements;
 use crate::{Context, Decision};
+use model::canary::Canary;
 use model::node::Away;
 use model::service::{EndpointSpec, UpdateStatus};
 use model::task::PENDING_MESSAGE;
@@ -13,7 +14,7 @@ use model::{
     Availability, Change, DesiredState, NewTask, Node, NodeState, Service, SlotKey, Task, TaskId,
     TaskState, TaskStatus, Timestamp,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
@@ -24,8 +25,10 @@ pub(crate) struct Member {
     pub(crate) task: Option<Arc<Task>>,
     pub(crate) desired: DesiredState,
     pub(crate) start_after: Option<Timestamp>,
-    /// Whether its template differs from the service's.
+    /// Whether its template differs from the one that its slot should have.
     pub(crate) dirty: bool,
+    /// Whether it has exactly the service's template.
+    pub(crate) current: bool,
     pub(crate) counted: bool,
     pub(crate) placement: PlacementState,
     /// See [`Task::predecessor`].
@@ -122,6 +125,10 @@ pub(crate) struct ServicePlan<'a> {
     pub(crate) service: &'a Service,
     /// What its template requires of a node.
     pub(crate) needs: NodeRequirements<'a>,
+    /// The same for the stable template, until an update is promoted.
+    stable_needs: Option<NodeRequirements<'a>>,
+    /// The only slots that get the service's template, until an update is promoted.
+    pub(crate) canaries: Option<BTreeSet<SlotKey>>,
     /// The members of each slot, oldest first. The store orders them by log index, because leaders' clocks differ.
     pub(crate) slots: BTreeMap<SlotKey, Vec<Member>>,
     pub(crate) decision: &'a mut Decision,
@@ -139,6 +146,8 @@ impl<'a> ServicePlan<'a> {
         capacity: &mut CapacityCache,
     ) -> ServicePlan<'a> {
         let needs = NodeRequirements::of(&service.spec.task);
+        let canary = service.canary.as_ref();
+        let stable_needs = canary.map(|canary| NodeRequirements::of(&canary.stable.task));
         let mut differences: BTreeMap<u64, Difference> = BTreeMap::new();
         let mut slots: BTreeMap<SlotKey, Vec<Member>> = BTreeMap::new();
         for (key, tasks) in view.slots_of_service(&service.id) {
@@ -152,6 +161,12 @@ impl<'a> ServicePlan<'a> {
                 {
                     decision.wake_at(&service.id, end);
                 }
+                let rules = match canary.zip(stable_needs.as_ref()) {
+                    Some((canary, needs)) if task.spec_version < canary.since => {
+                        (canary.stable_version, needs)
+                    }
+                    _ => (service.spec_version, &needs),
+                };
                 Member {
                     id: task.id.clone(),
                     desired: task.desired,
@@ -161,10 +176,11 @@ impl<'a> ServicePlan<'a> {
                         Difference::Placement => !node.is_some_and(|node| needs.allow(node)),
                         Difference::Whole => true,
                     },
+                    current: *difference == Difference::None,
                     counted: task.failure_counted,
                     placement: placement_of(now, view, service, task),
                     predecessor: task.predecessor.clone(),
-                    unfit: enforcer::is_unfit(view, capacity, service, &needs, task),
+                    unfit: enforcer::is_unfit(view, capacity, rules.0, rules.1, task),
                     task: Some(task.clone()),
                 }
             });
@@ -175,11 +191,37 @@ impl<'a> ServicePlan<'a> {
             view,
             service,
             needs,
+            stable_needs,
+            canaries: None,
             slots,
             decision,
             moves,
             status: service.update_status.clone(),
         }
+    }
+
+    /// The service's canary, if this slot is not part of it.
+    fn stable_in(&self, slot: &SlotKey) -> Option<&'a Canary> {
+        let is_stable = !self.canaries.as_ref()?.contains(slot);
+        self.service.canary.as_ref().filter(|_| is_stable)
+    }
+
+    /// Whether the slot keeps the stable spec until the update is promoted.
+    pub(crate) fn is_stable(&self, slot: &SlotKey) -> bool {
+        self.stable_in(slot).is_some()
+    }
+
+    /// The spec version of a slot's new tasks.
+    pub(crate) fn version_of(&self, slot: &SlotKey) -> u64 {
+        let stable = self.stable_in(slot);
+        stable.map_or(self.service.spec_version, |canary| canary.stable_version)
+    }
+
+    /// What a global service requires of this node.
+    pub(crate) fn needs_on(&self, node: &Node) -> &NodeRequirements<'a> {
+        let is_stable = |_: &_| self.is_stable(&SlotKey::Node(node.id.clone()));
+        let stable = self.stable_needs.as_ref().filter(is_stable);
+        stable.unwrap_or(&self.needs)
     }
 
     /// The node of a task that is placed.
@@ -272,8 +314,8 @@ impl<'a> ServicePlan<'a> {
         }
     }
 
-    /// Creates a task from the service's current spec in `slot`. It runs immediately, unless an older task may still be
-    /// running there or its start time is in the future; then it is only prepared.
+    /// Creates a task in `slot`, from the spec that the slot should have. It runs immediately, unless an older task may
+    /// still be running there or its start time is in the future; then it is only prepared.
     pub(crate) fn create(&mut self, ctx: &mut Context<'_>, slot: &SlotKey, start: Start) {
         let start_after = start.after.filter(|at| *at > ctx.now);
         let blocked = !start.beside_the_old
@@ -294,7 +336,7 @@ impl<'a> ServicePlan<'a> {
         self.decision.changes.push(Change::CreateTask(NewTask {
             id: id.clone(),
             service: self.service.id.clone(),
-            spec_version: self.service.spec_version,
+            spec_version: self.version_of(slot),
             slot: number,
             node,
             desired,
@@ -306,7 +348,8 @@ impl<'a> ServicePlan<'a> {
             let change = Change::SetPredecessor { id, predecessor };
             self.decision.changes.push(change);
         }
-        let spec = &self.service.spec;
+        let stable = self.stable_in(slot);
+        let spec = stable.map_or(&self.service.spec, |canary| &canary.stable);
         let publishes = spec
             .endpoint
             .as_ref()
@@ -327,6 +370,7 @@ impl<'a> ServicePlan<'a> {
             desired,
             start_after,
             dirty: false,
+            current: stable.is_none(),
             counted: false,
             placement: PlacementState::None,
             predecessor: start.predecessor,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 /// Reconciles a replicated service's tasks with its spec. Each step sees the changes of the steps before it.
 pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
+    updater::choose_canaries(plan);
     if updater::watch(ctx, plan) == updater::MonitorOutcome::RollsBack {
         return;
     }
@@ -68,6 +69,9 @@ fn least_needed(plan: &ServicePlan<'_>, mut slots: Vec<SlotKey>, surplus: usize)
     let volumes = plan.service.spec.local_volumes(&plan.service.id);
     if plan.view.claims_are_on() && volumes.iter().any(|v| v.per_slot && v.writable) {
         return slots.into_iter().rev().take(surplus).collect();
+    }
+    if let Some(canaries) = &plan.canaries {
+        slots.retain(|slot| !canaries.contains(slot));
     }
     let running = |slot: &SlotKey| {
         plan.slots[slot]

@@ -118,7 +118,7 @@ pub(crate) fn refill(ctx: &Context<'_>, plan: &ServicePlan<'_>, slot: &SlotKey) 
     let members = plan.slots.get(slot).into_iter().flatten();
     let last = members
         .filter_map(|m| m.task.as_ref())
-        .rfind(|t| t.spec_version == plan.service.spec_version);
+        .rfind(|t| t.spec_version == plan.version_of(slot));
     let Some(task) = last else {
         return Start::default();
     };

@@ -5,9 +5,11 @@
 //! replacement go through the same steps with the update configuration, but that is not an update: the status does not
 //! show them, and a paused update does not stop them.
 
+mod canary;
 mod slots;
 mod watch;
 
+pub(crate) use canary::choose as choose_canaries;
 pub(crate) use slots::{replace_slot, settle};
 pub(crate) use watch::{MonitorOutcome, watch};
 
@@ -44,12 +46,13 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     } else {
         outdated_slots(plan)
     };
-    if under_way.is_none() && !outdated.is_empty() {
+    let has_canaries = plan.canaries.is_some();
+    if under_way.is_none() && !outdated.is_empty() && !has_canaries {
         watch::skip_earlier_failures(plan);
         plan.set_status(initial_status(ctx.now, outdated.len()));
     }
     let marked = marked_slots(plan);
-    if under_way.is_none() && outdated.is_empty() && marked.is_empty() {
+    if under_way.is_none() && outdated.is_empty() && marked.is_empty() && !has_canaries {
         return;
     }
     let nothing_outdated = outdated.is_empty();
@@ -64,7 +67,9 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         !wanted.any(|m| m.placement == PlacementState::Leaving)
     });
     let busy = slots::replace(ctx, plan, &config, &due);
-    if let Some(status) = under_way.filter(|_| nothing_outdated && busy == 0) {
+    if has_canaries {
+        canary::report(plan, nothing_outdated);
+    } else if let Some(status) = under_way.filter(|_| nothing_outdated && busy == 0) {
         complete(ctx, plan, &config, status);
     }
 }

@@ -62,8 +62,9 @@ fn rebalance_one<'a>(
     moves: &mut Vec<(TaskId, NodeId, NodeId)>,
 ) {
     let labels = LabelKey::spread_keys(service.spec.task.placement.as_ref());
-    // A held service would be placed by a template that its tasks do not have yet.
-    let movable = matches!(service.spec.mode, Mode::Replicated { .. }) && service.hold.is_none();
+    // A service that is held or has canaries would be placed by a template that its tasks do not have yet.
+    let waits = service.hold.is_some() || service.canary.is_some();
+    let movable = matches!(service.spec.mode, Mode::Replicated { .. }) && !waits;
     if !movable || is_even(view, service, &labels) {
         return;
     }

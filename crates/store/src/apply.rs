@@ -179,6 +179,7 @@ impl Run<'_> {
             Change::CreateService { .. }
             | Change::SetUpdateStatus { .. }
             | Change::ReleaseService { .. }
+            | Change::PromoteService { .. }
             | Change::SetEndpoint { .. } => self.change_service(change),
             Change::CreateTask(_)
             | Change::SetDesired { .. }

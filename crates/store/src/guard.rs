@@ -285,9 +285,7 @@ impl Tables {
         }
         let service = self.known_service(&new.service)?;
         ensure(
-            service
-                .in_force()
-                .is_some_and(|(_, version)| version == new.spec_version),
+            service.spec_for_tasks(new.spec_version).is_some(),
             "a task was decided for a specification that its service no longer has",
         )?;
         if service.spec.mode.is_global() {

@@ -57,6 +57,10 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             version: *version,
             to: *to,
         }),
+        Write::PromoteService { id, version } => Kind::PromoteService(pb::PromoteService {
+            id: id.as_str().into(),
+            version: *version,
+        }),
         Write::RemoveService(id) => Kind::RemoveService(id.as_str().into()),
         Write::RestartTasks(tasks) => Kind::RestartTasks(ids(tasks)),
         Write::Rebalance(services) => Kind::Rebalance(ids(services)),
@@ -143,6 +147,10 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             id: rollback.id.into(),
             version: rollback.version,
             to: rollback.to,
+        },
+        Kind::PromoteService(promote) => Write::PromoteService {
+            id: promote.id.into(),
+            version: promote.version,
         },
         Kind::RemoveService(id) => Write::RemoveService(id.into()),
         Kind::RestartTasks(tasks) => Write::RestartTasks(read_ids(tasks)),

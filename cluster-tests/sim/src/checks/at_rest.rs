@@ -2,10 +2,10 @@
 
 use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
-use super::balance;
 use super::placement::{can_accept, copies, most_per_node, satisfies};
 use super::secrets_and_configs::needed;
 use super::updates::{config_of, is_dirty};
+use super::{balance, canaries};
 use leader::{Input, Leader, Limits, Output, SessionId};
 use model::network::{Fact, FactKey};
 use model::node::NodeState;
@@ -236,6 +236,7 @@ impl AtRest<'_> {
             }
         }
         self.check_slot_count(&outcomes)?;
+        canaries::at_rest(view, self.service)?;
         self.nothing_hangs(&outcomes)?;
         self.is_even(&outcomes)
     }
@@ -286,7 +287,13 @@ impl AtRest<'_> {
             SlotKey::Replica(_) => true,
             SlotKey::Node(id) => {
                 let node = self.view.node(id);
-                node.is_some_and(|node| satisfies(&self.service.spec.task, node))
+                let tasks = self.view.tasks_in_slot(&self.service.id, slot);
+                let is_new = |t: &Arc<Task>| t.is_wanted() && !is_dirty(self.service, t);
+                let spec = match tasks.iter().any(is_new) {
+                    true => &self.service.spec,
+                    false => self.service.serving_spec(),
+                };
+                node.is_some_and(|node| satisfies(&spec.task, node))
             }
         }
     }
@@ -311,7 +318,7 @@ impl AtRest<'_> {
                 let lacking = self
                     .view
                     .nodes()
-                    .find(|n| satisfies(&self.service.spec.task, n) && !has(n));
+                    .find(|n| satisfies(&self.service.serving_spec().task, n) && !has(n));
                 if let Some(node) = lacking {
                     return Err(format!("node {} has no task", node.id));
                 }
@@ -360,7 +367,7 @@ impl AtRest<'_> {
             outcomes.iter().all(|(_, rest)| *rest == SlotOutcome::Runs) && !self.is_paused();
         let mut tasks = view.tasks_of_service(&self.service.id);
         let quiet = tasks.all(|t| t.meta.created_at + BETWEEN_MOVES < self.now);
-        match settled && quiet {
+        match settled && quiet && self.service.canary.is_none() {
             true => balance::is_even(view, self.service),
             false => Ok(()),
         }
@@ -475,7 +482,8 @@ impl AtRest<'_> {
 
     /// A placement that the task's node satisfies does not make it outdated.
     fn is_up_to_date(&self, task: &Task) -> bool {
-        if !is_dirty(self.service, task) {
+        let mut canary = self.service.canary.iter();
+        if !is_dirty(self.service, task) || canary.any(|it| task.spec_version < it.since) {
             return true;
         }
         let mut spec = model::TaskSpec::clone(&task.spec);

@@ -100,7 +100,10 @@ impl Failures {
         let (Some(was), Some(is)) = (&old.update_status, &new.update_status) else {
             return Ok(());
         };
-        if !was.state.is_under_way() {
+        // Canaries fail after any time, also concurrently with their promotion.
+        let is_canary =
+            old.canary.is_some() || (old.spec.update_canary > 0 && was.progressed_at.is_none());
+        if !was.state.is_under_way() || is_canary {
             return Ok(());
         }
         let for_failures = is.message.contains("due to failure");

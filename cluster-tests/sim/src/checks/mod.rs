@@ -5,6 +5,7 @@
 
 mod at_rest;
 mod balance;
+mod canaries;
 mod claims;
 mod deadlines;
 mod failures;
@@ -94,6 +95,7 @@ fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     memory.pace.check(step)?;
     memory.failures.check(step)?;
     services::check(step)?;
+    canaries::check(step)?;
     jobs::check(step)?;
     memory.turns.check(step)?;
     restarts::check(step)?;
@@ -245,6 +247,8 @@ impl World {
                     let late = status.message.starts_with("no progress");
                     self.summary.overdue += u64::from(late);
                 }
+                let is_promoted = old.spec_version == new.spec_version && old.canary != new.canary;
+                self.summary.promoted += u64::from(is_promoted);
                 let last = new.history.last().map(|r| r.cause);
                 let failed = last == Some(model::service::RevisionCause::FailedUpdate);
                 if old.spec_version != new.spec_version && failed {

@@ -52,7 +52,10 @@ fn history(service: &Service) -> CheckResult {
 /// Checks that a spec change keeps the previous spec, and that a rollback restores the requested one.
 fn check_spec_change(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Service) -> CheckResult {
     let same = |spec: &Option<_>| spec.as_ref() == Some(&old.spec);
-    if !same(&new.previous_spec) {
+    // A spec that only canaries ran is skipped.
+    let stable = old.canary.as_ref().map(|canary| &canary.stable.task);
+    let skips = stable.is_some() && stable == new.previous_spec.as_ref().map(|spec| &spec.task);
+    if !same(&new.previous_spec) && !skips {
         return Err(format!("service {id}: the spec before was not kept"));
     }
     let cause = step.changes.iter().find_map(|change| match change {
@@ -85,7 +88,7 @@ fn check_spec_change(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Servi
             let was = old.update_status.as_ref().map(|s| s.state);
             let action = old.spec.update_config().failure_action;
             ensure(
-                was == Some(UpdateState::Updating) && action == FailureAction::Rollback,
+                is_monitored(was) && action == FailureAction::Rollback,
                 id,
                 "it was rolled back without a request",
             )?;
@@ -115,8 +118,10 @@ fn status(old: &Service, new: &Service) -> CheckResult {
     let pauses = matches!(is, Some(UpdateState::Paused | UpdateState::RollbackPaused));
     let text = new.update_status.as_ref().map_or("", |s| &s.message);
     let late = text.starts_with("no progress");
+    // A canary that is not restarted ends the update, whatever the action.
+    let may_be_final = old.spec.task.restart.is_some() && old.spec.update_canary > 0;
     ensure(
-        !pauses || late || action != FailureAction::Continue,
+        !pauses || late || may_be_final || action != FailureAction::Continue,
         &new.id,
         "an update with the failure action continue was paused",
     )?;
@@ -131,7 +136,11 @@ fn status(old: &Service, new: &Service) -> CheckResult {
         Some(UpdateState::Updating) => {
             !matches!(was, Some(UpdateState::Paused | UpdateState::RollbackPaused))
         }
-        Some(UpdateState::Paused | UpdateState::Completed) => was == Some(UpdateState::Updating),
+        Some(UpdateState::Completed) => was == Some(UpdateState::Updating) && new.canary.is_none(),
+        // The first pass after an update may find its canaries healthy or failed already.
+        Some(UpdateState::Paused | UpdateState::AwaitingPromotion) => {
+            is_monitored(was) || (was.is_none() && new.canary.is_some())
+        }
         Some(UpdateState::RollbackPaused | UpdateState::RollbackCompleted) => {
             was == Some(UpdateState::RollbackStarted)
         }
@@ -142,6 +151,13 @@ fn status(old: &Service, new: &Service) -> CheckResult {
         true => Ok(()),
         false => Err(format!("the update of {id} went from {was:?} to {is:?}")),
     }
+}
+
+fn is_monitored(state: Option<UpdateState>) -> bool {
+    matches!(
+        state,
+        Some(UpdateState::Updating | UpdateState::AwaitingPromotion)
+    )
 }
 
 fn ensure(holds: bool, id: &ServiceId, what: &str) -> CheckResult {

@@ -70,12 +70,9 @@ fn advances(old: &Task, new: &Task) -> CheckResult {
 }
 
 fn check_has_current_spec(step: &Step<'_>, task: &Task) -> CheckResult {
-    match step.view.service(&task.service) {
-        Some(service)
-            if service.spec_version == task.spec_version && service.spec.task == task.spec =>
-        {
-            Ok(())
-        }
+    let service = step.view.service(&task.service);
+    match service.and_then(|service| service.spec_for_tasks(task.spec_version)) {
+        Some(spec) if spec.task == task.spec => Ok(()),
         _ => Err(format!(
             "task {} was created for a spec that its service does not have",
             task.id

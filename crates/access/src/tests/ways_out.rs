@@ -136,6 +136,17 @@ fn macvlan_and_other_network_settings() {
 }
 
 #[test]
+fn promotion_of_a_foreign_or_privileged_spec() {
+    let promote = |id: &str| Write::PromoteService {
+        id: id.into(),
+        version: 1,
+    };
+    let world = World::with([privileged()]);
+    refused(world.write(promote("id-shop_web")), "--privileged");
+    refused(world.write(promote("id-bank_db")), "not in one of your");
+}
+
+#[test]
 fn new_image_or_restart_of_a_privileged_spec() {
     let world = World::with([privileged()]);
     let mut spec = privileged();

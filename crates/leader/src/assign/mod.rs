@@ -280,8 +280,10 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         generic: task.generic.clone(),
         // An older task may have its image from another registry, which must not get these credentials.
         registry_auth: service
-            .filter(|s| access::same_registry(&s.spec.task, &task.spec))
-            .and_then(|s| s.spec.registry_auth.clone()),
+            .into_iter()
+            .flat_map(|service| service.specs_in_use())
+            .find(|spec| access::same_registry(&spec.task, &task.spec))
+            .and_then(|spec| spec.registry_auth.clone()),
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
         claims: view.claims_held_by(task).into_iter().cloned().collect(),

@@ -1,11 +1,15 @@
 //! Compares two states slot by slot.
 
+use model::canary::BEHIND_PROMOTION;
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use model::service::UpdateState;
 use model::{ServiceId, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
+
+/// Part of the only note that does not predict a failure.
+pub(super) const WOULD_AWAIT_PROMOTION: &str = "wait for a promotion";
 
 /// Keyed by name first, so that a plan is sorted as readers expect. IDs distinguish services with the same name.
 type Slots = BTreeMap<(Arc<str>, ServiceId, SlotKey), Arc<Task>>;
@@ -133,7 +137,7 @@ fn unplaced(task: &Task) -> Unplaced {
     }
 }
 
-/// Notes about updates that would not succeed.
+/// Notes about updates that would not complete.
 fn notes(before: &Store, after: &Store) -> Vec<String> {
     let mut notes = Vec::new();
     for service in after.services() {
@@ -152,6 +156,12 @@ fn notes(before: &Store, after: &Store) -> Vec<String> {
         };
         match status.state {
             UpdateState::Completed => {}
+            UpdateState::AwaitingPromotion => {
+                notes.push(format!("{would} {WOULD_AWAIT_PROMOTION} of its canaries"));
+            }
+            UpdateState::Paused if status.message.ends_with(BEHIND_PROMOTION) => {
+                notes.push(format!("{would} {WOULD_AWAIT_PROMOTION} of a dependency"));
+            }
             UpdateState::RollbackCompleted
                 if !rolled_back_by_itself(before, after, &service.id) => {}
             UpdateState::Updating | UpdateState::RollbackStarted => notes.push(format!(

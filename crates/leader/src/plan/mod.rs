@@ -57,7 +57,8 @@ pub fn plan(
     let mut plan = compare::compare(&before, &state);
     compare::leave_out(&mut plan, &without, subject.service(&before));
     plan.version = subject.version(&before);
-    plan.fails = !plan.unplaced.is_empty() || !plan.notes.is_empty();
+    let is_failure = |note: &String| !note.contains(compare::WOULD_AWAIT_PROMOTION);
+    plan.fails = !plan.unplaced.is_empty() || plan.notes.iter().any(is_failure);
     if !came_to_rest {
         plan.notes.push(format!(
             "only the first {MAX_ROUNDS} steps are shown: there would be more"
@@ -84,6 +85,7 @@ impl Subject {
             Write::UpdateService { id, .. } | Write::RollbackService { id, .. } => {
                 Ok(Subject::Service(id.clone()))
             }
+            Write::PromoteService { id, .. } => Ok(Subject::Service(id.clone())),
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
             Write::Rebalance(_) => Ok(Subject::Cluster),
             Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) => {
@@ -102,7 +104,7 @@ impl Subject {
             | Write::User(_)
             | Write::RotateCa { .. }
             | Write::RemoveToken { .. } => Err(ControlError::InvalidArgument(
-                "a dry run is only supported for creating, updating and rolling back services, for updating nodes, for rebalancing, and for creating networks, secrets and configs".into(),
+                "a dry run is only supported for creating, updating, promoting and rolling back services, for updating nodes, for rebalancing, and for creating networks, secrets and configs".into(),
             )),
         }
     }

@@ -51,6 +51,7 @@ fn describe(view: &Store, write: &Write) -> Option<(String, String)> {
         Write::CreateService(spec) => ("service", "create", spec.name.clone()),
         Write::UpdateService { id, .. } => ("service", "update", service(id)),
         Write::RollbackService { id, .. } => ("service", "rollback", service(id)),
+        Write::PromoteService { id, .. } => ("service", "promote", service(id)),
         Write::RemoveService(id) => ("service", "remove", service(id)),
         Write::RestartTasks(ids) => {
             let names = ids.iter().filter_map(|id| Some(view.task(id)?.name()));

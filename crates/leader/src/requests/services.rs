@@ -132,6 +132,21 @@ fn revision(service: &Service, number: u64) -> Result<Arc<ServiceSpec>, Rejected
     Ok(Arc::new(access::back_to(&service.spec, &revision.spec)))
 }
 
+pub(super) fn promote(context: &RequestContext<'_>, id: ServiceId, version: u64) -> Planned {
+    let Some(service) = context.view.service(&id) else {
+        return not_found("service", id.as_str());
+    };
+    in_sequence(service.meta.version, version)?;
+    if let Some(why) = service.why_not_promotable() {
+        return precondition(why);
+    }
+    let promote = Change::PromoteService {
+        id,
+        if_version: version,
+    };
+    Ok((vec![promote], Written::Done))
+}
+
 pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {
     if context.view.service(&id).is_none() {
         return not_found("service", id.as_str());

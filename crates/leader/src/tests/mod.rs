@@ -2,6 +2,7 @@
 
 mod assign;
 mod audit;
+mod canary;
 mod claims;
 mod deployers;
 mod facts;

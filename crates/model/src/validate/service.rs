@@ -94,6 +94,16 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
             );
         }
     }
+    if spec.update_canary > MAX_REPLICAS {
+        return invalid(format!(
+            "Starling.UpdateCanary must be at most {MAX_REPLICAS}"
+        ));
+    }
+    if spec.update_canary > 0 && spec.mode.is_job() {
+        return invalid(
+            "Starling.UpdateCanary: jobs have no rolling updates, so they cannot have canaries",
+        );
+    }
     if spec.auto_rebalance && !matches!(spec.mode, Mode::Replicated { .. }) {
         return invalid("Starling.AutoRebalance can only be used with replicated mode");
     }

@@ -1,5 +1,6 @@
 //! Scenarios on a small cluster whose agents obey immediately and whose clock the test advances.
 
+mod canary;
 mod dependencies;
 mod drain;
 mod enforcer;

@@ -148,7 +148,10 @@ impl Run {
                 let all: &[&[&str]] = &[&[], &["node.labels.zone==a"], &["node.id!=n1"]];
                 constraints(spec, rng.pick(all));
             }
-            7 => spec.update = Some(self.config()),
+            7 => {
+                spec.update = Some(self.config());
+                spec.update_canary = self.rng.below(3) * u64::from(!spec.mode.is_job());
+            }
             8 => spec.rollback = Some(self.config()),
             9 => {
                 spec.progress_deadline = rng.pick(&[None, Some(10 * SECOND), Some(60 * SECOND)]);
@@ -245,6 +248,11 @@ impl Run {
                     let id = task.id.clone();
                     self.world.commit(vec![Change::SetReplace { id, reason }]);
                 }
+            }
+            3 | 4 if service.why_not_promotable().is_none() => {
+                let (id, if_version) = (service.id.clone(), service.meta.version);
+                self.world
+                    .commit(vec![Change::PromoteService { id, if_version }]);
             }
             _ => {
                 self.edit(&mut spec);

@@ -115,8 +115,8 @@ pub(super) fn replace(
     // The busy slots that are out of service: no old task runs in them any more.
     let mut out = 0;
     let mut wake = None;
-    for members in plan.slots.values() {
-        match occupation(plan, members, config, ctx.now) {
+    for (slot, members) in &plan.slots {
+        match occupation(plan, slot, config, ctx.now) {
             Occupation::Idle => continue,
             Occupation::Busy => out += u64::from(!has_running(members)),
             Occupation::Pausing(until) => {
@@ -137,7 +137,7 @@ pub(super) fn replace(
     for slot in due {
         let members = &plan.slots[slot];
         let runs = has_running(members);
-        let occupation = occupation(plan, members, config, ctx.now);
+        let occupation = occupation(plan, slot, config, ctx.now);
         let is_counted = !matches!(occupation, Occupation::Idle);
         let is_out = is_counted && (!runs || matches!(occupation, Occupation::Pausing(_)));
         let takes_out = config.order == UpdateOrder::StopFirst && runs;
@@ -183,10 +183,15 @@ enum Occupation {
 /// Whether a slot is being replaced: its new task is not running yet, or the update delay has not passed.
 fn occupation(
     plan: &ServicePlan<'_>,
-    members: &[Member],
+    slot: &SlotKey,
     config: &UpdateConfig,
     now: Timestamp,
 ) -> Occupation {
+    let members = &plan.slots[slot];
+    // A stable task that keeps failing must not delay the canaries, which may be its fix.
+    if plan.is_stable(slot) && !members.iter().any(|m| m.dirty || m.is_marked()) {
+        return Occupation::Idle;
+    }
     let Some(new) = members.iter().rfind(|m| m.is_wanted() && !m.dirty) else {
         return Occupation::Idle;
     };
@@ -194,7 +199,7 @@ fn occupation(
     if !new.is_running() {
         return Occupation::Busy;
     }
-    let of_this_update = |t: &&Arc<Task>| t.spec_version == plan.service.spec_version;
+    let of_this_update = |t: &&Arc<Task>| t.spec_version == plan.version_of(slot);
     let task = new.task.as_ref().filter(of_this_update);
     match task.and_then(|t| t.running_at) {
         Some(at) if at + config.delay > now => Occupation::Pausing(at + config.delay),
@@ -252,7 +257,7 @@ fn start(ctx: &Context<'_>, plan: &ServicePlan<'_>, slot: &SlotKey) -> Start {
     let last = plan.slots[slot]
         .iter()
         .filter_map(|m| m.task.as_ref())
-        .rfind(|t| t.spec_version == plan.service.spec_version);
+        .rfind(|t| t.spec_version == plan.version_of(slot));
     let restarts_by_hand = last.is_some_and(|t| {
         let ended = matches!(
             t.status.state,

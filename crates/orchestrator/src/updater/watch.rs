@@ -1,6 +1,6 @@
 //! Detects failed updates: tasks that end too early, or a lack of progress.
 
-use super::{config, outdated_slots};
+use super::{canary, config, outdated_slots};
 use crate::plan::{Member, ServicePlan};
 use crate::{Context, fallback, words};
 use model::service::{FailureAction, RevisionCause, UpdateConfig, UpdateState, UpdateStatus};
@@ -20,12 +20,14 @@ pub(crate) enum MonitorOutcome {
 /// Counts the running update's tasks that ended too early, records its progress, and fails it if there are too many
 /// failures or no progress.
 pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> MonitorOutcome {
-    let Some(mut status) = plan.status().filter(|s| s.state.is_under_way()).cloned() else {
+    let is_watched =
+        |s: &&UpdateStatus| s.state.is_under_way() || s.state == UpdateState::AwaitingPromotion;
+    let Some(mut status) = plan.status().filter(is_watched).cloned() else {
         return MonitorOutcome::Continues;
     };
     let config = config(plan);
     if status.progressed_at.is_none() {
-        // This is the first pass over a rollback that a client has just requested.
+        // This is the first pass over a rollback or promotion that a client has just requested.
         status.total_slots = outdated_slots(plan).len() as u64;
         status.started_at.get_or_insert(ctx.now);
     }
@@ -35,7 +37,9 @@ pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> Monito
         FailureAction::Continue => None,
         _ => count_failures(plan, &config, &mut status),
     };
+    let given_up = || canary::given_up(plan).map(|it| (it.id.clone(), it.status.error.clone()));
     let cause = failed
+        .or_else(given_up)
         .map(|(task, why)| Cause::Failure(task, why))
         .or_else(|| overdue(ctx, plan, &config, &status).map(Cause::Overdue));
     if let Some(cause) = cause {
@@ -74,11 +78,20 @@ fn count_failures(
     let version = plan.service.spec_version;
     let monitor = config.monitor();
     let mut failed = Vec::new();
-    for member in plan.slots.values_mut().flatten() {
-        let Some(task) = &member.task else { continue };
-        if !member.counted && task.spec_version == version && ended_early(task, monitor) {
-            member.counted = true;
-            failed.push((task.id.clone(), task.status.error.clone()));
+    for (slot, members) in &mut plan.slots {
+        let is_canary = plan.canaries.as_ref().is_some_and(|it| it.contains(slot));
+        for member in members {
+            let Some(task) = &member.task else { continue };
+            // A canary is monitored until it is promoted, and outlives the spec version when the service is scaled.
+            let has_failed = (task.spec_version == version && ended_early(task, monitor))
+                || (is_canary
+                    && member.current
+                    && member.is_wanted()
+                    && ended_early(task, Duration::MAX));
+            if has_failed && !member.counted {
+                member.counted = true;
+                failed.push((task.id.clone(), task.status.error.clone()));
+            }
         }
     }
     let last = failed.last().cloned()?;
@@ -135,11 +148,12 @@ fn overdue(
     config: &UpdateConfig,
     status: &UpdateStatus,
 ) -> Option<String> {
-    let deadline = deadline(plan.service, status)?;
+    let deadline = deadline(plan.service, status).filter(|_| status.state.is_under_way())?;
     let waiting: Vec<(Timestamp, Arc<Task>)> = plan
         .slots
-        .values()
-        .filter_map(|members| waits_since(plan, members))
+        .iter()
+        .filter(|(slot, _)| !plan.is_stable(slot))
+        .filter_map(|(_, members)| waits_since(plan, members))
         .map(|(since, task)| (since, task.clone()))
         .collect();
     let outdated = outdated_slots(plan).len();

@@ -70,12 +70,16 @@ impl Run<'_> {
 
     /// Ends the freeze of a service, if it has one.
     pub(super) fn unfreeze(&mut self, service: &ServiceId) -> Result<(), Refusal> {
-        let cluster = self.tables.cluster();
-        let recovery = cluster.and_then(|cluster| cluster.backups.recovery.as_ref());
-        match recovery.is_some_and(|it| it.frozen.contains_key(service)) {
+        match self.is_frozen(service) {
             true => self.write_recovery(|it| drop(it.frozen.remove(service))),
             false => Ok(()),
         }
+    }
+
+    pub(super) fn is_frozen(&self, service: &ServiceId) -> bool {
+        let cluster = self.tables.cluster();
+        let recovery = cluster.and_then(|cluster| cluster.backups.recovery.as_ref());
+        recovery.is_some_and(|it| it.frozen.contains_key(service))
     }
 
     fn write_recovery(&mut self, write: impl FnOnce(&mut Recovery)) -> Result<(), Refusal> {

@@ -3,11 +3,12 @@
 use super::Run;
 use crate::Holder;
 use crate::guard::{ensure, exists, version};
+use model::canary::Canary;
 use model::change::{Change, Refusal};
 use model::dependency::Hold;
 use model::network::Endpoint;
 use model::service::{
-    JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateStatus,
+    JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateState, UpdateStatus,
 };
 use model::user::FORMAT_WITH_USERS;
 use model::{Service, ServiceId};
@@ -38,6 +39,11 @@ impl Run<'_> {
                     new.spec_version == *if_spec_version,
                     "the progress belongs to an update that has been superseded",
                 )?;
+                let state = status.as_ref().map(|status| status.state);
+                ensure(
+                    new.canary.is_some() || state != Some(UpdateState::AwaitingPromotion),
+                    "the progress belongs to canaries that have been promoted",
+                )?;
                 new.update_status = status.clone();
                 self.put(new);
                 Ok(())
@@ -56,6 +62,7 @@ impl Run<'_> {
                 self.put(new);
                 Ok(())
             }
+            Change::PromoteService { id, if_version } => self.promote_service(id, *if_version),
             Change::SetEndpoint {
                 id,
                 if_spec_version,
@@ -100,7 +107,30 @@ impl Run<'_> {
             job: self.run_of(spec),
             endpoint: Endpoint::default(),
             hold: Hold::at_first(spec),
+            canary: None,
         };
+        self.put(new);
+        Ok(())
+    }
+
+    fn promote_service(&mut self, id: &ServiceId, if_version: u64) -> Result<(), Refusal> {
+        let mut new = Service::clone(&*self.tables.known_service(id)?);
+        version(new.meta.version, if_version)?;
+        if let Some(why) = new.why_not_promotable() {
+            return Err(Refusal::NotNow(why));
+        }
+        new.canary = None;
+        // The orchestrator counts the remaining slots, as it does for a rollback.
+        new.update_status = Some(UpdateStatus {
+            state: UpdateState::Updating,
+            started_at: new.update_status.as_ref().and_then(|it| it.started_at),
+            completed_at: None,
+            message: "update in progress".into(),
+            total_slots: 0,
+            failures: 0,
+            replaced_at: None,
+            progressed_at: None,
+        });
         self.put(new);
         Ok(())
     }
@@ -125,11 +155,17 @@ impl Run<'_> {
             self.tables.secrets_and_configs_exist(spec)?;
         }
         let mut new = Service::clone(old);
-        // A spec that was held and never ran is not a rollback target.
-        new.previous_spec = Some(match old.hold {
-            Some(_) => {
-                let serving = old.serving_spec();
-                let mut previous = old.spec.back_to(serving);
+        let serving = old.serving_spec();
+        let skips_canary = old.canary.is_some()
+            && cause == RevisionCause::Update
+            && spec.replaces_tasks_of(serving);
+        // A spec that was held and never ran is not a rollback target, and neither is one that only canaries ran.
+        let counts_from = skips_canary
+            .then_some(spec)
+            .or(old.hold.as_ref().map(|_| &old.spec));
+        new.previous_spec = Some(match counts_from {
+            Some(current) => {
+                let mut previous = current.back_to(serving);
                 // The held credentials may be for another registry. Older managers keep them, and all must agree.
                 if self.format >= FORMAT_WITH_USERS {
                     previous.registry_auth.clone_from(&serving.registry_auth);
@@ -143,8 +179,16 @@ impl Run<'_> {
         new.update_status = status.cloned();
         new.job = self.run_of(spec);
         new.hold = Hold::after(old, spec, cause);
+        new.canary = Canary::after(old, spec, self.index, cause);
+        if let Some(canary) = new.canary.as_mut().filter(|_| self.is_frozen(&old.id)) {
+            // Tasks that are newer than a restored backup must not be taken for canaries and be downgraded.
+            canary.since = self.index;
+        }
         self.write_history(&mut new.history, &old.spec, spec, cause);
-        if spec.begins_revision(&old.spec) && old.spec.begins_revision(old.serving_spec()) {
+        if old.hold.is_some()
+            && spec.begins_revision(&old.spec)
+            && old.spec.begins_revision(serving)
+        {
             let waited = old.history.last().map(|revision| revision.number);
             new.history
                 .retain(|revision| Some(revision.number) != waited);

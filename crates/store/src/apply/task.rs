@@ -85,7 +85,8 @@ impl Run<'_> {
     fn create_task(&mut self, new: &NewTask) -> Result<(), Refusal> {
         let service = self.tables.task_may_be_created(new)?;
         let (service_name, service_labels) = self.shared_names(&service, new.spec_version);
-        let spec = service.serving_spec();
+        let spec = service.spec_for_tasks(new.spec_version);
+        let spec = spec.unwrap_or(&service.spec);
         self.put(Task {
             id: new.id.clone(),
             meta: self.new_meta(),

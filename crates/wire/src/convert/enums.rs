@@ -55,7 +55,7 @@ enumerations! {
     "the endpoint mode": model::service::EndpointMode, pb::EndpointMode { Vip = Vip, DnsRr = Dnsrr }
     "the state of an update": model::service::UpdateState, pb::UpdateState {
         Updating = Updating, Paused = Paused, Completed = Completed, RollbackStarted = RollbackStarted,
-        RollbackPaused = RollbackPaused, RollbackCompleted = RollbackCompleted,
+        RollbackPaused = RollbackPaused, RollbackCompleted = RollbackCompleted, AwaitingPromotion = AwaitingPromotion,
     }
     "the state of a task": model::TaskState, pb::TaskState {
         New = New, Pending = Pending, Assigned = Assigned, Accepted = Accepted, Preparing = Preparing,

@@ -6,6 +6,7 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
+use model::canary::Canary;
 use model::dependency::{Dependency, Hold};
 use model::service::{
     EndpointSpec, HostWait, JobStatus, Mode, RegistryAuth, Revision, RevisionCause, UpdateConfig,
@@ -33,6 +34,7 @@ impl From<&Service> for pb::Service {
             }),
             endpoint: write_endpoint(&service.endpoint),
             hold: service.hold.as_ref().map(Into::into),
+            canary: service.canary.as_ref().map(Into::into),
         }
     }
 }
@@ -58,6 +60,7 @@ impl TryFrom<pb::Service> for Service {
             }),
             endpoint: read_endpoint(service.endpoint)?,
             hold: maybe(service.hold)?,
+            canary: maybe(service.canary)?,
         })
     }
 }
@@ -191,6 +194,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             endpoint: spec.endpoint.as_ref().map(Into::into),
             registry_auth: spec.registry_auth.as_ref().map(Into::into),
             progress_deadline: spec.progress_deadline.map(Into::into),
+            update_canary: spec.update_canary,
             stopped: spec.stopped,
             auto_rebalance: spec.auto_rebalance,
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
@@ -212,6 +216,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             endpoint: maybe(spec.endpoint)?,
             registry_auth: spec.registry_auth.map(Into::into),
             progress_deadline: maybe(spec.progress_deadline)?,
+            update_canary: spec.update_canary,
             stopped: spec.stopped,
             auto_rebalance: spec.auto_rebalance,
             depends_on: each(spec.depends_on)?,
@@ -329,6 +334,27 @@ impl TryFrom<pb::Dependency> for Dependency {
         Ok(Dependency {
             service: on.service,
             condition: Enumeration::from_wire(on.condition)?,
+        })
+    }
+}
+
+impl From<&Canary> for pb::Canary {
+    fn from(canary: &Canary) -> Self {
+        pb::Canary {
+            stable: Some(canary.stable.as_ref().into()),
+            stable_version: canary.stable_version,
+            since: canary.since,
+        }
+    }
+}
+
+impl TryFrom<pb::Canary> for Canary {
+    type Error = DecodeError;
+    fn try_from(canary: pb::Canary) -> Result<Self, DecodeError> {
+        Ok(Canary {
+            stable: Arc::new(need("the stable spec of a service", canary.stable)?.try_into()?),
+            stable_version: canary.stable_version,
+            since: canary.since,
         })
     }
 }

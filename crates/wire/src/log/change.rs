@@ -68,6 +68,10 @@ fn write(change: &Change) -> Kind {
             if_spec_version: *if_spec_version,
             status: status.as_ref().map(Into::into),
         }),
+        Change::PromoteService { id, if_version } => Kind::PromoteService(pb::PromoteService {
+            id: id.as_str().into(),
+            if_version: *if_version,
+        }),
         Change::ReleaseService {
             id,
             if_spec_version,
@@ -245,6 +249,10 @@ impl TryFrom<pb::Change> for Change {
                 id: set.id.into(),
                 if_spec_version: set.if_spec_version,
                 status: maybe(set.status)?,
+            }),
+            Kind::PromoteService(promote) => Ok(Change::PromoteService {
+                id: promote.id.into(),
+                if_version: promote.if_version,
             }),
             Kind::ReleaseService(release) => Ok(Change::ReleaseService {
                 id: release.id.into(),

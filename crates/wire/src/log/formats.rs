@@ -101,6 +101,11 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("volume claims".into(), true);
             return Some(News { what, is_vital });
         }
+        Request::PromoteService(_) => {
+            let (what, is_vital) = ("canaries".into(), true);
+            return (format < model::canary::FORMAT_WITH_CANARIES)
+                .then_some(News { what, is_vital });
+        }
         Request::RotateCa(_) => {
             let (what, is_vital) = ("CA rotation".into(), true);
             return Some(News { what, is_vital });

@@ -119,6 +119,7 @@ fn change() -> BoxedStrategy<Change> {
             }
         }),
         (id(), any::<u64>()).prop_map(|(id, if_spec_version)| Change::ReleaseService { id, if_spec_version }),
+        (id(), any::<u64>()).prop_map(|(id, if_version)| Change::PromoteService { id, if_version }),
         id().prop_map(|id| Change::RemoveService { id }),
         new_task.prop_map(
             |(id, service, spec_version, slot, node, desired, start_after, restarts)| {
@@ -243,6 +244,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
     prop_oneof![
         (id(), any::<u64>(), of(any::<u64>()))
             .prop_map(|(id, version, to)| { Write::RollbackService { id, version, to } }),
+        (id(), any::<u64>()).prop_map(|(id, version)| Write::PromoteService { id, version }),
         vec(id(), 0..3).prop_map(Write::RestartTasks),
         vec(id(), 0..3).prop_map(Write::Rebalance),
         (secret_or_config_kind(), secret_or_config_spec()).prop_map(|(kind, spec)| {

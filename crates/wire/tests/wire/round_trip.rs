@@ -337,6 +337,22 @@ fn fields_missing_from_an_older_format_are_named() {
 }
 
 #[test]
+fn canaries_are_refused_by_name_while_older_managers_remain() {
+    let named = |write: Write| formats::news_of_write(&write, 3).map(|news| news.what);
+    let spec = model::ServiceSpec {
+        update_canary: 1,
+        ..Default::default()
+    };
+    assert_eq!(
+        named(Write::CreateService(spec.into())).unwrap(),
+        "\"update canary\" in a ServiceSpec"
+    );
+    let (id, version) = ("s".into(), 1);
+    let promote = Write::PromoteService { id, version };
+    assert_eq!(named(promote).unwrap(), "canaries");
+}
+
+#[test]
 fn fields_that_an_older_leader_would_skip_are_named() {
     let named = |write: &Write| {
         assert_eq!(formats::news_of_write(write, formats::NEWEST), None);

@@ -13,6 +13,7 @@ pub use networks::*;
 pub use trust::*;
 pub use users::{user_write, users};
 
+use model::canary::Canary;
 use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
 use model::dependency::{Condition, Dependency, Hold};
@@ -259,8 +260,9 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         vec(dependency(), 0..2),
         of(of(duration())),
     );
-    (first, second)
-        .prop_map(|(a, b)| ServiceSpec {
+    let canaries = prop_oneof![Just(0), any::<u64>()];
+    (first, second, canaries)
+        .prop_map(|(a, b, update_canary)| ServiceSpec {
             name: a.0,
             labels: a.1,
             task: Arc::new(a.2),
@@ -270,6 +272,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
             endpoint: a.6,
             registry_auth: b.0,
             progress_deadline: b.1,
+            update_canary,
             stopped: b.2,
             auto_rebalance: b.3,
             depends_on: b.4,
@@ -284,6 +287,7 @@ pub fn update_status() -> BoxedStrategy<UpdateStatus> {
     let state = prop_oneof![
         Just(UpdateState::Updating),
         Just(UpdateState::Paused),
+        Just(UpdateState::AwaitingPromotion),
         Just(UpdateState::Completed),
         Just(UpdateState::RollbackStarted),
         Just(UpdateState::RollbackPaused),
@@ -341,6 +345,7 @@ pub fn service() -> BoxedStrategy<Service> {
         of(job),
         endpoint_of_service(),
         of(of((service_spec().prop_map(Arc::new), any::<u64>()))),
+        of((service_spec().prop_map(Arc::new), any::<(u64, u64)>())),
     );
     (
         id(),
@@ -353,7 +358,7 @@ pub fn service() -> BoxedStrategy<Service> {
     )
         .prop_map(
             |(id, meta, spec, previous, spec_version, update_status, rest)| {
-                let (history, job, endpoint, hold) = rest;
+                let (history, job, endpoint, hold, canary) = rest;
                 let spec = Arc::new(spec);
                 let previous_spec = previous.map(Arc::new);
                 let share = |(mut revision, share): (Revision, u8)| {
@@ -375,6 +380,11 @@ pub fn service() -> BoxedStrategy<Service> {
                     job,
                     endpoint,
                     hold: hold.map(|meanwhile| Hold { meanwhile }),
+                    canary: canary.map(|(stable, (stable_version, since))| Canary {
+                        stable,
+                        stable_version,
+                        since,
+                    }),
                 }
             },
         )

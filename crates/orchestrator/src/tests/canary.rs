@@ -1,0 +1,310 @@
+//! Updates that wait for promotion.
+
+use super::world::{constraints, image};
+use super::{SECOND, World, config, restart};
+use model::canary::{BEHIND_PROMOTION, CanaryState};
+use model::dependency::{Condition, Dependency};
+use model::service::{FailureAction, UpdateOrder, UpdateState};
+use model::task::{ReplaceReason, RestartCondition};
+use model::{Change, Mode, NodeState, Proposal, ServiceSpec, TaskState};
+use std::time::Duration;
+
+/// Longer than any monitoring time, delay or deadline here.
+const LONG: Duration = Duration::from_secs(600);
+
+/// The images of the running tasks of `s`, by slot.
+fn images(world: &World) -> String {
+    let slots = world.store.slots_of_service(&world.service().id);
+    let tasks = slots.flat_map(|(_, tasks)| tasks.iter());
+    let running = tasks.filter(|t| t.is_wanted() && t.status.state == TaskState::Running);
+    Vec::from_iter(running.map(|t| t.spec.container.image.as_str())).join(" ")
+}
+
+#[track_caller]
+fn assert_awaits(world: &mut World, expected: &str) {
+    world.advance(LONG);
+    assert_eq!(images(world), expected, "{}", world.show());
+    assert_eq!(world.update_state(), Some(UpdateState::AwaitingPromotion));
+}
+
+fn promotion(world: &World) -> Change {
+    Change::PromoteService {
+        id: world.service().id.clone(),
+        if_version: world.service().meta.version,
+    }
+}
+
+#[track_caller]
+fn promote(world: &mut World) {
+    world.commit(vec![promotion(world)]);
+    world.settle();
+    world.advance(LONG);
+}
+
+/// Why the store refuses a change.
+#[track_caller]
+fn refusal(world: &World, change: Change) -> String {
+    let proposal = Proposal {
+        request: None,
+        at: world.now,
+        changes: vec![change],
+    };
+    let index = world.store.index() + 1;
+    let mut applied = world.store.clone().apply(index, &[proposal]);
+    applied.outcomes.remove(0).unwrap_err().to_string()
+}
+
+fn scale(world: &mut World, replicas: u64) {
+    let replicas = Some(replicas);
+    world.update(|s| s.mode = Mode::Replicated { replicas });
+}
+
+/// Three replicas, of which one is a healthy canary.
+fn held(edit: impl FnOnce(&mut ServiceSpec)) -> World {
+    let mut world = World::new();
+    world.create(3, |s| {
+        s.update_canary = 1;
+        edit(s);
+    });
+    world.update(|s| image(s, "v2"));
+    assert_awaits(&mut world, "v2 good good");
+    world
+}
+
+#[test]
+fn an_update_holds_after_its_canaries_until_it_is_promoted() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        for parallelism in [0, 1, 3] {
+            let mut world = World::new();
+            world.create(4, |s| {
+                s.update_canary = 2;
+                s.progress_deadline = Some(30 * SECOND);
+                s.update = config(|c| (c.order, c.parallelism) = (order, parallelism));
+            });
+            assert_eq!(world.service().canary, None, "a first start has none");
+            world.update(|s| image(s, "v2"));
+            assert!(refusal(&world, promotion(&world)).contains("not healthy yet"));
+            assert_awaits(&mut world, "v2 v2 good good");
+            let says = "revision 2 awaits promotion with 2 healthy canaries";
+            assert!(world.status().message.starts_with(says));
+            let (status, canary) = (world.status().clone(), world.live(1).id.clone());
+            world.change_leader();
+            assert_eq!(*world.status(), status);
+            promote(&mut world);
+            assert_eq!(images(&world), "v2 v2 v2 v2");
+            assert_eq!(world.update_state(), Some(UpdateState::Completed));
+            assert_eq!(world.live(1).id, canary);
+            assert!(refusal(&world, promotion(&world)).contains("no canaries"));
+        }
+    }
+}
+
+#[test]
+fn a_task_comes_back_in_the_version_that_it_had() {
+    let mut world = held(|s| s.progress_deadline = Some(30 * SECOND));
+    world.end(2, TaskState::Failed);
+    assert_awaits(&mut world, "v2 good good");
+    for slot in [3, 1] {
+        let node = world.live(slot).node.clone().unwrap();
+        world.node_state(node.as_str(), NodeState::Down);
+        let healthy = world.service().canary_state() == Some(CanaryState::Healthy);
+        assert_eq!(healthy, slot != 1, "a new canary is monitored first");
+        assert_awaits(&mut world, "v2 good good");
+        world.node_state(node.as_str(), NodeState::Ready);
+    }
+    for slot in [1, 2] {
+        let (id, reason) = (world.live(slot).id.clone(), Some(ReplaceReason::Restart));
+        world.commit(vec![Change::SetReplace {
+            id: id.clone(),
+            reason,
+        }]);
+        world.settle();
+        assert_awaits(&mut world, "v2 good good");
+        assert_ne!(world.live(slot).id, id);
+    }
+    for node in ["n1", "n2"] {
+        world.drain(node, 1, UpdateOrder::StartFirst);
+        assert_awaits(&mut world, "v2 good good");
+    }
+}
+
+#[test]
+fn a_canary_that_fails_while_held_follows_the_failure_action() {
+    let failing = |action| {
+        let mut world = held(|s| s.update = config(|c| c.failure_action = action));
+        // Scaling changes the spec version, but not the canary.
+        scale(&mut world, 4);
+        world.end(1, TaskState::Failed);
+        world.advance(LONG);
+        world
+    };
+    let world = failing(FailureAction::Rollback);
+    assert_eq!(images(&world), "good good good good");
+    assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
+
+    let mut world = failing(FailureAction::Pause);
+    assert!(refusal(&world, promotion(&world)).contains("have failed"));
+    world.end(2, TaskState::Failed);
+    world.advance(LONG);
+    assert_eq!(images(&world), "v2 good good good");
+    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+    world.update(|_| {});
+    assert_awaits(&mut world, "v2 good good good");
+
+    assert_awaits(&mut failing(FailureAction::Continue), "v2 good good good");
+}
+
+#[test]
+fn a_bad_version_never_gets_beyond_its_canaries() {
+    for bad in ["bad", "unfit", "hung"] {
+        for action in [FailureAction::Pause, FailureAction::Continue] {
+            let mut world = World::new();
+            world.create(3, |s| {
+                s.update_canary = 1;
+                s.progress_deadline = Some(30 * SECOND);
+                s.update = config(|c| (c.failure_action, c.parallelism) = (action, 0));
+            });
+            world.update(|s| image(s, bad));
+            world.advance(LONG);
+            assert_eq!(world.update_state(), Some(UpdateState::Paused), "{bad}");
+            let mut tasks = world.store.tasks();
+            assert!(tasks.all(|t| t.slot == 1 || t.spec.container.image == "good"));
+        }
+    }
+}
+
+#[test]
+fn a_canary_that_is_not_restarted_fails_even_if_failures_are_tolerated() {
+    let mut world = held(|s| {
+        restart(s, RestartCondition::None, 0);
+        s.update = config(|c| c.max_failure_ratio = 1.0);
+    });
+    world.end(1, TaskState::Failed);
+    assert_eq!(world.service().canary_state(), Some(CanaryState::Failed));
+}
+
+#[test]
+fn scaling_keeps_the_canaries_and_the_rollback_target() {
+    let mut world = held(|_| {});
+    let canary = world.live(1).id.clone();
+    scale(&mut world, 5);
+    assert_awaits(&mut world, "v2 good good good good");
+    scale(&mut world, 1);
+    assert_awaits(&mut world, "v2");
+    assert_eq!(world.live(1).id, canary);
+    scale(&mut world, 0);
+    assert_awaits(&mut world, "");
+    scale(&mut world, 2);
+    assert_awaits(&mut world, "v2 good");
+    world.roll_back();
+    world.advance(LONG);
+    assert_eq!(images(&world), "good good");
+    assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
+    // Rollbacks have no canaries, not even one that undoes a rollback.
+    world.roll_back();
+    world.advance(LONG);
+    assert_eq!(images(&world), "v2 v2");
+}
+
+#[test]
+fn another_update_replaces_the_canaries_and_cannot_be_promoted_by_mistake() {
+    let mut world = held(|_| {});
+    let late = promotion(&world);
+    world.update(|s| s.update_canary = 2);
+    assert_awaits(&mut world, "v2 v2 good");
+    world.update(|s| {
+        image(s, "v3");
+        s.update_canary = 1;
+    });
+    assert_awaits(&mut world, "v3 good good");
+    assert_eq!(refusal(&world, late), "update out of sequence");
+    assert_eq!(world.service().history.len(), 4);
+    world.update(|s| s.update_canary = 0);
+    world.advance(LONG);
+    assert_eq!(images(&world), "v3 v3 v3");
+    world.roll_back();
+    world.advance(LONG);
+    assert_eq!(images(&world), "good good good");
+}
+
+#[test]
+fn an_update_to_the_stable_spec_needs_no_promotion() {
+    let mut world = held(|_| {});
+    world.update(|s| image(s, "good"));
+    world.advance(LONG);
+    assert_eq!(images(&world), "good good good");
+    assert_eq!(world.update_state(), Some(UpdateState::Completed));
+}
+
+#[test]
+fn a_status_that_was_decided_before_the_promotion_is_refused() {
+    let mut world = held(|_| {});
+    let stale = Change::SetUpdateStatus {
+        id: world.service().id.clone(),
+        if_spec_version: world.service().spec_version,
+        status: Some(world.status().clone()),
+    };
+    world.commit(vec![promotion(&world)]);
+    assert!(refusal(&world, stale).contains("have been promoted"));
+}
+
+#[test]
+fn failing_old_tasks_do_not_delay_their_fix() {
+    let mut world = World::new();
+    world.create(3, |s| {
+        image(s, "bad");
+        s.update_canary = 2;
+        s.progress_deadline = Some(30 * SECOND);
+    });
+    world.update(|s| image(s, "v2"));
+    assert_awaits(&mut world, "v2 v2");
+}
+
+#[test]
+fn a_global_service_keeps_its_old_nodes_and_its_number_of_canaries() {
+    let mut world = World::new();
+    world.create_as("s", Mode::Global, |s| s.update_canary = 1);
+    world.update(|s| {
+        image(s, "v2");
+        constraints(s, &["node.id!=n3"]);
+    });
+    assert_awaits(&mut world, "v2 good good");
+    let old = world.ids();
+    world.label("n3", "zone=a");
+    assert_eq!(world.ids(), old, "the new constraints do not apply to it");
+    world.join("n4");
+    assert_awaits(&mut world, "v2 good good good");
+    world.node_state("n1", NodeState::Down);
+    assert_awaits(&mut world, "v2 good good");
+    world.node_state("n1", NodeState::Ready);
+    assert_awaits(&mut world, "good v2 good good");
+    promote(&mut world);
+    assert_eq!(images(&world), "v2 v2 v2");
+}
+
+#[test]
+fn canaries_wait_for_dependencies_and_dependents_for_the_promotion() {
+    let after = |service: &str| {
+        let (service, condition) = (service.into(), Condition::Started);
+        vec![Dependency { service, condition }]
+    };
+    let mut world = held(|_| {});
+    world.create_as("next", Mode::default(), |s| s.depends_on = after("s"));
+    world.create_as("last", Mode::default(), |s| s.depends_on = after("next"));
+    for name in ["next", "last"] {
+        let status = world.service_as(name).update_status.clone().unwrap();
+        assert!(status.message.ends_with(BEHIND_PROMOTION), "{status:?}");
+    }
+    world.update(|s| {
+        image(s, "v3");
+        s.depends_on = after("db");
+    });
+    world.end(2, TaskState::Failed);
+    world.advance(LONG);
+    assert_eq!(images(&world), "v2 good good");
+    world.create_as("db", Mode::default(), |_| {});
+    assert_awaits(&mut world, "v3 good good");
+    assert_eq!(world.show_as("last"), "");
+    promote(&mut world);
+    assert_eq!(world.show_as("last"), "1:running");
+}
