@@ -175,6 +175,18 @@ tests:
           - {labels: '{alertname="StarlingTasksFailing", service="often"}', value: 1}
           - {labels: '{alertname="StarlingUpdatePaused", service="b"}', value: 1}
           - {labels: '{alertname="StarlingUpdateSlow", service="c"}', value: 1}
+  - name: canaries may wait for a day
+    interval: 5m
+    input_series:
+      - {series: 'starling_service_update_state{instance="m1", service="web", state="awaiting_promotion"}', values: 1x300}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 23h
+        exp_samples: []
+      - expr: *firing
+        eval_time: 1445m
+        exp_samples:
+          - {labels: '{alertname="StarlingCanaryForgotten", service="web"}', value: 1}
   - name: certificates expire
     interval: 1m
     input_series:

@@ -98,6 +98,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The update of service {{ $labels.service }} has failed and is paused."
+      - alert: StarlingCanaryForgotten
+        expr: max without (instance) (starling_service_update_state{state="awaiting_promotion"}) == 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "The update of service {{ $labels.service }} has awaited promotion for a day."
       - alert: StarlingUpdateSlow
         expr: max without (instance) (starling_service_update_state{state=~"updating|rollback_started"}) == 1
         for: 1h

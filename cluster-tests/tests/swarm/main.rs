@@ -5,6 +5,7 @@ mod audit;
 mod autolock;
 mod backup;
 mod bad_input;
+mod canary;
 mod command_lines;
 mod deployers;
 mod doctor;

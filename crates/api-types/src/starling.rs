@@ -61,6 +61,8 @@ go_json! {
     pub struct StarlingServiceSpec {
         /// Nanoseconds without progress after which an update has failed.
         progress_deadline: Change<i64> = "ProgressDeadline" omitempty,
+        /// The number of tasks that an update replaces before it waits to be promoted.
+        update_canary: Change<u64> = "UpdateCanary" omitempty,
         /// How long clients may wait for responses from a task that is about to stop, in nanoseconds.
         drain_period: Change<i64> = "DrainPeriod" omitempty,
         /// Set while the service is stopped.
@@ -136,6 +138,8 @@ go_json! {
         /// The revision that a rollback without a number targets. It is the current revision if the last change did not
         /// create a new one, and 0 if there is none.
         rollback_to: u64 = "RollbackTo" omitempty,
+        /// `starting`, `healthy` or `failed`, until the current revision is promoted.
+        canary: String = "Canary" omitempty,
     }
 
     /// A revision without its spec.

@@ -24,6 +24,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("Starling.ProgressDeadline must be at least 1s, or null", "", "--progress-deadline must be at least 1s, or 0s"),
     ("Starling.ProgressDeadline", "", "--progress-deadline"),
     ("Starling.SecretEnv", "", "--secret-env"),
+    ("Starling.UpdateCanary", "", "--update-canary"),
     ("TaskTemplate.ContainerSpec.Mounts.VolumeOptions.DriverConfig", "", "--mount with volume-driver"),
     ("TaskTemplate.ContainerSpec.Privileges.CredentialSpec", "", "--credential-spec"),
     ("TaskTemplate.ContainerSpec.StopGracePeriod", "", "--stop-grace-period"),

@@ -32,6 +32,7 @@ pub(crate) fn settle(
 
     let deadline = |nanos: i64| duration(nanos, "Starling.ProgressDeadline").map(Some);
     spec.progress_deadline = pick(sent.progress_deadline, &current.progress_deadline, deadline)?;
+    spec.update_canary = pick(sent.update_canary, &current.update_canary, Ok)?;
     let names_stopped = sent.stopped != Change::Keep;
     spec.stopped = pick(sent.stopped, &current.stopped, |s| Ok(Some(s.replicas)))?;
     if !names_stopped && spec.replicas() > 0 {
@@ -126,6 +127,7 @@ pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
     let stopped = spec.stopped.map(|replicas| json::Stopped { replicas });
     let additions = json::StarlingServiceSpec {
         progress_deadline: Change::shown(spec.progress_deadline.map(nanos)),
+        update_canary: shown_if(spec.update_canary > 0, spec.update_canary),
         drain_period: Change::shown(container.drain_period.map(nanos)),
         stopped: Change::shown(stopped),
         auto_rebalance: shown_if(spec.auto_rebalance, true),
@@ -158,6 +160,7 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
         revision: current.number,
         revisions: service.history.iter().map(summary).collect(),
         rollback_to: rollback_to(service).unwrap_or(0),
+        canary: service.canary_state().map_or("", |it| it.name()).into(),
     })
 }
 

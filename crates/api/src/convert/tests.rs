@@ -24,6 +24,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
         spec: Arc::new(spec),
         previous_spec: None,
         hold: None,
+        canary: None,
         spec_version: 1,
         update_status: None,
         history: Vec::new(),

@@ -63,6 +63,8 @@ pub fn of_service(
         changed(&mut attributes, "image", &image(old), &image(new));
         let state = |s: &Service| s.update_status.as_ref().map_or("", |u| u.state.name());
         changed(&mut attributes, "updatestate", state(old), state(new));
+        let canary = |s: &Service| s.canary_state().map_or("", |it| it.name());
+        changed(&mut attributes, "canary", canary(old), canary(new));
         if old.meta.version == new.meta.version && attributes.len() == 1 {
             return None;
         }

@@ -30,7 +30,7 @@ fn here(route: &str) -> &'static [UserRole] {
         "service.create" | "service.update" | "service.restart" | "service.remove"
         | "secret.create" | "secret.update" | "secret.remove" | "config.create"
         | "config.update" | "config.remove" | "network.create" | "network.remove"
-        | "registry.inspect" => &[Deployer],
+        | "service.promote" | "registry.inspect" => &[Deployer],
         _ => &[],
     }
 }
@@ -115,6 +115,7 @@ mod tests {
         -vd GET /services/{id}
         --d DELETE /services/{id}
         --d POST /services/{id}/update
+        --d POST /services/{id}/promote
         --d POST /services/{id}/restart
         -vd GET /services/{id}/history
         -vd GET /services/{id}/logs

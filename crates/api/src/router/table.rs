@@ -172,6 +172,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/services/{id}"         "service.inspect"   Read  Service Client |call, id| services::inspect(call, id).await;
     DELETE "/services/{id}"         "service.remove"    Write Service Client |call, id| services::remove(call, id).await;
     POST   "/services/{id}/update"  "service.update"    Write Service Client |call, id| service_update::update(call, id).await;
+    POST   "/services/{id}/promote" "service.promote"   Write Service Client |call, id| service_actions::promote(call, id).await;
     POST   "/services/{id}/restart" "service.restart"   Write Service Client |call, id| service_actions::restart(call, id).await;
     GET    "/services/{id}/history" "service.history"   Read  Service Client |call, id| service_actions::history(call, id).await;
     GET    "/services/{id}/logs"    "service.logs"      Read  Service Client |call, id| logs::of_service(call, id).await;

@@ -1,4 +1,4 @@
-//! Starling's extensions to services: restart, rebalance and history.
+//! Starling's extensions to services: promote, restart, rebalance and history.
 
 use super::services::{find, planned};
 use super::tasks;
@@ -19,6 +19,33 @@ const RESTART_TRIES: u32 = 5;
 pub(crate) async fn history(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let service = find(&call.api, id).await?;
     Ok(json(&convert::history(&service)))
+}
+
+/// Lets an update continue beyond its canaries. With `revision`, only if no other update has replaced that one.
+pub(crate) async fn promote(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
+    let (revision, dry_run) = (
+        call.query.number("revision")?,
+        call.query.boolean("dryRun")?,
+    );
+    let service = find(&call.api, id).await?;
+    let current = service.history.last().map_or(0, |it| it.number);
+    if let Some(revision) = revision.filter(|revision| *revision != current) {
+        let name = &service.spec.name;
+        let text = format!(
+            "service {name} is at revision {current}, not {revision}: nothing was promoted; see 'starling service history {name}'"
+        );
+        return Err(ControlError::FailedPrecondition(text).into());
+    }
+    let write = Write::PromoteService {
+        id: service.id.clone(),
+        version: service.meta.version,
+    };
+    if dry_run {
+        let plan = planned(&call.api, write).await?;
+        return Ok(json(&convert::plan(&plan, Vec::new())));
+    }
+    call.api.write(write).await?;
+    Ok(body::empty(StatusCode::OK))
 }
 
 /// Restarts all tasks (like `service update --force`), or the named ones.

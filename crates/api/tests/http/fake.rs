@@ -234,6 +234,7 @@ impl FakeState {
             spec,
             previous_spec: None,
             hold: None,
+            canary: None,
             spec_version: self.index,
             update_status: None,
             history: vec![revision],

@@ -50,13 +50,14 @@ fn any_json() -> impl Strategy<Value = Value> {
 }
 
 /// Routes that take a body.
-const ROUTES: [&str; 14] = [
+const ROUTES: [&str; 15] = [
     "/services/create",
     "/services/create?dryRun=1",
     "/services/web/update?version=101",
     "/v1.30/services/web/update?version=101",
     "/services/web/update?version=101&rollback=previous",
     "/services/web/restart",
+    "/services/web/promote",
     "/services/rebalance",
     "/nodes/alpha/update?version=5",
     "/swarm/update?version=3",

@@ -377,6 +377,22 @@ async fn booleans_are_parsed_as_in_go() {
 }
 
 #[tokio::test]
+async fn a_promotion_names_the_version_that_has_its_revision() {
+    let (server, fake) = start();
+    server.create("web").await;
+    let path = "/services/web/promote?revision=1";
+    server.send("POST", path, &[], None).await.expect(200);
+    let read = fake.service("web").meta.version;
+    assert!(matches!(fake.last_write(), Write::PromoteService { version, .. } if version == read));
+    let path = "/services/web/restart";
+    server.send("POST", path, &[], None).await.expect(200);
+    let path = "/services/web/promote?revision=1";
+    let late = server.send("POST", path, &[], None).await.expect(400);
+    assert!(late.message().contains("is at revision 2, not 1"));
+    assert!(matches!(fake.last_write(), Write::UpdateService { .. }));
+}
+
+#[tokio::test]
 async fn restart_replaces_all_or_selected_tasks() {
     let (server, fake) = start();
     server.create("web").await;

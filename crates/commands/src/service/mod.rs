@@ -8,6 +8,7 @@ mod logs;
 mod own;
 mod pretty;
 pub mod progress;
+mod promote;
 mod reach;
 mod revisions;
 mod running;
@@ -20,6 +21,7 @@ mod tests;
 pub use create::CreateArgs;
 pub use logs::LogsArgs;
 pub use progress::ended;
+pub use promote::PromoteArgs;
 pub use reach::ReachCommand;
 pub use revisions::{HistoryArgs, RollbackArgs};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};
@@ -58,6 +60,8 @@ pub enum ServiceCommand {
     /// Container commands for tasks
     #[command(flatten)]
     Reach(ReachCommand),
+    /// Continue an update whose canaries are healthy
+    Promote(PromoteArgs),
     /// Revert a service to its previous spec or to an older revision
     Rollback(RollbackArgs),
     /// List the revisions of a service
@@ -160,6 +164,7 @@ pub async fn run(session: &mut Session, command: &ServiceCommand) -> Result<()> 
         }
         ServiceCommand::Logs(args) => logs::logs(session, args).await,
         ServiceCommand::Reach(command) => reach::run(session, command).await,
+        ServiceCommand::Promote(args) => promote::promote(session, args).await,
         ServiceCommand::Rollback(args) => revisions::rollback(session, args).await,
         ServiceCommand::History(args) => revisions::history(session, args).await,
         ServiceCommand::Restart(args) => running::restart(session, args).await,

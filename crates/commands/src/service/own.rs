@@ -24,6 +24,9 @@ pub(super) struct OwnFlags {
     /// Time without progress after which an update fails, 0 for no deadline (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub progress_deadline: Option<i64>,
+    /// Number of tasks that an update replaces before it waits for 'service promote', 0 for no wait (default 0)
+    #[arg(long, value_name = "N")]
+    pub update_canary: Option<u64>,
     /// Time for in-flight requests to finish before a task is stopped; new ones go to other tasks (default 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub drain_period: Option<i64>,
@@ -147,6 +150,9 @@ impl OwnFlags {
                 0 => Change::Clear,
                 nanos => Change::Set(nanos),
             };
+        }
+        if let Some(count) = self.update_canary {
+            ours(spec).update_canary = Change::Set(count);
         }
         if let Some(drain) = self.drain_period {
             ours(spec).drain_period = Change::Set(drain);

@@ -310,6 +310,9 @@ fn ours(sheet: &mut Sheet, service: &Service) {
                 format_duration(*deadline)
             ));
         }
+        if let Some(count) = spec.update_canary.value() {
+            own.line(format!(" Canaries:\t{count}"));
+        }
         if let Some(drain) = spec.drain_period.value() {
             own.line(format!(" Drain period:\t{}", format_duration(*drain)));
         }

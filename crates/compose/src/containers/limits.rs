@@ -99,7 +99,10 @@ fn check_update(update: &UpdateConfig, remarks: &mut Remarks<'_>) {
         monitor,
         max_failure_ratio,
         order,
+        extensions,
     } = update;
+    let has_canary = extensions.contains_key(crate::model::CANARY);
+    remarks.ignore("deploy.update_config.x-canary", &has_canary, ONLY_STACKS);
     let first_failure = "on one host an update ends at its first failure";
     remarks.ignore(
         "deploy.update_config.max_failure_ratio",

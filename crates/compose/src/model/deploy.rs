@@ -3,6 +3,9 @@
 use super::*;
 use crate::schema::*;
 
+/// The key of `update_config` that corresponds to `service update --update-canary`.
+pub(crate) const CANARY: &str = "x-canary";
+
 record! {
     /// How a service runs in a cluster. A setting that also has an older key never differs from it.
     Deploy {
@@ -18,7 +21,7 @@ record! {
     }
 
     /// How tasks are replaced.
-    UpdateConfig {
+    UpdateConfig + extensions {
         parallelism: Option<u64>,
         delay: i64 = Time,
         failure_action: String = OneOf(&["continue", "pause", "rollback"]),

@@ -1,7 +1,7 @@
 //! How many tasks run, where and when: `deploy` and the equivalent older keys.
 
 use api_types::service::{self as api, EndpointSpec, ServiceMode, ServiceSpec};
-use api_types::starling::ServiceDependency;
+use api_types::starling::{Change, ServiceDependency};
 use api_types::swarm::Platform;
 use api_types::task::{self, TaskSpec};
 
@@ -93,6 +93,8 @@ fn update(config: UpdateConfig) -> api::UpdateConfig {
         monitor,
         max_failure_ratio,
         order,
+        // `canary` reads them.
+        extensions: _,
     } = config;
     api::UpdateConfig {
         parallelism: parallelism.unwrap_or(1),
@@ -102,6 +104,30 @@ fn update(config: UpdateConfig) -> api::UpdateConfig {
         max_failure_ratio: max_failure_ratio as f32,
         order: or(&order, "stop-first"),
     }
+}
+
+/// The number of canaries, from `update_config`. It is omitted unless it is used, because older daemons do not know it.
+pub(super) fn canary(
+    deploy: &Deploy,
+    spec: &ServiceSpec,
+    remarks: &mut Remarks,
+) -> Result<Change<u64>, Error> {
+    let value = |config: &Option<UpdateConfig>| config.as_ref()?.extensions.get(CANARY).cloned();
+    remarks.ignore(
+        "deploy.rollback_config.x-canary",
+        &value(&deploy.rollback_config),
+        "a rollback has no canaries",
+    );
+    // A job's `update_config` is ignored as a whole.
+    let Some(value) = value(&deploy.update_config).filter(|_| spec.update_config.is_some()) else {
+        return Ok(Change::Keep);
+    };
+    let count = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+    let count = count.ok_or_else(|| {
+        let why = format!("write a number of tasks, such as 1, not {value}");
+        remarks.error("deploy.update_config.x-canary", why)
+    })?;
+    Ok(Change::shown(given(count)))
 }
 
 fn policy_of(restart: Restart) -> RestartPolicy {

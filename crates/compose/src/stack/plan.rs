@@ -260,6 +260,9 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
     if own.host_wait == Change::Keep {
         own.host_wait = by_hand.host_wait;
     }
+    if own.update_canary == Change::Keep && by_hand.update_canary != Change::Keep {
+        own.update_canary = Change::Clear;
+    }
     let differences = compare::align(old, spec);
     Ok(match found.stalled.get(name) {
         _ if !differences.is_empty() => Action::Update(differences),

@@ -173,6 +173,7 @@ pub(super) fn convert(
         devices: change(devices.into_iter().map(device).collect()),
         privileged: change(privileged),
         host_wait: wait.transpose()?.map_or(Change::Keep, change),
+        update_canary: deploy::canary(&service.deploy, &spec, remarks)?,
         depends_on: change(deploy::dependencies(project, service, remarks)),
         stopped: Change::Clear,
         ..StarlingServiceSpec::default()

@@ -60,6 +60,16 @@ pub fn ended(state: &str) -> bool {
     step(state).is_some_and(|step| step > RUNNING) || matches!(state, "remove" | "orphaned")
 }
 
+/// Returns the state of a service's canaries, which is empty unless its update has yet to be promoted.
+fn canaries(service: &Service) -> &str {
+    service.starling.as_ref().map_or("", |ours| &ours.canary)
+}
+
+/// Returns whether a service's update is paused only because its healthy canaries await promotion.
+pub fn awaits_promotion(service: &Service) -> bool {
+    canaries(service) == "healthy"
+}
+
 /// The target of a wait.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Wait {
@@ -227,15 +237,23 @@ impl Watch {
             self.show(session, "stopped", &text)?;
             return Ok(Some(Ok(())));
         }
-        // Replacing individual tasks does not change the status of the last update.
-        if self.wait.leaving.is_empty()
-            && let Some(status) = &snapshot.service.update_status
-            && let Some(end) = self.status(session, status)?
-        {
-            return Ok(Some(end));
+        if let Some(status) = &snapshot.service.update_status {
+            // The other tasks keep the old spec, so the service does not converge.
+            if awaits_promotion(&snapshot.service) {
+                self.show(session, "canary", &status.message)?;
+                return Ok(Some(Ok(())));
+            }
+            // Replacing individual tasks does not change the status of the last update.
+            if (self.wait.leaving.is_empty() || canaries(&snapshot.service) == "failed")
+                && let Some(end) = self.status(session, status)?
+            {
+                return Ok(Some(end));
+            }
         }
         let monitor = monitor(&snapshot.service);
-        if self.converged && self.converged_at.is_some_and(|at| at.elapsed() >= monitor) {
+        let is_stable = self.converged_at.is_some_and(|at| at.elapsed() >= monitor);
+        // If all tasks are canaries, they converge just before the update can be promoted.
+        if self.converged && is_stable && canaries(&snapshot.service).is_empty() {
             let text = format!("Service {} converged", self.wait.name);
             self.show(session, "verify", &text)?;
             return Ok(Some(self.outcome(session, snapshot)?));

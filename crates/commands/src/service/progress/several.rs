@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api_types::task::Task;
 
-use super::{Snapshot, Wait, Watch, crashed, given_up, nowhere, snapshot};
+use super::{Snapshot, Wait, Watch, awaits_promotion, crashed, given_up, nowhere, snapshot};
 use crate::progress_lines::ProgressLines;
 use crate::session::Session;
 use crate::wait::poll;
@@ -18,6 +18,8 @@ const MAX_FAILURES: usize = 5;
 const NO_NODE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a service may report that its dependency has failed, since the leader may not have seen the fix yet.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
+/// The end of the update status of a service whose dependency has canaries that await promotion.
+const BEHIND_PROMOTION: &str = "an update awaits promotion";
 
 enum State {
     InProgress(String),
@@ -164,7 +166,14 @@ impl Member {
             is_held && status.state == "paused",
             STALE_PATIENCE,
         ) {
-            return Err(Error::Failed(status.message));
+            return match status.message.ends_with(BEHIND_PROMOTION) {
+                true => Ok(State::Done("waits until a dependency is promoted")),
+                false => Err(Error::Failed(status.message)),
+            };
+        }
+        if awaits_promotion(&snapshot.service) {
+            let text = "canaries are healthy: run 'service promote' or 'service rollback'";
+            return Ok(State::Done(text));
         }
         if is_held {
             return Ok(State::Held(status.message));

@@ -92,6 +92,23 @@ fn until_it_stays_up() {
 }
 
 #[test]
+fn healthy_canaries_end_the_wait_with_success() {
+    let with = |canary: &str, update| {
+        let mut snapshot = seen(1, vec![task(1, "running", "running", "")], Some(update));
+        snapshot.service.starling.get_or_insert_default().canary = canary.into();
+        snapshot
+    };
+    let starting = || with("starting", ("updating", "starting canaries"));
+    let (text, end) = play(&[starting(), starting(), starting()]);
+    assert!(end.is_none(), "{text}");
+    let (text, end) = play(&[starting(), with("healthy", ("paused", "awaits promotion"))]);
+    assert!(matches!(end, Some(Ok(()))), "{text}");
+    assert!(text.ends_with("canary: awaits promotion\n"), "{text}");
+    let (text, end) = play(&[starting(), with("failed", ("paused", "due to failure"))]);
+    assert!(matches!(end, Some(Err(_))), "{text}");
+}
+
+#[test]
 fn without_tasks_there_is_nothing_to_verify() {
     let snapshot = || {
         let mut snapshot = seen(0, vec![], None);

@@ -4,7 +4,9 @@
 
 use manager::Manager;
 use metrics::{Labels, Page};
+use model::canary::BEHIND_PROMOTION;
 use model::replicas::Replicas;
+use model::service::UpdateState;
 use model::{Cluster, Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -142,7 +144,14 @@ fn write_rows(page: &mut Page, rows: &[Row]) {
     let mut updates = page.gauges("starling_service_update_state", help);
     for row in rows {
         let status = row.service.update_status.as_ref();
-        let state = status.map_or("none", |status| status.state.name());
+        let state = match status.map(|status| status.state) {
+            // These are not failures, which `paused` stands for in alerts.
+            Some(UpdateState::AwaitingPromotion) => "awaiting_promotion",
+            _ if status.is_some_and(|it| it.message.ends_with(BEHIND_PROMOTION)) => {
+                "awaiting_promotion"
+            }
+            state => state.map_or("none", UpdateState::name),
+        };
         updates.add_with(&row.labels, Some(("state", state)), 1);
     }
     let name = "starling_service_last_failure_timestamp_seconds";
