@@ -129,6 +129,15 @@ impl Host {
         Ok(Host::by(transport))
     }
 
+    /// Keeps `ssh` from asking questions and printing errors, for commands that contact many hosts.
+    #[must_use]
+    pub fn unattended(mut self) -> Host {
+        if let Transport::Ssh(ssh) = &mut self.transport {
+            ssh.is_unattended = true;
+        }
+        self
+    }
+
     /// Returns the TLS settings, if TLS is used.
     pub fn tls(&self) -> Option<&Tls> {
         match &self.transport {

@@ -15,6 +15,8 @@ pub(super) struct Ssh {
     /// `[USER@]HOST[:PORT][/SOCKET]`.
     pub(super) address: String,
     arguments: Vec<String>,
+    /// Whether `ssh` neither asks questions nor prints errors.
+    pub(super) is_unattended: bool,
 }
 
 impl Ssh {
@@ -44,6 +46,7 @@ impl Ssh {
         Ok(Ssh {
             address: address.to_owned(),
             arguments,
+            is_unattended: false,
         })
     }
 
@@ -59,8 +62,13 @@ impl Ssh {
     fn spawn(&self) -> io::Result<UnixStream> {
         let (ours, its) = std::os::unix::net::UnixStream::pair()?;
         let its = OwnedFd::from(its);
-        Command::new("ssh")
-            .args(&self.arguments)
+        let mut ssh = Command::new("ssh");
+        if self.is_unattended {
+            // A shared connection would keep the groups that the user had when it was opened.
+            ssh.args(["-oBatchMode=yes", "-oControlPath=none"]);
+            ssh.stderr(std::process::Stdio::null());
+        }
+        ssh.args(&self.arguments)
             .stdin(its.try_clone()?)
             .stdout(its)
             .spawn()?;
