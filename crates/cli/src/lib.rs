@@ -48,6 +48,7 @@ Swarm:
   secret      Manage swarm secrets
   config      Manage swarm configs
   user        Manage users and their roles
+  machine     Install Starling on hosts over SSH, and manage them
 
 Containers:
   run         Create and run a new container from an image
@@ -150,6 +151,8 @@ pub enum TopCommand {
         #[command(subcommand)]
         command: user::UserCommand,
     },
+    /// Install Starling on hosts over SSH, and manage them
+    Machine(Box<machine::MachineArgs>),
     /// Manage images
     Image {
         /// The subcommand
@@ -294,7 +297,11 @@ pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
         return code;
     }
     // The name that the binary was invoked as is substituted into the help later.
-    let verb = (called == program::COMPOSE).then_some("compose");
+    let verb = match called {
+        program::COMPOSE => Some("compose"),
+        program::MACHINE => Some("machine"),
+        _ => None,
+    };
     let first = std::iter::once(program::STARLING).chain(verb);
     let args = first.map(OsString::from).chain(args.into_iter().skip(1));
     match read(&args.collect::<Vec<_>>()) {
@@ -376,8 +383,15 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     };
     let host = match choice.host() {
         Ok(host) => host,
-        // These commands contact no daemon, and are needed to repair a broken context.
-        Err(_) if matches!(cli.command, TopCommand::Context { .. }) => Host::local(),
+        // These commands do not contact the selected daemon, and are needed to repair a broken context.
+        Err(_)
+            if matches!(
+                cli.command,
+                TopCommand::Context { .. } | TopCommand::Machine(_)
+            ) =>
+        {
+            Host::local()
+        }
         Err(err) => {
             console.line_err(err.to_string());
             return FAILURE;
@@ -444,6 +458,7 @@ async fn execute(
         TopCommand::Secret { command } => secret_or_config::secret(session, command).await,
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
+        TopCommand::Machine(args) => Box::pin(machine::run(session, choice, args)).await,
         TopCommand::Volume { command } => volume::run(session, command).await,
         TopCommand::Image { command } => image::run(session, command).await,
         TopCommand::Container { command } => container::run(session, command).await,

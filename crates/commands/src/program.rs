@@ -1,4 +1,4 @@
-//! The name that the binary was invoked as. `docker` and `docker-compose` may be symlinks to it.
+//! The name that the binary was invoked as. `docker`, `docker-compose` and `docker-machine` may be symlinks to it.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -10,6 +10,8 @@ pub const STARLING: &str = "starling";
 pub const DOCKER: &str = "docker";
 /// The name of the older, standalone Compose binary.
 pub const COMPOSE: &str = "docker-compose";
+/// The name of Docker's former tool for creating hosts.
+pub const MACHINE: &str = "docker-machine";
 
 static NAME: OnceLock<&'static str> = OnceLock::new();
 
@@ -21,7 +23,7 @@ pub fn called_as(first: Option<&OsStr>) -> &'static str {
 
 fn of(first: Option<&OsStr>) -> &'static str {
     let file = first.and_then(|first| Path::new(first).file_name());
-    let known = [DOCKER, COMPOSE].into_iter();
+    let known = [DOCKER, COMPOSE, MACHINE].into_iter();
     let mut known = known.filter(|name| file == Some(OsStr::new(name)));
     known.next().unwrap_or(STARLING)
 }
@@ -44,13 +46,19 @@ pub fn rename_to(text: &str, name: &str) -> String {
     if name == COMPOSE {
         return text.replace("starling compose", name);
     }
+    if name == MACHINE {
+        return text.replace("starling machine", name);
+    }
     text.replace("starling ", &format!("{name} "))
 }
 
 /// Returns the version in the format that scripts parse.
 pub fn docker_version() -> String {
     let version = env!("CARGO_PKG_VERSION");
-    let product = if name() == COMPOSE { COMPOSE } else { "Docker" };
+    let product = match name() {
+        name @ (COMPOSE | MACHINE) => name,
+        _ => "Docker",
+    };
     format!("{product} version {version}, build {STARLING}\n")
 }
 
@@ -64,6 +72,7 @@ mod tests {
             ("docker", DOCKER),
             ("/usr/bin/docker", DOCKER),
             ("./docker-compose", COMPOSE),
+            ("bin/docker-machine", MACHINE),
             ("/opt/docker/starling", STARLING),
             ("starling-0.2", STARLING),
             ("", STARLING),

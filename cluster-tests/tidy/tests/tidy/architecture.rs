@@ -123,6 +123,17 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "machine",
+        &[
+            "disk",
+            "notation",
+            "rooted",
+            "api-types",
+            "client",
+            "commands",
+        ],
+    ),
+    (
         "cli",
         &[
             "disk",
@@ -133,6 +144,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "client",
             "commands",
             "deploy",
+            "machine",
         ],
     ),
     ("disk", &[]),

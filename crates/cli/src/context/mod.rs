@@ -1,6 +1,7 @@
 //! `context`: named daemon endpoints, shared with Docker's client. None of these commands contacts a daemon.
 
 pub(crate) mod archive;
+mod machines;
 mod store;
 
 pub(crate) use store::{ContextOwner, Store};

@@ -1,0 +1,169 @@
+//! A machine's daemon, and its health.
+
+use crate::failed;
+use crate::progress::{Progress, in_time};
+use crate::ssh::SOCKET;
+use crate::store::{Machine, Store};
+use api_types::swarm::Node;
+use api_types::system::Info;
+use client::{Client, Error, Result};
+use commands::session::object;
+
+/// A daemon that has responded.
+pub(crate) struct Daemon {
+    pub(crate) client: Client,
+    pub(crate) info: Info,
+}
+
+impl Daemon {
+    pub(crate) async fn connect(machine: &Machine) -> Result<Daemon> {
+        let client = Client::new(machine.host()?.unattended(), None);
+        match (
+            in_time(client.get("/info", &[])).await,
+            machine.driver.login(),
+        ) {
+            (Ok(info), _) => Ok(Daemon { client, info }),
+            (Err(err @ Error::Transport(_)), Some(login)) => {
+                // A closed connection has no reason. The same call from a shell has one.
+                login
+                    .run(&format!("starling -H unix://{SOCKET} version"))
+                    .await?;
+                Err(err)
+            }
+            (Err(err), _) => Err(err),
+        }
+    }
+
+    /// Whether it is in a swarm, even if it is locked or has failed.
+    pub(crate) fn is_member(&self) -> bool {
+        !matches!(self.info.swarm.local_node_state.as_str(), "inactive" | "")
+    }
+
+    pub(crate) fn is_manager(&self) -> bool {
+        self.info.swarm.control_available
+    }
+
+    /// Fails if it is in a swarm without taking part in it.
+    pub(crate) fn check_state(&self, name: &str) -> Result<()> {
+        let swarm = &self.info.swarm;
+        match swarm.local_node_state.as_str() {
+            "" | "inactive" | "active" => Ok(()),
+            "locked" => Err(failed(format!(
+                "it is locked: run 'starling --context {name} swarm unlock'"
+            ))),
+            state => Err(failed(
+                format!("its swarm state is {state}. {}", swarm.error).trim(),
+            )),
+        }
+    }
+
+    pub(crate) async fn nodes(&self) -> Result<Vec<Node>> {
+        self.client.get("/nodes", &[]).await
+    }
+
+    pub(crate) async fn node(&self, id: &str) -> Result<Node> {
+        self.client.get(&object("/nodes", id, "")?, &[]).await
+    }
+}
+
+/// Returns another machine's daemon that manages this node. An error means that one of them may do so, but cannot tell.
+pub(crate) async fn manager_of(
+    store: &Store,
+    machine: &Machine,
+    node: &str,
+) -> Result<Option<Daemon>> {
+    let mut others = store.others(&machine.name)?;
+    others.sort_by_key(|other| other.swarm != machine.swarm);
+    let mut doubt = None;
+    for other in others {
+        let manages = async {
+            let daemon = Daemon::connect(&other).await?;
+            daemon.check_state(&other.name)?;
+            let has_node =
+                daemon.is_manager() && daemon.nodes().await?.iter().any(|it| it.id == node);
+            Ok(has_node.then_some(daemon))
+        };
+        match in_time(manages).await {
+            Ok(Some(daemon)) => return Ok(Some(daemon)),
+            Err(err) if other.swarm == machine.swarm => {
+                doubt = Some(failed(format!("machine {}: {err}", other.name)))
+            }
+            Ok(None) | Err(_) => {}
+        }
+    }
+    doubt.map_or(Ok(None), Err)
+}
+
+/// Fails unless the node is ready and, if it is to be a manager, takes part in Raft.
+pub(crate) fn check_node(node: &Node) -> Result<()> {
+    let (host, state) = (&node.description.hostname, &node.status.state);
+    if state != "ready" {
+        return Err(failed(format!("node {host} is {state}")));
+    }
+    let is_reachable = node
+        .manager_status
+        .as_ref()
+        .is_some_and(|it| it.reachability == "reachable");
+    if node.spec.role == "manager" && !is_reachable {
+        return Err(failed(format!("manager {host} is not reachable")));
+    }
+    Ok(())
+}
+
+/// Returns the daemon if it responds, and its swarm, if it has one, counts it as ready. A worker whose managers are not
+/// among the machines is judged by its own state.
+pub(crate) async fn healthy(store: &Store, machine: &Machine) -> Result<Daemon> {
+    let daemon = Daemon::connect(machine).await?;
+    daemon.check_state(&machine.name)?;
+    let id = &daemon.info.swarm.node_id;
+    if daemon.is_manager() {
+        check_node(&daemon.node(id).await?)?;
+    } else if daemon.is_member()
+        && let Some(manager) = manager_of(store, machine, id).await?
+    {
+        check_node(&manager.node(id).await?)?;
+    }
+    Ok(daemon)
+}
+
+/// Waits until the machine is healthy.
+pub(crate) async fn await_health(
+    progress: &mut Progress<'_>,
+    store: &Store,
+    machine: &Machine,
+) -> Result<Daemon> {
+    progress
+        .until("it is healthy", async || healthy(store, machine).await)
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_manager_is_healthy_only_as_a_reachable_member() {
+        for (state, role, manager, is_healthy) in [
+            ("ready", "worker", json!(null), true),
+            ("disconnected", "worker", json!(null), false),
+            ("ready", "manager", json!(null), false),
+            (
+                "ready",
+                "manager",
+                json!({"Reachability": "unreachable"}),
+                false,
+            ),
+            (
+                "ready",
+                "manager",
+                json!({"Reachability": "reachable"}),
+                true,
+            ),
+        ] {
+            let node = json!({"Status": {"State": state}, "Spec": {"Role": role}, "ManagerStatus": manager});
+            let node: Node = serde_json::from_value(node).unwrap();
+            assert_eq!(check_node(&node).is_ok(), is_healthy, "{node:?}");
+        }
+    }
+}

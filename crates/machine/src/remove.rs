@@ -1,0 +1,322 @@
+//! `machine rm`: drains and demotes a node, takes it out of its swarm, and forgets the machine.
+
+use crate::daemon::{Daemon, manager_of};
+use crate::progress::{Patience, Progress, in_time};
+use crate::store::{Machine, Store};
+use crate::{Contexts, failed};
+use api_types::Filters;
+use api_types::swarm::{Node, NodeSpec};
+use api_types::task::Task;
+use api_types::volume::VolumeList;
+use clap::Args;
+use client::{Error, Result};
+use commands::confirm::confirmed;
+use commands::service::ended;
+use commands::session::{Session, object};
+
+const FORCE: (&str, &str) = ("force", "1");
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RmArgs {
+    /// Machine names
+    #[arg(required = true, value_name = "MACHINE")]
+    names: Vec<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// Also remove a machine that does not respond, and forget it despite errors; implies -y
+    #[arg(short, long)]
+    force: bool,
+    /// Only forget the machine, and leave its host and its swarm unchanged
+    #[arg(long)]
+    forget: bool,
+    #[command(flatten)]
+    patience: Patience,
+}
+
+/// A machine's place in its swarm.
+enum Membership {
+    /// It is in no swarm.
+    Outside,
+    /// It is the only node of its swarm.
+    Last(Daemon),
+    /// It has a node that another machine manages. `own` is absent if its daemon does not respond.
+    Managed {
+        own: Option<Box<Daemon>>,
+        manager: Daemon,
+    },
+    /// It is a manager, and no other machine is one. The nodes are the others of the swarm.
+    OnlyManager(Daemon, Vec<Node>),
+}
+
+pub(crate) async fn run(
+    session: &mut Session,
+    store: &Store,
+    contexts: &dyn Contexts,
+    args: &RmArgs,
+) -> Result<()> {
+    let mut machines = Vec::new();
+    for name in &args.names {
+        match store.read(name) {
+            // Its record cannot be read, so nothing is known about its host.
+            Err(_) if args.force && store.names()?.contains(name) => {
+                forget(session, store, contexts, name)?
+            }
+            machine => machines.push(machine?.name),
+        }
+    }
+    let mut machines = store.read_all(&machines)?;
+    let _locks = machines
+        .iter()
+        .map(|machine| store.lock(&machine.name))
+        .collect::<Result<Vec<_>>>()?;
+    let leaves = |machine: &Machine| !args.forget && machine.driver.login().is_some();
+    let (mut managers, mut removed) = (Vec::new(), Vec::new());
+    let mut only_managers = Vec::new();
+    for machine in machines.iter_mut().filter(|machine| leaves(machine)) {
+        let progress = &mut Progress::new(&mut session.console, &machine.name, args.patience);
+        match survey(progress, store, machine, args.force).await {
+            Ok((is_manager, others)) => {
+                managers.extend(is_manager.then(|| machine.name.clone()));
+                only_managers.extend(others.into_iter().map(|node| (machine.name.clone(), node)));
+            }
+            Err(err) if args.force => progress.warn(&err.to_string()),
+            Err(err) => return Err(refusal(&machine.name, &err)),
+        }
+        removed.push(machine.node.clone());
+    }
+    if let Some((name, node)) = only_managers
+        .iter()
+        .find(|(_, node)| !args.force && !removed.contains(&node.id))
+    {
+        return Err(refusal(name, &only_manager(node)));
+    }
+    let question = format!("About to remove {}", args.names.join(", "));
+    if !args.yes && !args.force && !confirmed(session, &question)? {
+        return Err(failed("Nothing was removed."));
+    }
+    // Workers need a manager to be drained.
+    machines.sort_by_key(|machine| managers.contains(&machine.name));
+    for machine in &mut machines {
+        if leaves(machine) {
+            let progress = &mut Progress::new(&mut session.console, &machine.name, args.patience);
+            match take_out(progress, store, machine, args.force).await {
+                Ok(()) => {}
+                Err(err) if args.force => {
+                    progress.warn(&format!("it may still be in its swarm: {err}"))
+                }
+                Err(err) => return Err(refusal(&machine.name, &err)),
+            }
+        }
+        forget(session, store, contexts, &machine.name)?;
+    }
+    Ok(())
+}
+
+fn forget(session: &mut Session, store: &Store, contexts: &dyn Contexts, name: &str) -> Result<()> {
+    contexts.remove(name)?;
+    store.remove(name)?;
+    session.console.line(format!("Successfully removed {name}"))
+}
+
+fn refusal(name: &str, err: &Error) -> Error {
+    failed(format!(
+        "Error removing {name}: {err}\nRepeat the command to continue. --force continues despite errors, and --forget only forgets the machine."
+    ))
+}
+
+fn only_manager(other: &Node) -> Error {
+    failed(format!(
+        "no other machine is a manager of its swarm, which still has the node {}: promote another machine, or remove the other nodes first",
+        other.description.hostname
+    ))
+}
+
+/// Finds the machine's node, and records its ID, which the host forgets when it leaves.
+async fn membership(store: &Store, machine: &mut Machine, force: bool) -> Result<Membership> {
+    let own = Daemon::connect(machine).await;
+    let own = match own.and_then(|own| own.check_state(&machine.name).map(|()| own)) {
+        Ok(own) => Some(own),
+        Err(_) if force && !machine.node.is_empty() => None,
+        // Its installation failed, so it cannot have joined.
+        Err(_) if !machine.is_complete && machine.node.is_empty() && is_bare(machine).await => None,
+        Err(err) => return Err(err),
+    };
+    if let Some(own) = own.as_ref().filter(|own| own.is_member()) {
+        machine.node.clone_from(&own.info.swarm.node_id);
+        machine.save()?;
+    }
+    if machine.node.is_empty() {
+        return Ok(Membership::Outside);
+    }
+    let manager = manager_of(store, machine, &machine.node).await?;
+    match (own, manager) {
+        (own, Some(manager)) => Ok(Membership::Managed {
+            own: own.map(Box::new),
+            manager,
+        }),
+        (Some(own), None) if !own.is_member() => Ok(Membership::Outside),
+        (Some(own), None) if own.is_manager() => {
+            let mut others = in_time(own.nodes()).await?;
+            others.retain(|node| node.id != machine.node);
+            Ok(if others.is_empty() {
+                Membership::Last(own)
+            } else {
+                Membership::OnlyManager(own, others)
+            })
+        }
+        _ => Err(failed(
+            "no machine is a manager of its swarm: add one with 'machine create --driver none'",
+        )),
+    }
+}
+
+/// Whether the host responds and has no Starling.
+async fn is_bare(machine: &Machine) -> bool {
+    match machine.driver.login() {
+        Some(login) => login.run("[ ! -e /usr/bin/starling ]").await.is_ok(),
+        None => false,
+    }
+}
+
+/// Warns of what the swarm loses with this machine. Returns whether it is a manager, and the nodes that only it manages.
+async fn survey(
+    progress: &mut Progress<'_>,
+    store: &Store,
+    machine: &mut Machine,
+    force: bool,
+) -> Result<(bool, Vec<Node>)> {
+    let (manager, others) = match membership(store, machine, force).await? {
+        Membership::Outside => return Ok((false, Vec::new())),
+        Membership::Managed { manager, .. } => (manager, None),
+        Membership::Last(own) => (own, Some(Vec::new())),
+        Membership::OnlyManager(own, others) => (own, Some(others)),
+    };
+    if others.is_some() {
+        progress.warn(
+            "it is the last manager: the swarm's services, secrets and configs are erased with it",
+        );
+    }
+    let read = async || {
+        let volumes: VolumeList = manager.client.get("/volumes", &[("claims", "1")]).await?;
+        let knows_claims = !["0.1.", "0.2."]
+            .iter()
+            .any(|old| manager.info.server_version.starts_with(old));
+        let claims = match volumes.starling {
+            Some(ours) => ours.claims,
+            None if knows_claims => return Err(failed("the swarm has no leader")),
+            None => Vec::new(),
+        };
+        Ok((manager.node(&machine.node).await?, claims))
+    };
+    let (node, claims) = progress
+        .until("the swarm reports what is on it", read)
+        .await?;
+    for claim in claims.iter().filter(|claim| claim.node_id == node.id) {
+        let (volume, service) = (&claim.volume, &claim.service);
+        progress.warn(&format!(
+            "volume {volume} of service {service} is on it: the data stays there, and the tasks wait until you run 'volume release {volume}'"
+        ));
+    }
+    Ok((node.spec.role == "manager", others.unwrap_or_default()))
+}
+
+async fn take_out(
+    progress: &mut Progress<'_>,
+    store: &Store,
+    machine: &mut Machine,
+    force: bool,
+) -> Result<()> {
+    // The removal of the previous machine may have caused an election.
+    let found = match membership(store, machine, force).await {
+        Err(_) if !force => {
+            progress
+                .until("its swarm responds", async || {
+                    membership(store, machine, force).await
+                })
+                .await
+        }
+        found => found,
+    };
+    let (own, manager) = match found? {
+        Membership::Outside => return Ok(()),
+        Membership::Last(own) => return leave(progress, &own).await,
+        Membership::OnlyManager(_, others) => {
+            return others
+                .first()
+                .map_or(Ok(()), |node| Err(only_manager(node)));
+        }
+        Membership::Managed { own, manager } => (own, manager),
+    };
+    let id = &machine.node;
+    let drain = async || {
+        let node = change(&manager, id, |spec| spec.availability = "drain".into()).await?;
+        // The tasks of a silent node never report their end.
+        if own.as_deref().is_some_and(Daemon::is_member) && node.status.state != "down" {
+            check_no_tasks(&manager, id).await?;
+        }
+        Ok(node.spec.role == "manager" || node.manager_status.is_some())
+    };
+    if progress.until("it is drained", drain).await? {
+        let demote = async || match change(&manager, id, |spec| spec.role = "worker".into())
+            .await?
+            .manager_status
+        {
+            Some(_) => Err(failed("it is still a member of the Raft group")),
+            None => Ok(()),
+        };
+        progress.until("it is demoted", demote).await?;
+    }
+    if let Some(own) = own.as_ref().filter(|own| own.is_member()) {
+        leave(progress, own).await?;
+    }
+    let path = object("/nodes", id, "")?;
+    let delete = async || match manager.client.delete(&path, &[FORCE]).await {
+        Err(err) if !err.is_not_found() => Err(err),
+        _ => Ok(()),
+    };
+    progress.until("its node is removed", delete).await
+}
+
+async fn leave(progress: &mut Progress<'_>, own: &Daemon) -> Result<()> {
+    progress.step("Leaving the swarm...")?;
+    own.client
+        .post("/swarm/leave", &[FORCE], None::<&()>)
+        .await
+        .map(drop)
+}
+
+/// Updates a node's spec unless it is as wanted, and returns the node as it was before.
+async fn change(manager: &Daemon, id: &str, edit: impl FnOnce(&mut NodeSpec)) -> Result<Node> {
+    let node = manager.node(id).await?;
+    let mut spec = node.spec.clone();
+    edit(&mut spec);
+    if spec != node.spec {
+        let (path, version) = (
+            object("/nodes", id, "/update")?,
+            node.version.index.to_string(),
+        );
+        manager
+            .client
+            .post(&path, &[("version", &version)], Some(&spec))
+            .await?;
+    }
+    Ok(node)
+}
+
+async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
+    let mut filters = Filters::new();
+    filters.add("node", id);
+    let tasks: Vec<Task> = manager
+        .client
+        .get("/tasks", &[("filters", &filters.to_json())])
+        .await?;
+    match tasks
+        .iter()
+        .filter(|task| !ended(&task.status.state))
+        .count()
+    {
+        0 => Ok(()),
+        count => Err(failed(format!("tasks left: {count}"))),
+    }
+}

@@ -1,0 +1,218 @@
+//! Runs commands on a host with the system's `ssh`, so that the user's keys, agent, jump hosts and known hosts apply.
+
+use client::Error;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use tokio::io::AsyncWriteExt;
+
+pub(crate) const DEFAULT_PORT: u16 = 22;
+/// The daemon's socket on a machine.
+pub(crate) const SOCKET: &str = "/run/starling.sock";
+/// The exit code of ssh's own errors.
+const SSH_FAILED: i32 = 255;
+/// The options of commands that ask no questions. A host that is silent for 10 s at the start, or for 60 s later, is given
+/// up. A shared connection would keep the groups that the user had before the installation.
+const UNATTENDED: [&str; 6] = [
+    "-T",
+    "-oBatchMode=yes",
+    "-oConnectTimeout=10",
+    "-oServerAliveInterval=20",
+    "-oControlPath=none",
+    "-oLogLevel=ERROR",
+];
+
+/// An SSH login.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Login {
+    pub(crate) address: String,
+    pub(crate) user: String,
+    /// `None` leaves the port to ssh's configuration.
+    pub(crate) port: Option<u16>,
+    pub(crate) key: Option<PathBuf>,
+    /// Whether the URL has the socket's path. That is needed where dockerd has the default socket, and avoided elsewhere,
+    /// because older Docker clients refuse a path.
+    pub(crate) names_socket: bool,
+}
+
+/// Why a command did not succeed.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Failure {
+    /// Nothing accepts connections on the SSH port.
+    Unreachable(String),
+    /// The login failed, or the connection broke.
+    Ssh(String),
+    /// The command failed on the host.
+    Command(String),
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Error {
+        let (Failure::Unreachable(why) | Failure::Ssh(why) | Failure::Command(why)) = failure;
+        Error::Failed(why)
+    }
+}
+
+/// The standard output of a command.
+type Outcome = Result<String, Failure>;
+
+impl Login {
+    pub(crate) fn port(&self) -> u16 {
+        self.port.unwrap_or(DEFAULT_PORT)
+    }
+
+    /// Returns the address as URLs, scp and rsync write it.
+    pub(crate) fn bracketed(&self) -> String {
+        match self.address.contains(':') {
+            true => format!("[{}]", self.address),
+            false => self.address.clone(),
+        }
+    }
+
+    /// Returns `:PORT`, or nothing for the default port.
+    pub(crate) fn port_suffix(&self) -> String {
+        self.port.map(|port| format!(":{port}")).unwrap_or_default()
+    }
+
+    /// Returns the URL of the host's daemon.
+    pub(crate) fn url(&self) -> String {
+        let socket = if self.names_socket { SOCKET } else { "" };
+        format!(
+            "ssh://{}@{}{}{socket}",
+            self.user,
+            self.bracketed(),
+            self.port_suffix()
+        )
+    }
+
+    fn ssh(&self, options: &[&str]) -> Command {
+        let mut ssh = Command::new("ssh");
+        ssh.args(options).arg(format!("-l{}", self.user));
+        ssh.args(self.port.map(|port| format!("-p{port}")));
+        if let Some(key) = &self.key {
+            ssh.arg("-i").arg(key);
+        }
+        ssh.arg(&self.address);
+        ssh
+    }
+
+    /// Returns the command for `machine ssh`. ssh reads further options after the address.
+    pub(crate) fn interactive(&self, words: &[String]) -> Command {
+        let mut ssh = self.ssh(&[]);
+        ssh.args(words);
+        ssh
+    }
+
+    /// Runs a script as the user.
+    pub(crate) async fn run(&self, script: &str) -> Outcome {
+        self.script(&[], "sh -s", script).await
+    }
+
+    /// Like [`Login::run`], but records the key of an unknown host, unless the user's configuration forbids that. A host
+    /// whose key has changed is refused.
+    pub(crate) async fn run_first(&self, script: &str) -> Outcome {
+        let settings = finish(self.ssh(&["-G"]), Stdio::null(), "").await?;
+        let is_strict = settings
+            .lines()
+            .any(|line| line == "stricthostkeychecking true");
+        let accept: &[&str] = if is_strict {
+            &[]
+        } else {
+            &["-oStrictHostKeyChecking=accept-new"]
+        };
+        self.script(accept, "sh -s", script).await
+    }
+
+    /// Runs a script as root.
+    pub(crate) async fn run_as_root(&self, script: &str) -> Outcome {
+        self.script(&[], &self.as_root("sh -s"), script).await
+    }
+
+    /// Runs a command without single quotes as root, with a file as its input.
+    pub(crate) async fn send(&self, command: &str, input: File) -> Outcome {
+        let mut ssh = self.ssh(&UNATTENDED);
+        ssh.arg(self.as_root(&format!("sh -c '{command}'")));
+        finish(ssh, input.into(), "").await
+    }
+
+    fn as_root(&self, command: &str) -> String {
+        let sudo = if self.user == "root" { "" } else { "sudo -n " };
+        format!("{sudo}{command}")
+    }
+
+    /// The script is the shell's input, so it appears in no process's arguments, and the login shell does not parse it.
+    /// The braces keep a script that arrives in part from running.
+    async fn script(&self, options: &[&str], shell: &str, script: &str) -> Outcome {
+        let mut ssh = self.ssh(&[options, &UNATTENDED[..]].concat());
+        ssh.arg(shell);
+        let script = format!("{{\nPATH=$PATH:/usr/sbin:/sbin\n{script}\n}} </dev/null\n");
+        finish(ssh, Stdio::piped(), &script).await
+    }
+}
+
+/// Runs ssh to its end. `text` is written to its input if that is a pipe.
+async fn finish(ssh: Command, input: Stdio, text: &str) -> Outcome {
+    let cannot = |err| {
+        Failure::Ssh(format!(
+            "cannot run ssh, which is part of OpenSSH's client: {err}"
+        ))
+    };
+    let mut ssh = tokio::process::Command::from(ssh);
+    ssh.stdin(input)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = ssh.kill_on_drop(true).spawn().map_err(cannot)?;
+    if let Some(mut pipe) = child.stdin.take() {
+        // If ssh has exited, its own error is the better one.
+        let _ = pipe.write_all(text.as_bytes()).await;
+    }
+    let output = child.wait_with_output().await.map_err(cannot)?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let said = String::from_utf8_lossy(&output.stderr)
+        .trim()
+        .replace('\r', "");
+    Err(match output.status.code() {
+        Some(SSH_FAILED) => explain(said),
+        _ if said.is_empty() => {
+            Failure::Command(format!("a command on the host failed ({})", output.status))
+        }
+        _ => Failure::Command(said),
+    })
+}
+
+/// Adds what to do to an error of ssh.
+fn explain(said: String) -> Failure {
+    if said.contains("connect to host") {
+        return Failure::Unreachable(said);
+    }
+    Failure::Ssh(if said.contains("HOST IDENTIFICATION HAS CHANGED") {
+        "the host's SSH key has changed, so it may be another host: if it was reinstalled, remove the old key with 'ssh-keygen -R'".into()
+    } else if said.contains("Host key verification failed") {
+        "the host's SSH key is unknown: log in once with ssh to verify it".into()
+    } else if said.contains("Permission denied") {
+        format!(
+            "{said} Check --generic-ssh-user and --generic-ssh-key. Passwords are not used, and a key with a passphrase needs 'ssh-add'."
+        )
+    } else if said.is_empty() {
+        "the SSH connection was closed".into()
+    } else {
+        said
+    })
+}
+
+/// Replaces this process with the command, which then has the terminal, the signals and the exit code.
+pub(crate) fn exec(mut command: Command) -> Error {
+    let source = command.exec();
+    let what = format!("cannot run {}", command.get_program().display());
+    Error::File { what, source }
+}
+
+/// Quotes a word for `sh`.
+pub(crate) fn quote(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
