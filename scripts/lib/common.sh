@@ -66,6 +66,7 @@ package_of() {
     promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;
     script) echo bsdutils ;;
     ssh-agent) echo openssh-client ;;
+    sshd) echo openssh-server ;;
     xz) echo xz-utils ;;
     postgres) echo postgresql ;;
     qemu-system-x86_64) echo qemu-system-x86 ;;

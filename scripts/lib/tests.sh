@@ -19,7 +19,7 @@ run_tests() {
 # The programs that tests drive, and Docker's clients that Debian does not have.
 install_test_tools() {
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
-        apparmor_parser iptables
+        apparmor_parser iptables sshd sudo
     need prometheus promtool
     if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
         run python3 -m venv "$target/python"

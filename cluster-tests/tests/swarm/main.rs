@@ -16,6 +16,7 @@ mod healing;
 mod images_in_a_cluster;
 mod joining;
 mod logs_and_limits;
+mod machines;
 mod main_path;
 mod manual;
 mod metrics;

@@ -1,0 +1,216 @@
+//! `starling machine` against a real sshd on bare hosts. The operator works on the host w1.
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::{Background, Cluster, Daemon, Host, Story, eventually, rootfs_tar};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use test_support::{DEADLINE, not_checked};
+
+const SSHD: &str = "/usr/sbin/sshd";
+const PREPARE: &str = include_str!("machines/host.sh");
+
+/// The operator's shell.
+struct Operator<'a>(&'a Cluster);
+
+impl Operator<'_> {
+    fn script(&self, script: &str) -> String {
+        let dir = self.0.dir().display();
+        let clean = "unset DOCKER_HOST DOCKER_CONFIG DOCKER_CONTEXT SSH_AUTH_SOCK";
+        format!(
+            "exec 2>&1; {clean}; export HOME=/run/users/root SHELL=/bin/sh PATH={dir}/bin:$PATH; cd {dir}; {script}"
+        )
+    }
+
+    /// Checks that the script ends with this code and prints these texts in this order, and returns its output.
+    fn ends(&self, code: i32, script: &str, texts: &[&str]) -> Result<String> {
+        let (limit, whole) = (DEADLINE.as_secs().to_string(), self.script(script));
+        let output = self
+            .0
+            .host("w1")
+            .exec(&["timeout", "-sKILL", &limit, "sh", "-ec", &whole])?;
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let rest = texts
+            .iter()
+            .try_fold(said.as_str(), |rest, text| Some(rest.split_once(text)?.1));
+        ensure!(
+            output.status.code() == Some(code) && rest.is_some(),
+            "{script}\nshould end with {code} and say {texts:?}, but ended with {}:\n{said}",
+            output.status
+        );
+        Ok(said)
+    }
+
+    fn says(&self, script: &str, texts: &[&str]) -> Result<String> {
+        self.ends(0, script, texts)
+    }
+
+    fn soon(&self, script: &str, texts: &[&str]) -> Result<String> {
+        eventually(script, DEADLINE, || self.says(script, texts))
+    }
+
+    /// Returns the command that creates the machine of a host's name.
+    fn create(&self, name: &str, flags: &str) -> String {
+        let host = self.0.host(name);
+        let (address, cgroup) = (host.address(), host.cgroup());
+        format!(
+            "starling machine create --driver generic --generic-ip-address {address} --generic-ssh-key key \
+             --engine-opt cgroup-parent={cgroup} {flags} {name}"
+        )
+    }
+}
+
+fn on(host: &Host, script: &str) -> Result<String> {
+    let output = host.exec(&["sh", "-ec", script])?;
+    ensure!(output.status.success(), "{script}: {output:?}");
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Writes the operator's files, and starts an sshd on each of the other hosts.
+fn prepare(cluster: &Cluster) -> Result<Vec<Background>> {
+    // Without its symbols, the binary is uploaded in half the time.
+    let files = r#"mkdir bin shop; strip -o bin/starling "$0"; ln -s starling bin/docker-machine
+        ssh-keygen -q -t ed25519 -N '' -f key; sed -i 's/$/\r/' key"#;
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-ec", files])
+        .arg(Daemon::starling()?.binary()?);
+    ensure!(
+        shell.current_dir(cluster.dir()).status()?.success(),
+        "{files}"
+    );
+    fs::write(cluster.dir().join("shop/root.tar"), rootfs_tar()?)?;
+    let key = fs::read_to_string(cluster.dir().join("key.pub"))?;
+    for host in cluster.hosts() {
+        let (dir, address) = (host.dir().display().to_string(), host.address().to_string());
+        let output = host.exec(&["sh", "-c", PREPARE, "sh", &dir, &address, key.trim()])?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    let serve = |host: &Host| {
+        let sshd = host.run("sshd", &[SSHD, "-D", "-e", "-f", "/run/sshd/config"])?;
+        eventually("sshd listens", DEADLINE, || {
+            let said = sshd.output();
+            said.contains("Server listening").then_some(()).ok_or(said)
+        })?;
+        Ok(sshd)
+    };
+    cluster.managers().map(serve).collect()
+}
+
+#[test]
+fn three_bare_hosts_become_a_swarm() -> Result<()> {
+    if !Path::new(SSHD).exists() || !Path::new("/usr/bin/sudo").exists() {
+        not_checked("machines need sshd and sudo: apt-get install openssh-server sudo");
+        return Ok(());
+    }
+    let story = Story::begin("machines");
+    let cluster = Cluster::builder()
+        .managers(3)
+        .workers(1)
+        .program(["sleep", "infinity"])
+        .start()?;
+    let _servers = story.step("bare hosts", || prepare(&cluster))?;
+    let operator = &Operator(&cluster);
+    story.step("create", || create(operator))?;
+    story.step("clients", || clients(operator))?;
+    story.step("upgrade", || upgrade(operator))?;
+    story.step("rm", || remove(operator))?;
+    cluster.take_down()
+}
+
+fn create(operator: &Operator<'_>) -> Result<()> {
+    let denied = operator.create("m1", "--generic-ssh-user nobody");
+    operator.ends(3, &denied, &["pre-create check", "Permission denied"])?;
+    let first = operator.create("m1", "--swarm-init --engine-label rack=7");
+    operator.says(
+        &first,
+        &["Uploading", "no systemd", "Initializing", "up and running"],
+    )?;
+
+    let second = operator.create(
+        "m2",
+        "--generic-ssh-user ops --swarm-join m1 --role manager",
+    );
+    let killed =
+        format!("mkfifo said; {second} >said & grep -q Uploading said; kill -9 $! || true; wait");
+    operator.says(&killed, &[])?;
+    operator.says(&second, &["up and running"])?;
+    operator.says(
+        &operator.create("m3", "--swarm-join m1 --role manager"),
+        &["as a manager"],
+    )?;
+    let nodes = "starling --context m3 node ls --format '{{.Hostname}} {{.Status}}'";
+    operator.soon(nodes, &["m1 Ready", "m2 Ready", "m3 Ready"])?;
+    Ok(())
+}
+
+fn clients(operator: &Operator<'_>) -> Result<()> {
+    let m2 = operator.0.host("m2").address();
+    let info = "docker info --format '{{.Name}} {{.Swarm.Managers}} {{.Labels}}'";
+    let list = "docker-machine ls -f '{{.Name}} {{.Active}} {{.State}} {{.Swarm}}'";
+    let listed = ["m1 3 [rack=7]", "m1 * Running m1 (manager)", "m2 - Running"];
+    operator.soon(
+        &format!("eval \"$(starling machine env m1)\"; {info}; {list}"),
+        &listed,
+    )?;
+    operator.says(
+        "for verb in ip url status 'inspect -f {{.Driver.SSHUser}}'; do docker-machine $verb m2; done",
+        &[&format!("{m2}\nssh://ops@{m2}\nRunning\nops\n")],
+    )?;
+    let copy = "echo hello >note; docker-machine scp note m1:copy; docker-machine ssh m1 'cat copy; exit 7'";
+    operator.ends(7, copy, &["hello"])?;
+    // Another host's key under the address of m2.
+    let changed = format!(
+        "known=$HOME/.ssh/known_hosts; cp $known known; echo {m2} $(cat key.pub) >$known; docker-machine status m2; cp known $known"
+    );
+    operator.says(&changed, &["SSH key has changed", "Error"])?;
+    Ok(())
+}
+
+fn upgrade(operator: &Operator<'_>) -> Result<()> {
+    let cluster = operator.0;
+    let pids = || -> Result<Vec<String>> {
+        cluster
+            .managers()
+            .map(|host| on(host, "cat /run/starling.pid"))
+            .collect()
+    };
+    operator.soon("starling --context m1 node demote m3", &[])?;
+    operator.soon("starling machine ls --filter name=m3", &["(worker)"])?;
+    // The daemon of m2 would not start again.
+    on(cluster.host("m2"), "echo broken >/etc/starling/daemon.json")?;
+    let before = pids()?;
+    operator.ends(
+        1,
+        "cp bin/starling next; echo >>next; starling machine upgrade --binary next m3 m1 m2",
+        &[
+            "(m1) Upgraded",
+            "stopped at m2",
+            "daemon.json",
+            "Not upgraded: m3",
+        ],
+    )?;
+    let after = pids()?;
+    ensure!(
+        before[0] != after[0] && before[1..] == after[1..],
+        "{before:?} {after:?}"
+    );
+    on(cluster.host("m2"), "rm /etc/starling/daemon.json").map(drop)
+}
+
+fn remove(operator: &Operator<'_>) -> Result<()> {
+    operator.ends(
+        1,
+        "echo n | starling machine rm m2",
+        &["About to remove m2", "Nothing was removed"],
+    )?;
+    operator.says(
+        "starling machine rm -y m2",
+        &["drained", "demoted", "Leaving", "Successfully removed m2"],
+    )?;
+    let rest =
+        "echo $(starling --context m1 node ls --format {{.Hostname}}) / $(starling context ls -q)";
+    operator.soon(rest, &["m1 m3 / default m1 m3\n"])?;
+    operator.ends(1, "starling machine rm -y m1", &["still has the node m3"])?;
+    Ok(())
+}
