@@ -124,6 +124,15 @@ pub(crate) fn unpack_blob(
     store: &Store,
     bytes: impl Read,
 ) -> Result<(unpack::Unpacked, Temporary), LayerError> {
+    unpack_at_most(store, bytes, u64::MAX)
+}
+
+/// Like [`unpack_blob`], but the tar ends after `limit` bytes.
+pub(crate) fn unpack_at_most(
+    store: &Store,
+    bytes: impl Read,
+    limit: u64,
+) -> Result<(unpack::Unpacked, Temporary), LayerError> {
     let corrupt = |error: io::Error| LayerError::Corrupt(error.to_string());
     let tar = match compression::decompress(bytes).map_err(corrupt)? {
         Ok(tar) => tar,
@@ -132,7 +141,7 @@ pub(crate) fn unpack_blob(
     let directory = store.temporary_dir("layer")?;
     let diff = directory.path().join("diff");
     make_root(&diff)?;
-    let unpacked = relay::relay(tar, |tar| unpack::unpack(tar, &diff));
+    let unpacked = relay::relay(tar.take(limit), |tar| unpack::unpack(tar, &diff));
     let unpacked = unpacked.map_err(|error| StoreError::new("start a thread", error))??;
     Ok((unpacked, directory))
 }

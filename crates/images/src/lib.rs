@@ -56,6 +56,7 @@ pub use login::LoginError;
 pub use oci::{ImageConfig, StringSet};
 pub use progress::{Progress, ProgressMessage};
 pub use pull::peek::Peeked;
+pub use pull::peer::{Incoming, LayerSize, Outgoing, ReceiveError};
 pub use pull::platform::Wanted as WantedPlatform;
 pub use push::{PushError, Pushed};
 pub use record::{HistoryEntry, ImageId, ImageRecord};

@@ -3,6 +3,7 @@
 pub(crate) mod explain;
 mod layer;
 pub(crate) mod peek;
+pub(crate) mod peer;
 pub(crate) mod platform;
 mod shared;
 mod sources;

@@ -63,6 +63,10 @@ pub mod pb {
     pub mod objects {
         tonic::include_proto!("starling.objects");
     }
+    /// Bulk transfers between nodes (`peers.proto`).
+    pub mod peers {
+        tonic::include_proto!("starling.peers");
+    }
     /// Tunnels to a node's API (`tunnel.proto`).
     pub mod tunnel {
         tonic::include_proto!("starling.tunnel");

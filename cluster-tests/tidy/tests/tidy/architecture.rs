@@ -161,6 +161,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("pki", &["disk", "model"]),
+    ("peers", &["model", "wire", "pki", "images"]),
     ("backup", &["disk", "notation"]),
     (
         "node",
@@ -174,6 +175,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "consensus",
             "leader",
             "pki",
+            "peers",
             "backup",
             "manager",
             "agent",

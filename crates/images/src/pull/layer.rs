@@ -22,7 +22,7 @@ use crate::reference::Reference;
 use crate::tee::{Tee, TeeError};
 
 /// How many chunks, of up to about 400 KiB each, the network may be ahead of the disk.
-const PIECES_AHEAD: usize = 16;
+pub(super) const PIECES_AHEAD: usize = 16;
 /// A layer whose files total this many bytes is synced while others are still unpacking, instead of at the end.
 const EARLY_SYNC_BYTES: u64 = 16 << 20;
 /// Docker's name for the object that is verified.
@@ -144,11 +144,7 @@ impl Job {
     ) -> Result<StagedLayer, PullError> {
         let (id, progress) = (self.digest.short(), source.progress);
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
-        let incoming = DownloadReader {
-            pieces,
-            piece: Bytes::new(),
-            missing: self.size,
-        };
+        let incoming = DownloadReader::new(pieces, self.size);
         let job = self.clone();
         let consumer = blocking(move || job.receive(incoming));
         let meter = progress.meter(id, "Downloading", self.size);
@@ -200,11 +196,21 @@ impl Job {
 }
 
 /// A blocking reader over a download.
-struct DownloadReader {
+pub(super) struct DownloadReader {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,
     /// The number of bytes not yet received.
     missing: u64,
+}
+
+impl DownloadReader {
+    pub(super) fn new(pieces: mpsc::Receiver<Bytes>, size: u64) -> Self {
+        Self {
+            pieces,
+            piece: Bytes::new(),
+            missing: size,
+        }
+    }
 }
 
 impl Read for DownloadReader {

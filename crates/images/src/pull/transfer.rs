@@ -17,9 +17,10 @@ use crate::holds::{Held, Hold};
 use crate::layers::{self, LayerPlan, StagedLayer};
 
 /// The unpacked layers, with holds on everything else that the image needs.
+#[derive(Default)]
 pub(super) struct Fetched {
-    staged: Vec<StagedLayer>,
-    holds: Vec<Hold>,
+    pub(super) staged: Vec<StagedLayer>,
+    pub(super) holds: Vec<Hold>,
 }
 
 impl Fetched {

@@ -1,0 +1,89 @@
+//! Bulk transfers between the nodes of a swarm: the [`channel`], and serving and fetching images.
+//!
+//! The leader knows who has an image and who may get it ([`Directory`]). A node serves an image to two others at a
+//! time, and lets them wait while it is still fetching that image itself. Nodes that need an image together therefore
+//! form a binary tree, and only verified data is passed on.
+#![forbid(unsafe_code)]
+
+pub mod channel;
+mod fetch;
+mod flights;
+mod serve;
+
+use async_trait::async_trait;
+use images::Images;
+use model::NodeId;
+use pki::Credentials;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Status;
+use wire::pb::image_directory::Sources;
+
+/// The default TCP port, next to that of the managers.
+pub const PORT: u16 = 2378;
+
+/// The leader's knowledge about images. The codes of errors are those of `proto/image_directory.proto`.
+#[async_trait]
+pub trait Directory: Send + Sync {
+    /// The ID of an image, and the nodes that have it or are fetching it.
+    async fn find(&self, image: &str) -> Result<Sources, Status>;
+    /// Whether `node` may get the image `id`.
+    async fn may_fetch(&self, node: &NodeId, id: &str) -> Result<bool, Status>;
+}
+
+/// The time limits of transfers.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// How long a source or the leader may send nothing. It exceeds several retransmissions.
+    pub stall: Duration,
+    /// How long a fetch is retried while no source can serve. Nodes report to a new leader well within this time.
+    pub retry: Duration,
+    /// How long a node waits for its turn at one source, or for a leader. A slow node delays others no longer.
+    pub wait: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            stall: Duration::from_secs(10),
+            retry: Duration::from_secs(10),
+            wait: Duration::from_secs(60),
+        }
+    }
+}
+
+/// This node's end of image transfers. Cheap to clone.
+#[derive(Clone)]
+pub struct Peers {
+    images: Images,
+    credentials: Arc<Credentials>,
+    directory: Arc<dyn Directory>,
+    limits: Limits,
+    flights: Arc<flights::Flights>,
+    uploads: Arc<serve::Uploads>,
+}
+
+impl Peers {
+    /// Each connection uses the certificate and the roots that `credentials` has at that time.
+    pub fn new(
+        images: Images,
+        credentials: Arc<Credentials>,
+        directory: Arc<dyn Directory>,
+        limits: Limits,
+    ) -> Peers {
+        Peers {
+            images,
+            credentials,
+            directory,
+            limits,
+            flights: Arc::default(),
+            uploads: Arc::default(),
+        }
+    }
+
+    /// Limits the time of a call to the leader.
+    async fn ask<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+        let answer = tokio::time::timeout(self.limits.stall, call).await;
+        answer.unwrap_or_else(|_| Err(Status::unavailable("the leader does not answer")))
+    }
+}

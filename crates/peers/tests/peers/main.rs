@@ -1,0 +1,5 @@
+//! Transfers between real image stores, over TLS on loopback.
+
+mod rights;
+mod support;
+mod transfers;

@@ -1,0 +1,177 @@
+//! What travels, from where, and what happens when a source fails.
+
+use crate::support::{LAYER, LIMITS, Relay, Swarm, Then, tar};
+use bytes::Bytes;
+use futures_util::stream;
+use images::{Commit, Config, Digest, Images, LayerSize, ReceiveError};
+use peers::Limits;
+use std::io::Write;
+use std::time::Duration;
+use test_support::{eventually, in_time};
+use wire::pb::image_directory::Source;
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+#[tokio::test]
+async fn only_missing_layers_travel_and_the_receiver_becomes_a_source() {
+    let swarm = Swarm::new();
+    let [a, b, c] = ["a", "b", "c"].map(|name| swarm.node(name));
+    let id = a.build("xyz");
+    // This node has the lowest layer from another blob.
+    let compressed = gzip(&tar('x'));
+    b.images.commit(&compressed[..], Commit::default()).unwrap();
+    let relay = Relay::counting(&a).await;
+    let sources = [&relay.source];
+    let fetch = || swarm.fetch(&b, &id, &sources);
+    assert_eq!(tokio::join!(fetch(), fetch()), (Ok(()), Ok(())));
+    fetch().await.unwrap();
+    assert_eq!(relay.layers(), 2);
+    b.has(&id, "xyz");
+
+    swarm.fetch(&c, &id, &[&b.source]).await.unwrap();
+    c.images.gc().unwrap();
+    c.has(&id, "xyz");
+    let reopened = Images::open(c.dir.path(), Config::default()).unwrap();
+    assert!(reopened.inspect(id.as_str()).unwrap().tags.is_empty());
+}
+
+#[tokio::test]
+async fn after_a_cut_or_a_stall_another_source_sends_the_rest() {
+    for then in [Then::Close, Then::Hold] {
+        let swarm = Swarm::new();
+        let [a, b] = ["a", "b"].map(|name| swarm.node(name));
+        let id = a.build("xyz");
+        swarm.fetch(&b, &id, &[&a.source]).await.unwrap();
+        let limits = match then {
+            Then::Close => LIMITS,
+            Then::Hold => Limits {
+                stall: Duration::from_secs(1),
+                retry: LIMITS.wait,
+                ..LIMITS
+            },
+        };
+        let c = swarm.node_with("c", limits);
+        let first = Relay::new(&a, LAYER * 3 / 2, then).await;
+        let second = Relay::counting(&b).await;
+        let sources = [&first.source, &second.source];
+        swarm.fetch(&c, &id, &sources).await.unwrap();
+        c.has(&id, "xyz");
+        // With a short time limit, a busy machine may cause further attempts.
+        if matches!(then, Then::Close) {
+            assert_eq!(second.layers(), 2);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_copy_is_rejected_and_another_is_used() {
+    let swarm = Swarm::new();
+    let [a, b, c] = ["a", "b", "c"].map(|name| swarm.node(name));
+    let id = a.build("xy");
+    swarm.fetch(&b, &id, &[&a.source]).await.unwrap();
+    let mut blob = tar('y');
+    let path = a.dir.path().join("blobs/sha256");
+    let path = path.join(Digest::of(&blob).hex());
+    blob[LAYER / 2] ^= 1;
+    std::fs::write(path, blob).unwrap();
+
+    let error = swarm.fetch(&c, &id, &[&a.source]).await.unwrap_err();
+    assert!(error.starts_with("a: its copy is damaged"), "{error}");
+    assert!(c.images.list().is_empty());
+    let is_empty = |dir| c.dir.path().join(dir).read_dir().unwrap().count() == 0;
+    eventually("no files", || is_empty("tmp") && is_empty("layers")).await;
+    let sources = [&a.source, &b.source];
+    swarm.fetch(&c, &id, &sources).await.unwrap();
+    c.has(&id, "xy");
+}
+
+#[tokio::test]
+async fn a_sender_cannot_change_the_image_or_exceed_its_sizes() {
+    let swarm = Swarm::new();
+    let [a, b] = ["a", "b"].map(|name| swarm.node(name));
+    let (id, other) = (a.build("x"), a.build("y"));
+    let config = |id| a.images.document(id).unwrap();
+    let swapped = b.images.receive(&id, config(&other)).await;
+    assert!(matches!(swapped, Err(ReceiveError::Invalid(_))));
+
+    let mut incoming = b.images.receive(&id, config(&id)).await.unwrap();
+    let size = tar('x').len() as u64;
+    let mut add = async |bytes: Vec<u8>, tar: u64| {
+        let blob = bytes.len() as u64;
+        let pieces = stream::iter([Ok(Bytes::from(bytes))]);
+        incoming.add(LayerSize { blob, tar }, pieces).await
+    };
+    for (bytes, tar) in [
+        (tar('y'), size),
+        ([tar('x'), vec![0]].concat(), size),
+        (gzip(&tar('x')), size / 2),
+        (Vec::new(), 0),
+    ] {
+        let added = add(bytes, tar).await;
+        assert!(matches!(added, Err(ReceiveError::Invalid(_))), "{added:?}");
+    }
+    let added = add(gzip(&tar('x')), u64::MAX).await;
+    assert!(matches!(added, Err(ReceiveError::NoRoom { .. })));
+    add(gzip(&tar('x')), size).await.unwrap();
+    incoming.finish().await.unwrap();
+    b.has(&id, "x");
+}
+
+#[tokio::test]
+async fn two_copies_leave_the_origin_for_ten_nodes() {
+    let swarm = Swarm::new();
+    let origin = swarm.node("n0");
+    let id = origin.build("x");
+    let relay = Relay::new(&origin, LAYER / 2, Then::Hold).await;
+    swarm.leader().sources = vec![relay.source.clone()];
+    let mut fetches = Vec::new();
+    for number in 1..=10 {
+        let node = swarm.node(&format!("n{number}"));
+        swarm.grant(&node, &id);
+        let (peers, image) = (node.peers.clone(), id.to_string());
+        let fetch = tokio::spawn(async move { peers.fetch(&image, &|_| {}).await });
+        let pair = (format!("n{}", (number - 1) / 2), format!("n{number}"));
+        eventually("its parent in a binary tree", || {
+            swarm.leader().asked.contains(&pair)
+        })
+        .await;
+        let partial = Source {
+            partial: true,
+            ..node.source.clone()
+        };
+        swarm.leader().sources.insert(1, partial);
+        fetches.push((node, fetch));
+    }
+    relay.release();
+    for (node, fetch) in fetches {
+        in_time("the fetch", fetch).await.unwrap().unwrap();
+        node.has(&id, "x");
+    }
+    assert_eq!(relay.layers(), 2);
+}
+
+#[tokio::test]
+async fn errors_say_what_to_do() {
+    let swarm = Swarm::new();
+    let [a, b] = ["a", "b"].map(|name| swarm.node(name));
+    let id = a.build("x");
+    let error = swarm.fetch(&b, &id, &[]).await.unwrap_err();
+    assert!(error.contains("build or load it again"), "{error}");
+
+    // A port that is bound without listening refuses connections.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let addr = closed.local_addr().unwrap();
+    let source = Source {
+        addr: addr.to_string(),
+        ..a.source.clone()
+    };
+    let error = swarm.fetch(&b, &id, &[&source]).await.unwrap_err();
+    let remedy = format!("open TCP port {} between all nodes", addr.port());
+    assert!(error.starts_with("a: cannot connect"), "{error}");
+    assert!(error.ends_with(&remedy), "{error}");
+}
