@@ -31,6 +31,7 @@ mod rotation;
 mod services_further;
 mod services_in_full;
 mod stacks;
+mod transfers;
 mod upgrade;
 mod users;
 mod volume_claims;

@@ -48,13 +48,27 @@ impl Engine {
     /// When the request cannot be fulfilled. Nothing is left behind.
     pub async fn create_with(
         &self,
+        config: ContainerConfig,
+        injected: Injected,
+    ) -> Result<String, CreateError> {
+        self.create_from(config.image.clone(), config, injected)
+            .await
+    }
+
+    /// [`Engine::create_with`] from `image`, whichever image the name in `config` refers to on this host.
+    ///
+    /// # Errors
+    /// When the request cannot be fulfilled. Nothing is left behind.
+    pub async fn create_from(
+        &self,
+        image: String,
         mut config: ContainerConfig,
         injected: Injected,
     ) -> Result<String, CreateError> {
         let _timer = metrics::RECORDED.container_actions.time("create");
         let engine = self.clone();
         config.injects = !injected.is_empty();
-        let work = tokio::spawn(async move { engine.make(config, injected).await });
+        let work = tokio::spawn(async move { engine.make(&image, config, injected).await });
         match work.await {
             Ok(result) => result,
             Err(error) => Err(CreateError::Record(error.to_string())),
@@ -63,11 +77,12 @@ impl Engine {
 
     async fn make(
         &self,
+        image: &str,
         config: ContainerConfig,
         injected: Injected,
     ) -> Result<String, CreateError> {
         let images = &self.0.images;
-        let image = images.rootfs(&images.inspect(&config.image)?.id)?;
+        let image = images.rootfs(&images.inspect(image)?.id)?;
         let base = Base {
             id: image.id.to_string(),
             config: image.config,

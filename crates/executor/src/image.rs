@@ -1,15 +1,19 @@
-//! Pulls the image for a container, as Docker's worker does before every task.
+//! Gets the image for a task. A name is pulled, as by Docker's worker; with a digest, it comes from other nodes while
+//! its registry is out. A pinned image comes from other nodes, and from a registry only if they fail.
 
 use agent::ProgressFn;
 use engine::Engine;
-use images::{Auth, ImageRecord, Progress, Reference};
+use futures_util::future::BoxFuture;
+use images::{Auth, ImageId, Images, Progress, PullError, Reference};
 use model::{ServiceId, TaskSpec};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 
-/// If the image exists locally, a pull is abandoned after the registry has sent nothing for this long.
+/// A registry that sends nothing for this long counts as out.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a tag that exists locally is not pulled again for tasks of the same service and spec. The tasks of one
 /// update thus query the registry once, and a registry that is down does not delay each of them. A new spec
@@ -21,6 +25,16 @@ const REMEMBERED: usize = 1024;
 /// A pull that takes longer is reported to the user. A shorter one is not worth a report to the manager.
 const REPORT_AFTER: Duration = Duration::from_millis(500);
 
+/// The other nodes of the swarm, as a source of images.
+pub trait OtherNodes: Send + Sync {
+    /// Gets the image with this ID or reference. Returns `None` if the swarm knows of no such image.
+    fn fetch<'a>(
+        &'a self,
+        image: &'a str,
+        say: &'a ProgressFn,
+    ) -> BoxFuture<'a, Result<Option<ImageId>, String>>;
+}
+
 /// A container's image is not available.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImageError {
@@ -30,7 +44,21 @@ pub(crate) enum ImageError {
         /// The reference.
         image: String,
         /// Why the pull failed.
-        pull: images::PullError,
+        pull: PullError,
+    },
+    /// The registry is out, and the nodes that have the image did not send it.
+    #[error("No such image: {image}: {pull}; other nodes did not send it either: {fetch}")]
+    Outage {
+        image: String,
+        pull: PullError,
+        fetch: String,
+    },
+    /// Neither other nodes nor a registry sent the pinned image.
+    #[error("cannot get image {image} ({id}) from other nodes: {fetch}")]
+    Pinned {
+        image: String,
+        id: String,
+        fetch: String,
     },
     /// The image does not exist locally and has no registry.
     #[error(transparent)]
@@ -41,6 +69,7 @@ pub(crate) enum ImageError {
 pub(crate) struct ImageRequest<'a> {
     pub(crate) reference: &'a str,
     pub(crate) auth: Option<Auth>,
+    pub(crate) nodes: &'a dyn OtherNodes,
     /// The requesting service and spec. The result is not shared with other services or specs.
     pub(crate) requester: (&'a ServiceId, &'a Arc<TaskSpec>),
 }
@@ -83,81 +112,144 @@ impl ImageRequest<'_> {
     }
 }
 
-/// Why a pull failed.
-#[derive(Debug, thiserror::Error)]
-enum PullFailure {
-    #[error("the registry sent nothing for {STALL_TIMEOUT:?}")]
-    Silent,
-    #[error(transparent)]
-    Failed(images::PullError),
-}
-
 impl Pulls {
-    /// Returns the image for a reference, pulling it if needed. A digest that exists locally needs no pull. A tag is
-    /// pulled from its registry, and the local image is used if that fails.
+    /// Returns the image of a task. A pinned image or a digest that exists locally needs no request. A tag is pulled
+    /// from its registry, and the local image is used if that fails.
     ///
     /// # Errors
-    /// Fails if the image does not exist locally and cannot be pulled. The message states both.
+    /// Fails if the image does not exist locally and cannot be had. The message states why.
     pub(crate) async fn get(
         &self,
         engine: &Engine,
         request: ImageRequest<'_>,
         say: &ProgressFn,
-    ) -> Result<Arc<ImageRecord>, ImageError> {
-        let images = engine.images();
-        let reference = request.reference;
-        let local = images.inspect(reference);
-        if let Ok(image) = &local
-            && (engine.config().prefer_offline_images
-                || !is_tag(reference)
-                || self.pulled_recently(&request))
-        {
-            return Ok(Arc::clone(image));
+    ) -> Result<ImageId, ImageError> {
+        let (images, reference) = (engine.images(), request.reference);
+        if let Some(pin) = &request.requester.1.image_pin {
+            return pinned(images, &request, &pin.id, say).await;
         }
-        let pull = Self::pull(images, &request, local.is_ok(), say).await;
+        let Ok(local) = images.inspect(reference) else {
+            let found = absent(images, &request, say).await;
+            self.record_pull(&request);
+            return found;
+        };
+        if engine.config().prefer_offline_images
+            || !is_tag(reference)
+            || self.pulled_recently(&request)
+        {
+            return Ok(local.id.clone());
+        }
+        if let Err(error) = pull_unless_silent(images, &request, say).await {
+            tracing::warn!(reference, %error, "pull failed; using the local image");
+        }
         self.record_pull(&request);
-        match (images.inspect(reference), pull) {
-            (Ok(image), Ok(())) => Ok(image),
-            (Ok(image), Err(error)) => {
-                tracing::warn!(reference, %error, "pull failed; using the local image");
-                Ok(image)
+        Ok(images.inspect(reference)?.id.clone())
+    }
+}
+
+async fn pinned(
+    images: &Images,
+    request: &ImageRequest<'_>,
+    id: &str,
+    say: &ProgressFn,
+) -> Result<ImageId, ImageError> {
+    let local = || images.inspect(id).map(|image| image.id.clone());
+    if let Ok(id) = local() {
+        return Ok(id);
+    }
+    let fetch = match request.nodes.fetch(id, say).await {
+        Ok(Some(id)) => return Ok(id),
+        Ok(None) => "the leader knows of no node that has it".to_owned(),
+        Err(why) => why,
+    };
+    // The image may have been pushed. Whatever else the registry has under its name is not run.
+    if let Err(error) = pull_unless_silent(images, request, say).await {
+        tracing::debug!(reference = request.reference, %error, "a pinned image cannot be pulled");
+    }
+    local().map_err(|_| ImageError::Pinned {
+        image: request.reference.into(),
+        id: id.into(),
+        fetch,
+    })
+}
+
+/// Pulls an image that this node lacks. Other nodes are asked once the registry is out, but not if it refuses.
+async fn absent(
+    images: &Images,
+    request: &ImageRequest<'_>,
+    say: &ProgressFn,
+) -> Result<ImageId, ImageError> {
+    let image = request.reference.to_owned();
+    let is_out = Notify::new();
+    let mut from_nodes = pin!(async {
+        // Only a registry can say what a tag means now.
+        if is_tag(request.reference) {
+            return Ok(None);
+        }
+        is_out.notified().await;
+        request.nodes.fetch(request.reference, say).await
+    });
+    let mut from_registry = pin!(pull(images, request, &is_out, say));
+    let (pulled, fetched) = tokio::select! {
+        pulled = &mut from_registry => match pulled {
+            Err(PullError::Registry(_)) => {
+                is_out.notify_one();
+                (pulled, from_nodes.await)
             }
-            (Err(_), Err(PullFailure::Failed(pull))) => Err(ImageError::Pull {
-                image: reference.into(),
-                pull,
-            }),
-            (Err(error), _) => Err(error.into()),
+            _ => (pulled, Ok(None)),
+        },
+        fetched = &mut from_nodes => match fetched {
+            Ok(Some(id)) => return Ok(id),
+            _ => (from_registry.await, fetched),
+        },
+    };
+    match (pulled, fetched, images.inspect(&image)) {
+        (Ok(id), _, _) | (_, Ok(Some(id)), _) => Ok(id),
+        (_, _, Ok(loaded_meanwhile)) => Ok(loaded_meanwhile.id.clone()),
+        (Err(pull), Ok(None), _) => Err(ImageError::Pull { image, pull }),
+        (Err(pull), Err(fetch), _) => Err(ImageError::Outage { image, pull, fetch }),
+    }
+}
+
+async fn pull_unless_silent(
+    images: &Images,
+    request: &ImageRequest<'_>,
+    say: &ProgressFn,
+) -> Result<ImageId, PullError> {
+    let is_silent = Notify::new();
+    tokio::select! {
+        pulled = pull(images, request, &is_silent, say) => pulled,
+        () = is_silent.notified() => {
+            Err(PullError::Registry(format!("the registry sent nothing for {STALL_TIMEOUT:?}")))
         }
     }
+}
 
-    /// Pulls the image. Waits for a stalled registry only if there is no local image.
-    async fn pull(
-        images: &images::Images,
-        request: &ImageRequest<'_>,
-        local: bool,
-        say: &ProgressFn,
-    ) -> Result<(), PullFailure> {
-        let started = Instant::now();
-        let last_progress = Arc::new(AtomicU64::new(0));
-        let listener = Arc::clone(&last_progress);
-        let millis = move || u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let progress = Progress::new(move |_| listener.store(millis(), Ordering::Relaxed));
-        let auth = request.auth.clone();
-        let pull = images.pull(request.reference, auth, None, progress);
-        tokio::pin!(pull);
-        let mut reported = false;
-        loop {
-            tokio::select! {
-                result = &mut pull => return result.map(drop).map_err(PullFailure::Failed),
-                () = tokio::time::sleep(REPORT_AFTER), if !reported => {
-                    reported = true;
-                    say(format!("pulling image {}", request.reference));
-                }
-                () = tokio::time::sleep(STALL_TIMEOUT), if local => {
-                    let last_progress = Duration::from_millis(last_progress.load(Ordering::Relaxed));
-                    if started.elapsed().saturating_sub(last_progress) >= STALL_TIMEOUT {
-                        return Err(PullFailure::Silent);
-                    }
+/// Pulls the image. Notifies `is_silent` if the registry stalls, and goes on waiting for it.
+async fn pull(
+    images: &Images,
+    request: &ImageRequest<'_>,
+    is_silent: &Notify,
+    say: &ProgressFn,
+) -> Result<ImageId, PullError> {
+    let started = Instant::now();
+    let last_progress = Arc::new(AtomicU64::new(0));
+    let listener = Arc::clone(&last_progress);
+    let millis = move || u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let progress = Progress::new(move |_| listener.store(millis(), Ordering::Relaxed));
+    let mut pull = pin!(images.pull(request.reference, request.auth.clone(), None, progress));
+    let mut reported = false;
+    loop {
+        tokio::select! {
+            result = &mut pull => return result.map(|pulled| pulled.id),
+            () = tokio::time::sleep(REPORT_AFTER), if !reported => {
+                reported = true;
+                say(format!("pulling image {}", request.reference));
+            }
+            () = tokio::time::sleep(STALL_TIMEOUT) => {
+                let last_progress = Duration::from_millis(last_progress.load(Ordering::Relaxed));
+                if started.elapsed().saturating_sub(last_progress) >= STALL_TIMEOUT {
+                    is_silent.notify_one();
                 }
             }
         }

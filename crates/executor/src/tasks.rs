@@ -1,6 +1,6 @@
 //! Task containers: creates a container from an assignment and manages its lifecycle by task ID.
 
-use crate::image::{ImageRequest, Pulls};
+use crate::image::{ImageRequest, OtherNodes, Pulls};
 use crate::{
     NodeContext, SecretsAndConfigs, TASK_ID_LABEL, container_config, outcome, secrets_and_configs,
 };
@@ -125,6 +125,7 @@ impl Tasks {
         task: &AssignedTask,
         node: &NodeContext,
         secrets_and_configs: &SecretsAndConfigs,
+        nodes: &dyn OtherNodes,
         say: &ProgressFn,
     ) -> Result<(), ExecError> {
         let mut config =
@@ -140,12 +141,11 @@ impl Tasks {
         let request = ImageRequest {
             reference: &config.image,
             auth: auth(task.registry_auth.as_ref())?,
+            nodes,
             requester: (&task.service, &task.spec),
         };
-        self.pulls
-            .get(&self.engine, request, say)
-            .await
-            .map_err(|error| failure(true, &error))?;
+        let image = self.pulls.get(&self.engine, request, say).await;
+        let image = image.map_err(|error| failure(true, &error))?.to_string();
         // Checked before anything is written to the volumes, and again once the container keeps them from being replaced.
         check_volumes()?;
         crate::claims::secure(&self.engine, &config, &task.claims).await?;
@@ -153,7 +153,7 @@ impl Tasks {
         let (tasks, id) = (self.clone(), task.id.clone());
         let work = async move {
             let _guard = guard;
-            let container = tasks.engine.create_with(config, injected).await?;
+            let container = tasks.engine.create_from(image, config, injected).await?;
             tasks
                 .index
                 .send_modify(|index| drop(index.insert(id, container)));

@@ -159,6 +159,11 @@ impl Connector {
         connect(addr, MANAGER_UNIT, IDLE, move || Arc::clone(&config)).await
     }
 
+    /// This node's credentials, which follow renewals.
+    pub fn credentials(&self) -> Arc<Credentials> {
+        Arc::clone(&self.credentials)
+    }
+
     /// The certificate that is presented to managers, in PEM.
     pub fn certificate(&self) -> String {
         self.credentials.get().identity.certificate_pem().to_owned()

@@ -5,6 +5,7 @@ use crate::host::Host;
 use crate::networks::Networks;
 use crate::problems;
 use crate::table::Table;
+use crate::transfers::Fetcher;
 use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use agent::{ExecError, Executor, Journal, LogFrame, ProgressFn, Started};
 use async_trait::async_trait;
@@ -30,6 +31,7 @@ pub(crate) struct EngineExecutor {
     swarm: Swarm,
     node: NodeId,
     networks: Networks,
+    fetcher: Fetcher,
     presence_port: Option<u16>,
 }
 
@@ -40,6 +42,7 @@ impl EngineExecutor {
         swarm: Swarm,
         node: NodeId,
         networks: Networks,
+        fetcher: Fetcher,
         presence_port: Option<u16>,
     ) -> EngineExecutor {
         EngineExecutor {
@@ -48,6 +51,7 @@ impl EngineExecutor {
             swarm,
             node,
             networks,
+            fetcher,
             presence_port,
         }
     }
@@ -113,7 +117,7 @@ impl Executor for EngineExecutor {
         };
         self.networks.note(task, &config.nameservers);
         self.tasks
-            .prepare(task, &context, secrets_and_configs, say)
+            .prepare(task, &context, secrets_and_configs, &self.fetcher, say)
             .await
     }
 

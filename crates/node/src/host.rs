@@ -1,6 +1,7 @@
 //! What a node needs to know about its daemon.
 
 use model::NodeDescription;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -24,6 +25,8 @@ pub struct HostSettings {
     pub exec_root: PathBuf,
     /// The default advertise address; may be empty.
     pub advertise_addr: String,
+    /// Where this node serves images to other nodes.
+    pub peer_addr: SocketAddr,
     /// The default DNS servers of containers.
     pub nameservers: Vec<String>,
     /// Whether services may request host devices and privileges.

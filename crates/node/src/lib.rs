@@ -23,9 +23,11 @@ mod swarm_backend;
 mod table;
 #[cfg(test)]
 mod tests;
+mod transfers;
 mod volumes;
 
 pub use host::{Host, HostSettings, unix_nanos};
+pub use peers::PORT as PEER_PORT;
 pub use swarm::Swarm;
 pub use swarm_backend::SwarmBackend;
 pub use table::Table;

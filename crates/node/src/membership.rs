@@ -11,6 +11,7 @@ use crate::presence;
 use crate::standalone_containers::{Link, StandaloneContainers};
 use crate::swarm::Membership;
 use crate::table::Table;
+use crate::transfers::Transfers;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
 use api::events::{EventHub, of_leader};
 use async_trait::async_trait;
@@ -107,12 +108,14 @@ struct Running {
     agent: AgentHandle,
     watchers: Vec<JoinHandle<()>>,
     networks_closed: AbortOnDropHandle<()>,
+    transfers: Transfers,
 }
 
 impl Running {
     async fn stop(self) {
         self.watchers.iter().for_each(JoinHandle::abort);
         self.agent.shutdown().await;
+        self.transfers.stop().await;
         // The next agent would take ports that are still reserved for those of another program, and not serve them.
         drop(tokio::time::timeout(NETWORKS_CLOSE_LIMIT, self.networks_closed).await);
     }
@@ -256,12 +259,14 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let facts_view = networks.facts_view();
     let networks_closed = AbortOnDropHandle::new(tokio::spawn(networks.closed()));
     let presence_port = presence::open(&parts.engine, &membership).await;
+    let transfers = Transfers::start(parts, &membership.connector);
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
         parts.host.clone(),
         parts.swarm.clone(),
         membership.node.clone(),
         networks,
+        transfers.fetcher(),
         presence_port,
     );
     let managers = membership.connector.clone();
@@ -278,6 +283,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         journal: Arc::new(TableJournal(parts.journal.clone())),
     })
     .await?;
+    transfers.follow(agent.status());
     let mut watchers = vec![tokio::spawn(watch_agent(
         parts.swarm.clone(),
         agent.status(),
@@ -314,6 +320,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         agent,
         watchers,
         networks_closed,
+        transfers,
     })
 }
 

@@ -217,8 +217,9 @@ impl backend::Swarm for SwarmBackend {
     fn local(&self) -> Local {
         let info = self.swarm.info();
         let mut warnings = address::warnings(&info.addr);
-        let user_port = self.swarm.user_port_problem();
-        warnings.extend(user_port.map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)));
+        let ports = self.swarm.user_port_problem().into_iter();
+        let ports = ports.chain(self.swarm.peer_port_problem());
+        warnings.extend(ports.map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)));
         Local {
             state: info.state,
             error: info.error,

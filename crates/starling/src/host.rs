@@ -63,6 +63,7 @@ impl node::Host for Host {
             data_root: config.data_root.clone(),
             exec_root: config.exec_root.clone(),
             advertise_addr: config.advertise_addr.clone(),
+            peer_addr: config.peer_addr,
             nameservers: config.defaults.dns.nameservers.clone(),
             allow_privileged_services: config.allow_privileged_services,
         }

@@ -83,6 +83,7 @@ fn filter(level: &str) -> EnvFilter {
         "metrics",
         "network",
         "node",
+        "peers",
         "sandbox",
         "starling",
     ];

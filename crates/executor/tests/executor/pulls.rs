@@ -2,14 +2,57 @@
 
 use crate::Host;
 use crate::support::IMAGE;
-use crate::tasks::{prepare_with, task};
+use crate::tasks::{prepare_among, prepare_with, task};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use executor::SecretsAndConfigs;
+use executor::{OtherNodes, SecretsAndConfigs};
+use futures_util::future::BoxFuture;
+use images::ImageId;
+use model::assignment::AssignedTask;
+use model::image::ImagePin;
 use model::service::RegistryAuth;
 use std::sync::{Arc, Mutex};
 use test_support::in_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+
+type Fetched = Result<Option<ImageId>, String>;
+
+/// Other nodes that record each request, and always give the same answer.
+pub(crate) struct Nodes {
+    answer: Fetched,
+    asked: Mutex<Vec<String>>,
+}
+
+impl Nodes {
+    pub(crate) fn answering(answer: Fetched) -> Nodes {
+        let asked = Mutex::default();
+        Nodes { answer, asked }
+    }
+
+    fn asked(&self) -> Vec<String> {
+        self.asked.lock().unwrap().clone()
+    }
+
+    /// Prepares the task, and returns the name and the ID of its container's image.
+    async fn prepare(&self, host: &Host, task: &AssignedTask) -> Result<(String, String), String> {
+        let none = SecretsAndConfigs::new();
+        let prepared = prepare_among(host.tasks(), task, &none, self);
+        let prepared = in_time("the preparation", prepared).await;
+        prepared.map_err(|error| error.message)?;
+        let view = host.tasks().find(&task.id).unwrap();
+        Ok((
+            view.record.config.image.clone(),
+            view.record.image_id.clone(),
+        ))
+    }
+}
+
+impl OtherNodes for Nodes {
+    fn fetch<'a>(&'a self, image: &'a str, _: &'a agent::ProgressFn) -> BoxFuture<'a, Fetched> {
+        self.asked.lock().unwrap().push(image.into());
+        Box::pin(std::future::ready(self.answer.clone()))
+    }
+}
 
 /// A registry that rejects and records every request.
 async fn registry() -> (String, Arc<Mutex<Vec<String>>>) {
@@ -104,4 +147,58 @@ async fn a_tag_is_pulled_once_per_spec() {
     assert_eq!(count(), once, "another task of the same spec");
     prepare("t3", "exit 0").await;
     assert!(count() > once, "an update pulls again");
+}
+
+#[tokio::test]
+async fn a_pinned_image_is_local_or_from_nodes_and_never_another_of_its_name() {
+    let host = online().await;
+    let (addr, received) = registry().await;
+    let name = format!("{addr}/built:1");
+    let pinned = |task_id: &str, id: &str| {
+        let mut task = task(task_id, &name, "true");
+        Arc::make_mut(&mut task.spec).image_pin = Some(ImagePin {
+            id: id.into(),
+            ..ImagePin::default()
+        });
+        task
+    };
+    let nodes = Nodes::answering(Err("w1 is unreachable".into()));
+    let local = host
+        .engine()
+        .images()
+        .inspect(IMAGE)
+        .unwrap()
+        .id
+        .to_string();
+    let made = nodes.prepare(&host, &pinned("t1", &local)).await;
+    assert_eq!(made, Ok((name.clone(), local)));
+    assert!(nodes.asked().is_empty() && received.lock().unwrap().is_empty());
+
+    host.engine().images().tag(IMAGE, &name).unwrap();
+    let other = format!("sha256:{}", "1".repeat(64));
+    let error = nodes.prepare(&host, &pinned("t2", &other)).await;
+    let error = error.unwrap_err();
+    assert!(error.contains("w1 is unreachable"), "{error}");
+    assert_eq!(nodes.asked(), [other]);
+    assert!(!received.lock().unwrap().is_empty(), "the registry is last");
+}
+
+#[tokio::test]
+async fn nodes_replace_a_registry_that_is_out_but_not_one_that_refuses() {
+    let host = online().await;
+    let id = host.engine().images().inspect(IMAGE).unwrap().id.clone();
+    let nodes = Nodes::answering(Ok(Some(id.clone())));
+    let (refusing, _) = registry().await;
+    let digest = format!("sha256:{}", "1".repeat(64));
+    let private = task("t1", &format!("{refusing}/private:1@{digest}"), "true");
+    nodes.prepare(&host, &private).await.unwrap_err();
+    assert!(nodes.asked().is_empty());
+
+    // A port that is bound without listening refuses connections.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let name = format!("{}/web:1@{digest}", closed.local_addr().unwrap());
+    let made = nodes.prepare(&host, &task("t2", &name, "true")).await;
+    assert_eq!(made, Ok((name.clone(), id.to_string())));
+    assert_eq!(nodes.asked(), [name]);
 }

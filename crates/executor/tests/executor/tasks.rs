@@ -1,6 +1,7 @@
 //! The lifecycle of task containers.
 
 use crate::Host;
+use crate::pulls::Nodes;
 use crate::support::IMAGE;
 use executor::{NodeContext, SecretsAndConfigs, TASK_ID_LABEL};
 use executor::{Tasks, outcome};
@@ -50,6 +51,21 @@ pub(crate) async fn prepare_with(
     task: &AssignedTask,
     secrets_and_configs: &SecretsAndConfigs,
 ) -> Result<(), agent::ExecError> {
+    prepare_among(
+        tasks,
+        task,
+        secrets_and_configs,
+        &Nodes::answering(Ok(None)),
+    )
+    .await
+}
+
+pub(crate) async fn prepare_among(
+    tasks: &Tasks,
+    task: &AssignedTask,
+    secrets_and_configs: &SecretsAndConfigs,
+    nodes: &Nodes,
+) -> Result<(), agent::ExecError> {
     let node = NodeContext {
         id: "node1".into(),
         hostname: "box".into(),
@@ -61,7 +77,7 @@ pub(crate) async fn prepare_with(
         ingress: None,
     };
     tasks
-        .prepare(task, &node, secrets_and_configs, &|_| {})
+        .prepare(task, &node, secrets_and_configs, nodes, &|_| {})
         .await
 }
 

@@ -40,6 +40,7 @@ use crate::announce::Hint;
 use local_node::LocalNode;
 use manager::Connector;
 use manager::{End, Manager};
+use model::doctor::Problem;
 use model::{ClusterId, NodeId, Role};
 use pki::Credentials;
 use restore::{Found, MIN_STABLE_UPTIME};
@@ -157,6 +158,8 @@ struct Inner {
     held_back: Lock<Option<String>>,
     /// The reason this manager cannot listen for users, if any.
     user_port_error: Lock<Option<String>>,
+    /// The reason this node cannot listen for other nodes, if any.
+    peer_port_problem: Lock<Option<Problem>>,
     /// The delay before the next attempt to start a node that failed to start or whose manager stopped.
     pause: Lock<Duration>,
 }
@@ -306,6 +309,17 @@ impl Swarm {
     pub fn introduce_again(&self) {
         let membership = &self.inner.membership;
         membership.send_if_modified(|membership| membership.is_some());
+    }
+
+    /// Records why this node cannot listen for other nodes, or that nothing prevents it.
+    pub(crate) fn note_peer_port(&self, problem: Option<Problem>) {
+        let noted = self.inner.peer_port_problem.lock();
+        *noted.unwrap_or_else(PoisonError::into_inner) = problem;
+    }
+
+    pub(crate) fn peer_port_problem(&self) -> Option<Problem> {
+        let noted = self.inner.peer_port_problem.lock();
+        noted.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn hint(&self) -> Hint {

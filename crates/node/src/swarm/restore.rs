@@ -87,6 +87,7 @@ impl Swarm {
                 key_unread: watch::Sender::default(),
                 held_back: Lock::default(),
                 user_port_error: Lock::default(),
+                peer_port_problem: Lock::default(),
                 pause: Lock::new(RETRY),
             }),
         };

@@ -71,6 +71,8 @@ pub(crate) struct Config {
     pub(crate) allow_privileged_services: bool,
     /// The default swarm advertise address; may be empty.
     pub(crate) advertise_addr: String,
+    /// Where images are served to other nodes.
+    pub(crate) peer_addr: std::net::SocketAddr,
     /// Where a locked manager gets its unlock key.
     pub(crate) unlock_key: Option<KeySource>,
     /// The default settings of containers.
@@ -107,6 +109,7 @@ struct Raw {
     node_generic_resources: Vec<String>,
     allow_privileged_services: bool,
     swarm_default_advertise_addr: String,
+    peer_addr: String,
     unlock_key_file: Option<PathBuf>,
     unlock_key_command: Option<String>,
     log_driver: String,
@@ -292,6 +295,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
         generic_resources: values::generic_resources(&raw.node_generic_resources)?,
         allow_privileged_services: raw.allow_privileged_services,
         advertise_addr: raw.swarm_default_advertise_addr,
+        peer_addr: values::peer_addr(&raw.peer_addr)?,
         unlock_key,
         defaults: ContainerDefaults {
             log: values::log(&raw.log_driver, raw.log_opts, &mut warnings)?,

@@ -303,6 +303,18 @@ fn invalid_values_and_typos_are_reported() {
 }
 
 #[test]
+fn peer_addr_is_a_port_with_an_optional_address() {
+    check(&[], "", Ok(|c| c.peer_addr.to_string() == "[::]:2378"));
+    let file = r#"{"peer-addr": ":1"}"#;
+    check(&[], file, Ok(|c| c.peer_addr.to_string() == "[::]:1"));
+    let flag = ["--peer-addr", "10.0.0.1:2"];
+    check(&flag, "", Ok(|c| c.peer_addr.to_string() == "10.0.0.1:2"));
+    for wrong in ["2378", "10.0.0.1", ":65536", "eth0:1"] {
+        check(&["--peer-addr", wrong], "", Err("is not [IP]:PORT"));
+    }
+}
+
+#[test]
 fn metrics_addr_and_log_format_are_checked() {
     check(&[], "", Ok(|c| c.metrics_addr.is_none() && !c.json_log));
     let file = r#"{"metrics-addr": ":9323", "log-format": "json"}"#;

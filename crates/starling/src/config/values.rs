@@ -7,6 +7,7 @@ use model::task::{GenericResource, GenericValue};
 use model::validate::unbuilt_log;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -56,6 +57,19 @@ pub(super) fn metrics_addr(text: &str) -> anyhow::Result<Option<(String, u16)>> 
         _ if text.is_empty() => Ok(None),
         _ => bail!("metrics-addr '{text}' is not HOST:PORT, such as 127.0.0.1:9323 or [::]:9323"),
     }
+}
+
+/// Without an IP address, it is `[::]`, which stands for all addresses.
+pub(super) fn peer_addr(text: &str) -> anyhow::Result<SocketAddr> {
+    let all = |port| SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
+    let addr = match text.strip_prefix(':') {
+        _ if text.is_empty() => Some(all(node::PEER_PORT)),
+        Some(port) => port.parse().ok().map(all),
+        None => text.parse().ok(),
+    };
+    addr.ok_or_else(|| {
+        anyhow!("peer-addr '{text}' is not [IP]:PORT, such as :2378 or 10.0.0.1:2378")
+    })
 }
 
 /// The path of a socket that the daemon creates, or `None` for the sockets that systemd passes.

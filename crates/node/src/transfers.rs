@@ -1,0 +1,124 @@
+//! Connects the transfers of images between nodes to this node's port, image store and leader.
+
+use crate::Swarm;
+use crate::membership::Parts;
+use agent::{AgentStatus, ProgressFn};
+use async_trait::async_trait;
+use executor::OtherNodes;
+use futures_util::future::BoxFuture;
+use images::ImageId;
+use manager::Connector;
+use model::NodeId;
+use model::doctor::Problem;
+use peers::{Directory, Limits, Peers};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+use wire::pb::image_directory::Sources;
+
+/// The directory of the leader with which the agent has its session.
+struct LeadersDirectory {
+    managers: Connector,
+    /// Set once the agent runs.
+    agent: OnceLock<watch::Receiver<AgentStatus>>,
+}
+
+impl LeadersDirectory {
+    fn leader(&self) -> Result<String, Status> {
+        let leader = self.agent.get().and_then(|it| it.borrow().leader.clone());
+        leader.ok_or_else(|| Status::unavailable("the node has no session with a leader"))
+    }
+}
+
+#[async_trait]
+impl Directory for LeadersDirectory {
+    async fn find(&self, image: &str) -> Result<Sources, Status> {
+        self.managers.find_image(&self.leader()?, image).await
+    }
+
+    async fn may_fetch(&self, node: &NodeId, id: &str) -> Result<bool, Status> {
+        self.managers.may_fetch(&self.leader()?, node, id).await
+    }
+}
+
+/// Fetches images from other nodes. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Fetcher(Peers);
+
+impl OtherNodes for Fetcher {
+    fn fetch<'a>(
+        &'a self,
+        image: &'a str,
+        say: &'a ProgressFn,
+    ) -> BoxFuture<'a, Result<Option<ImageId>, String>> {
+        Box::pin(self.0.fetch(image, say))
+    }
+}
+
+/// The transfers of one membership.
+pub(crate) struct Transfers {
+    peers: Peers,
+    directory: Arc<LeadersDirectory>,
+    swarm: Swarm,
+    /// The port and its server, unless the port could not be bound.
+    server: Option<(u16, AbortOnDropHandle<()>)>,
+}
+
+impl Transfers {
+    /// Starts serving. A node that cannot bind its port reports a problem, and can still fetch.
+    pub(crate) fn start(parts: &Parts, managers: &Connector) -> Transfers {
+        let directory = Arc::new(LeadersDirectory {
+            managers: managers.clone(),
+            agent: OnceLock::new(),
+        });
+        let (images, credentials) = (parts.engine.images().clone(), managers.credentials());
+        let peers = Peers::new(images, credentials, directory.clone(), Limits::default());
+        let addr = parts.host.settings().peer_addr;
+        let server = peers::channel::listen(addr).and_then(|listener| {
+            let port = listener.local_addr()?.port();
+            let serving = tokio::spawn(peers.clone().serve(listener));
+            Ok((port, AbortOnDropHandle::new(serving)))
+        });
+        let problem = server.as_ref().err().map(|error| {
+            tracing::warn!(%addr, %error, "other nodes cannot get images from this one");
+            let port = addr.port();
+            Problem::warning(
+                "images",
+                format!("other nodes cannot get images from this one, because it cannot listen on TCP port {port}: {error}"),
+                "free the port or change the daemon's peer-addr, then restart the daemon",
+            )
+        });
+        parts.swarm.note_peer_port(problem);
+        Transfers {
+            peers,
+            directory,
+            swarm: parts.swarm.clone(),
+            server: server.ok(),
+        }
+    }
+
+    /// Sends all later questions to this agent's leader.
+    pub(crate) fn follow(&self, agent: watch::Receiver<AgentStatus>) {
+        self.directory.agent.get_or_init(|| agent);
+    }
+
+    /// The port on which images are served, or 0.
+    #[allow(dead_code)]
+    pub(crate) fn port(&self) -> u16 {
+        self.server.as_ref().map_or(0, |(port, _)| *port)
+    }
+
+    pub(crate) fn fetcher(&self) -> Fetcher {
+        Fetcher(self.peers.clone())
+    }
+
+    /// Returns once the port is free for the next membership.
+    pub(crate) async fn stop(self) {
+        self.swarm.note_peer_port(None);
+        if let Some((_, serving)) = self.server {
+            serving.abort();
+            drop(serving.await);
+        }
+    }
+}
