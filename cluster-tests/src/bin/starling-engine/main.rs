@@ -11,6 +11,7 @@ mod programs;
 mod projects;
 mod scrapes;
 mod soak;
+mod spread;
 mod transfers;
 
 use std::path::PathBuf;
@@ -35,6 +36,8 @@ enum Command {
     MeasureBuilds(builders::Options),
     /// Time scrapes of the metrics of many containers
     MeasureScrapes(scrapes::Options),
+    /// Time an image on its way to many nodes, between them and from a registry
+    MeasureSpread(spread::Options),
 }
 
 fn main() {
@@ -45,6 +48,7 @@ fn main() {
         Command::Projects(options) => projects::try_all(&options),
         Command::MeasureBuilds(options) => builders::measure(&options),
         Command::MeasureScrapes(options) => scrapes::measure(&options),
+        Command::MeasureSpread(options) => spread::measure(&options),
     };
     if let Err(error) = done {
         eprintln!("starling-engine: {error:#}");
