@@ -1,4 +1,3 @@
-# For several hosts, set REGISTRY to one that all of them reach.
 name: shop
 
 services:
@@ -12,7 +11,7 @@ services:
 
   # Stands for a migration: each version runs it once, before its first page is served.
   prepare:
-    image: ${REGISTRY:-localhost:5000}/shop:${VERSION:-1}
+    image: shop
     command: wget -q -O /dev/null http://stock/hostname
     healthcheck:
       disable: true
@@ -24,7 +23,7 @@ services:
     build:
       args:
         BASE: ${BASE:-busybox}
-    image: ${REGISTRY:-localhost:5000}/shop:${VERSION:-1}
+    image: shop
     init: true
     ports:
       - 8090:8000

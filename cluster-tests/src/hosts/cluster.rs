@@ -260,7 +260,7 @@ impl Cluster {
     pub fn load_image(&self) -> Result<()> {
         let rootfs = image::rootfs_tar()?;
         for host in self.hosts() {
-            let imported = image::import(&host.api(), rootfs.clone());
+            let imported = image::import(&host.api(), rootfs.clone(), self.hosts.len() > 1);
             imported.with_context(|| {
                 format!(
                     "cannot import the image on {}:\n{}",

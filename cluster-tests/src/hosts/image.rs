@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, ensure};
 use tar::{Builder, EntryType, Header};
@@ -56,8 +57,14 @@ pub fn rootfs_tar() -> Result<Vec<u8>> {
     Ok(tar.into_inner()?)
 }
 
-/// Imports it on one host.
-pub(super) fn import(api: &Api, rootfs: Vec<u8>) -> Result<()> {
+/// Puts it on one host. Each import has its own ID, so if the image `is_shared`, all later hosts load the first one.
+pub(super) fn import(api: &Api, rootfs: Vec<u8>, is_shared: bool) -> Result<()> {
+    static SAVED: OnceLock<Vec<u8>> = OnceLock::new();
+    if let Some(saved) = SAVED.get() {
+        api.upload("/images/load", saved.clone())?;
+        let loaded = api.get(&format!("/images/{IMAGE}/json"));
+        return loaded.map(drop).context("the image was not loaded");
+    }
     let (name, tag) = IMAGE.split_once(':').expect("the constant has a tag");
     api.upload(
         &format!("/images/create?fromSrc=-&repo={name}&tag={tag}"),
@@ -65,6 +72,14 @@ pub(super) fn import(api: &Api, rootfs: Vec<u8>) -> Result<()> {
     )?;
     api.get(&format!("/images/{IMAGE}/json"))
         .context("the image is not there after its import")?;
+    if is_shared {
+        let saved = api.send(hyper::Method::GET, &format!("/images/{IMAGE}/get"), None)?;
+        ensure!(saved.status == 200, "cannot save it: {}", saved.text());
+        // Another test of this process may have been faster.
+        if SAVED.set(saved.body.to_vec()).is_err() {
+            return import(api, Vec::new(), is_shared);
+        }
+    }
     Ok(())
 }
 

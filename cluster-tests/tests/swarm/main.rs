@@ -24,6 +24,7 @@ mod networks;
 mod new_addresses;
 mod nodes_in_full;
 mod one_replica;
+mod pins;
 mod recovery;
 mod registry_credentials;
 mod released;

@@ -209,6 +209,10 @@ fn settle(
             network.target = found.id.to_string();
         }
     }
+    // A new pin would bring any image of a manager to the deployer's tasks.
+    if old.is_none_or(|old| old.image_pin != task.image_pin) {
+        task.image_pin = None;
+    }
     task.volumes_of = old.and_then(|old| old.volumes_of.clone());
     if old != Some(&task) {
         let has_volumes = volumes::named(&task).next().is_some();

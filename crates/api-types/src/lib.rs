@@ -27,6 +27,7 @@ pub mod secret_or_config;
 pub mod service;
 pub mod starling;
 pub mod swarm;
+pub mod swarm_images;
 pub mod system;
 pub mod task;
 pub mod time;

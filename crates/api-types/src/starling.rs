@@ -140,6 +140,8 @@ go_json! {
         rollback_to: u64 = "RollbackTo" omitempty,
         /// `starting`, `healthy` or `failed`, until the current revision is promoted.
         canary: String = "Canary" omitempty,
+        /// The ID to which the image is pinned, if it was built or loaded on a manager.
+        image_id: String = "ImageID" omitempty,
     }
 
     /// A revision without its spec.
@@ -153,6 +155,8 @@ go_json! {
 
     /// A revision. `GET /services/{id}/history` returns a list of them, oldest first.
     pub struct Revision {
+        /// The ID to which the image is pinned, if it was built or loaded on a manager.
+        image_id: String = "ImageID" omitempty,
         number: u64 = "Number",
         created_at: Timestamp = "CreatedAt",
         cause: String = "Cause",

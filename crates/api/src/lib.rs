@@ -23,6 +23,7 @@ mod names;
 mod origin;
 mod pattern;
 mod peer;
+mod pins;
 mod query;
 mod quota;
 mod refusal;
@@ -36,6 +37,7 @@ pub use build::Builds;
 pub use error::ApiError;
 pub use host_audit::HostAudit;
 pub use peer::Peer;
+pub use pins::Lookups;
 pub use quota::{Quota, Share};
 pub use server::{Api, serve, serve_connections, serve_users};
 

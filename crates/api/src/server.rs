@@ -54,6 +54,8 @@ pub struct Api {
     pub builds: Option<crate::Builds>,
     /// This host's images.
     pub images: Images,
+    /// The images that clients have just looked up in a registry.
+    pub lookups: crate::Lookups,
     /// This host's audit log.
     pub audit: crate::HostAudit,
     /// The event hub.

@@ -3,13 +3,14 @@
 mod collect;
 mod lookup;
 mod names;
+mod needed;
 mod prune;
 mod recover;
 mod remove;
 mod state;
 mod usage;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
@@ -44,6 +45,8 @@ pub(crate) struct Inner {
     uses: Mutex<BTreeMap<ImageId, Instant>>,
     /// Set when something needs layers that cannot be identified.
     has_unknown_users: AtomicBool,
+    changes: tokio::sync::watch::Sender<()>,
+    pinned: Mutex<BTreeSet<ImageId>>,
     pub(crate) puller: Puller,
 }
 
@@ -62,6 +65,8 @@ impl Images {
             holds: Holds::default(),
             uses: Mutex::default(),
             has_unknown_users: AtomicBool::new(false),
+            changes: Default::default(),
+            pinned: Mutex::default(),
             puller,
         };
         Ok(Self {

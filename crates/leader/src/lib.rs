@@ -10,6 +10,7 @@
 
 mod assign;
 mod facts;
+pub mod images;
 mod io;
 mod leaving;
 mod liveness;

@@ -12,6 +12,7 @@ use crate::control::{
 use crate::dispatcher::{DispatcherService, Sessions};
 use crate::doctor::Doctor;
 use crate::driver::{Driver, ProposalError};
+use crate::image_directory::{ImageDirectory, ImageDirectoryService};
 use crate::logs::{LogBroker, LogSource, LogStream, LogsService};
 use crate::machine::{EventBatch, EventReader, EventsGone, Machine};
 use crate::membership::MembershipService;
@@ -38,6 +39,7 @@ use wire::pb::ca::ca_server::CaServer;
 use wire::pb::control::control_server::ControlServer;
 use wire::pb::dispatcher::dispatcher_server::DispatcherServer;
 use wire::pb::guests::guests_server::GuestsServer;
+use wire::pb::image_directory::image_directory_server::ImageDirectoryServer;
 use wire::pb::logs::logs_server::LogsServer;
 use wire::pb::membership::membership_server::MembershipServer;
 use wire::pb::tunnel::tunnel_server::TunnelServer;
@@ -64,6 +66,7 @@ struct Running {
     server: NodeServer,
     driver: JoinHandle<()>,
     roles: JoinHandle<()>,
+    images: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -124,6 +127,7 @@ impl Manager {
             raft: raft.clone(),
             driver: handle,
             doctor: Arc::new(Doctor::new(Arc::clone(&machine), Arc::clone(&sessions))),
+            images: Arc::new(ImageDirectory::new(Arc::clone(&machine))),
         };
         let inner = Inner {
             node: identity.node().clone(),
@@ -152,11 +156,13 @@ impl Manager {
         let routes = manager.routes(&authorizer);
         let server = NodeServer::start(listener, credentials, authorizer, routes);
         let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
+        let images = tokio::spawn(Arc::clone(&here.images).run());
         let roles = tokio::spawn(roles::reconcile(here, node));
         *manager.inner.running.lock().await = Some(Running {
             server,
             driver,
             roles,
+            images,
         });
         Ok(manager)
     }
@@ -168,6 +174,7 @@ impl Manager {
             raft,
             driver,
             doctor,
+            images,
         } = inner.here.clone();
         let authorizer = authorizer.clone();
         let managers_only = {
@@ -209,6 +216,11 @@ impl Manager {
             here: inner.here.clone(),
             memory: Default::default(),
         };
+        let images = ImageDirectoryService {
+            authorizer: authorizer.clone(),
+            raft: raft.clone(),
+            images,
+        };
         let logs = LogsService {
             authorizer,
             raft: raft.clone(),
@@ -221,6 +233,7 @@ impl Manager {
             .add_service(CaServer::new(ca))
             .add_service(MembershipServer::new(inner.membership.clone()))
             .add_service(logs)
+            .add_service(ImageDirectoryServer::new(images))
             .add_service(GuestsServer::new(standalone_containers))
             .add_service(TunnelServer::from_arc(Arc::clone(&inner.tunnels)))
     }
@@ -415,11 +428,13 @@ impl Manager {
             server,
             driver,
             roles,
+            images,
         }) = running
         else {
             return;
         };
         roles.abort();
+        images.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

@@ -186,6 +186,8 @@ pub enum Query {
     Networks(Selector<NetworkId>),
     /// All volume claims, with those of their nodes that exist.
     Claims,
+    /// The images that services name, or only the pinned one with this ID. Fails while older managers remain.
+    Images(Option<String>),
     /// A dry run of a write; answers [`Found::plan`]. Only [`Write::CreateService`],
     /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be
     /// planned.
@@ -239,6 +241,8 @@ pub struct Found {
     pub networks: Vec<Arc<Network>>,
     /// Claims, by volume.
     pub claims: Vec<Arc<Claim>>,
+    /// Images, with their holders.
+    pub images: Vec<crate::image::HeldImage>,
     /// The result of a dry run.
     pub plan: Option<WritePlan>,
     /// The problems found between hosts.

@@ -1,11 +1,11 @@
 //! The agent's executor, built on tasks and their networks, and the agent's journal.
 
 use crate::Swarm;
+use crate::copies::Copies;
 use crate::host::Host;
 use crate::networks::Networks;
 use crate::problems;
 use crate::table::Table;
-use crate::transfers::Fetcher;
 use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use agent::{ExecError, Executor, Journal, LogFrame, ProgressFn, Started};
 use async_trait::async_trait;
@@ -31,7 +31,7 @@ pub(crate) struct EngineExecutor {
     swarm: Swarm,
     node: NodeId,
     networks: Networks,
-    fetcher: Fetcher,
+    copies: Copies,
     presence_port: Option<u16>,
 }
 
@@ -42,7 +42,7 @@ impl EngineExecutor {
         swarm: Swarm,
         node: NodeId,
         networks: Networks,
-        fetcher: Fetcher,
+        copies: Copies,
         presence_port: Option<u16>,
     ) -> EngineExecutor {
         EngineExecutor {
@@ -51,7 +51,7 @@ impl EngineExecutor {
             swarm,
             node,
             networks,
-            fetcher,
+            copies,
             presence_port,
         }
     }
@@ -117,8 +117,18 @@ impl Executor for EngineExecutor {
         };
         self.networks.note(task, &config.nameservers);
         self.tasks
-            .prepare(task, &context, secrets_and_configs, &self.fetcher, say)
-            .await
+            .prepare(
+                task,
+                &context,
+                secrets_and_configs,
+                &self.copies.fetcher,
+                say,
+            )
+            .await?;
+        if let Some(id) = task.spec.pinned_id() {
+            self.copies.made(id, say).await;
+        }
+        Ok(())
     }
 
     async fn networks_ready(&self, task: &TaskId, say: &ProgressFn) {

@@ -6,6 +6,7 @@ mod address;
 mod announce;
 mod ca;
 mod claims;
+mod copies;
 pub mod events;
 mod executor;
 mod facts;

@@ -2,6 +2,7 @@
 
 use crate::Swarm;
 use crate::announce::{self, Hint};
+use crate::copies::Copies;
 use crate::events;
 use crate::executor::{EngineExecutor, TableJournal};
 use crate::garbage::Collector;
@@ -233,6 +234,7 @@ pub async fn follow(parts: Parts, stop: CancellationToken) {
 pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
     tasks.remove_all().await;
     let engine = tasks.engine();
+    engine.images().set_pinned(Default::default());
     presence::close(engine).await;
     let dir = host.settings().exec_root.join("networks");
     if let Err(error) = networks::clear(&dir, host, engine).await {
@@ -260,13 +262,18 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let networks_closed = AbortOnDropHandle::new(tokio::spawn(networks.closed()));
     let presence_port = presence::open(&parts.engine, &membership).await;
     let transfers = Transfers::start(parts, &membership.connector);
+    let copies = Copies::new(
+        parts.engine.images().clone(),
+        membership.connector.clone(),
+        transfers.fetcher(),
+    );
     let executor = EngineExecutor::new(
         parts.tasks.clone(),
         parts.host.clone(),
         parts.swarm.clone(),
         membership.node.clone(),
         networks,
-        transfers.fetcher(),
+        copies.clone(),
         presence_port,
     );
     let managers = membership.connector.clone();
@@ -290,6 +297,9 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     ))];
     watchers.push(tokio::spawn(
         Collector::of(parts).in_swarm(managers, agent.status()),
+    ));
+    watchers.push(tokio::spawn(
+        copies.follow(agent.status(), transfers.port()),
     ));
     watchers.push(tokio::spawn(announce::receive(
         membership.cluster.clone(),

@@ -104,7 +104,6 @@ impl Transfers {
     }
 
     /// The port on which images are served, or 0.
-    #[allow(dead_code)]
     pub(crate) fn port(&self) -> u16 {
         self.server.as_ref().map_or(0, |(port, _)| *port)
     }

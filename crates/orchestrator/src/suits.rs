@@ -16,7 +16,7 @@ impl<'a> NodeRequirements<'a> {
         let placement = spec.placement.as_ref();
         NodeRequirements {
             constraints: constraint::parse_all(placement.map_or(&[], |p| &p.constraints)).ok(),
-            platforms: placement.map_or(&[], |p| &p.platforms),
+            platforms: spec.platforms(),
         }
     }
 

@@ -147,7 +147,7 @@ impl<'a> Demand<'a> {
             asked: spec.reservations(),
             generic: spec.generic_reservations(),
             rules,
-            platforms: placement.map_or(&[], |p| &p.platforms),
+            platforms: spec.platforms(),
             needs_privileges: needs_privileges(spec),
             needs_newer_node: needs_newer_node(spec, endpoint),
             confines_volumes: spec.volumes_of.is_some(),

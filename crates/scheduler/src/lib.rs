@@ -214,9 +214,9 @@ fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String)
         for preference in &placement.preferences {
             add('p', &[preference]);
         }
-        for platform in &placement.platforms {
-            add('o', &[&platform.os, &platform.architecture]);
-        }
+    }
+    for platform in spec.platforms() {
+        add('o', &[&platform.os, &platform.architecture]);
     }
     for resource in spec.generic_reservations() {
         let is_asked = !matches!(resource.value, GenericValue::Discrete(n) if n <= 0);

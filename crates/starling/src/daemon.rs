@@ -207,6 +207,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     tokio::spawn(reloader.run(reloads));
     let api = Api {
+        lookups: Default::default(),
         actor: model::Actor::root().into(),
         swarm: Arc::new(SwarmBackend::new(
             swarm.clone(),

@@ -36,14 +36,13 @@ pub(crate) fn tell(arguments: &Demo) -> Result<()> {
             Cluster::builder()
                 .managers(3)
                 .workers(2)
-                .daemon_args(&["--insecure-registry", "10.0.0.0/8"])
                 .without_swarm()
                 .without_image()
                 .start()
         },
     )?;
     story.step(
-        &format!("an image of our own, {IMAGE}, imported on every host"),
+        &format!("an image of our own, {IMAGE}, loaded on every host"),
         || cluster.load_image(),
     )?;
     form_swarm(&story, &cluster)?;

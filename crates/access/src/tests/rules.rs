@@ -83,3 +83,22 @@ fn admins_write_everything_and_readers_nothing() {
         );
     }
 }
+
+#[test]
+fn a_deployer_keeps_a_pin_but_cannot_choose_one() {
+    let pinned = |id: &str| {
+        web(|s| {
+            task(s).image_pin = Some(model::image::ImagePin {
+                id: id.into(),
+                ..Default::default()
+            });
+        })
+    };
+    let created = written(World::new().create(pinned("other")));
+    assert_eq!(created.task.pinned_id(), None);
+    let world = World::with([pinned("own")]);
+    let kept = written(world.update(pinned("own")));
+    assert_eq!(kept.task.pinned_id(), Some("own"));
+    let chosen = written(world.update(pinned("other")));
+    assert_eq!(chosen.task.pinned_id(), None);
+}

@@ -161,6 +161,7 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
         revisions: service.history.iter().map(summary).collect(),
         rollback_to: rollback_to(service).unwrap_or(0),
         canary: service.canary_state().map_or("", |it| it.name()).into(),
+        image_id: service.spec.task.pinned_id().unwrap_or_default().into(),
     })
 }
 
@@ -180,7 +181,9 @@ fn rollback_diff(service: &Service) -> Vec<json::Difference> {
     let printed = |spec: &ServiceSpec| service_spec(spec, false);
     let previous = service.previous_spec.as_ref();
     previous.map_or_else(Vec::new, |previous| {
-        differences(Some(&printed(&service.spec)), &printed(previous))
+        let mut diff = differences(Some(&printed(&service.spec)), &printed(previous));
+        diff.extend(crate::pins::difference(Some(&*service.spec), previous));
+        diff
     })
 }
 
@@ -219,6 +222,7 @@ pub(crate) fn history(service: &Service) -> Vec<json::Revision> {
         created_at: timestamp(revision.created_at),
         cause: cause(revision.cause),
         spec: service_spec(&revision.spec, false),
+        image_id: revision.spec.task.pinned_id().unwrap_or_default().into(),
         user: revision.user.clone(),
         rollback: (target == Some(revision.number)).then(|| json::Rollback {
             diff: rollback_diff(service),

@@ -7,7 +7,7 @@ use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
     networks, node_engine, nodes, secrets_and_configs, service_actions, service_update, services,
-    swarm, system, tasks, volumes,
+    swarm, swarm_images, system, tasks, volumes,
 };
 use crate::{body, build};
 use http::StatusCode;
@@ -149,6 +149,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/swarm/restore"             "swarm.restore"         Write Swarm Client |call| backup::restore(call).await;
     GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
+    GET    "/swarm/images"        "swarm.images"       Read  Swarm Client |call| swarm_images::list(call).await;
     GET    "/swarm/unlockkey"     "swarm.unlock_key"   Read  Swarm Client |call| swarm::unlock_key(call).await;
     POST   "/swarm/unlock"        "swarm.unlock"       Write Swarm Client |call| swarm::unlock(call).await;
     POST   "/swarm/tokens"        "swarm.create_token" Write Swarm Client |call| swarm::create_token(call).await;

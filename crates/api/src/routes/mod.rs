@@ -29,6 +29,7 @@ pub(crate) mod service_update;
 pub(crate) mod services;
 pub(crate) mod swarm;
 mod swarm_ca;
+pub(crate) mod swarm_images;
 pub(crate) mod system;
 pub(crate) mod tasks;
 pub(crate) mod users;

@@ -3,8 +3,9 @@
 use super::services::{find, planned, validate};
 use crate::body::{Body, json, malformed, read_json_if_any};
 use crate::router::Call;
-use crate::{ApiError, auth, convert};
+use crate::{ApiError, auth, convert, pins};
 use api_types::service as json_service;
+use api_types::swarm_images::RESOLVE_IMAGE;
 use http::Response;
 use model::control::Write;
 use model::service::RegistryAuth;
@@ -20,6 +21,7 @@ struct UpdateParams {
     auth_of_previous: bool,
     auth: auth::SentCredentials,
     dry_run: bool,
+    resolves_image: bool,
     api_version: crate::version::Version,
 }
 
@@ -60,6 +62,7 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
         auth_of_previous,
         auth: auth::of_service(&call.headers)?,
         dry_run: call.query.boolean("dryRun")?,
+        resolves_image: call.query.boolean(RESOLVE_IMAGE)?,
         api_version: call.version,
     })
 }
@@ -71,6 +74,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         api, headers, body, ..
     } = call;
     let sent: Option<Value> = read_json_if_any(&headers, body).await?;
+    let mut note = None;
     let (write, new, warning) = match params.back_to {
         Some(revision) => {
             // Docker requires a spec here too, but ignores it.
@@ -84,7 +88,8 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         }
         None => {
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
-            let (spec, warning) = new_spec(&service, sent, &params)?;
+            let (mut spec, warning) = new_spec(&service, sent, &params)?;
+            note = pins::settle(&api, &mut spec, Some(&*service), params.resolves_image).await?;
             let spec = Arc::new(spec);
             let write = Write::UpdateService {
                 id: service.id.clone(),
@@ -107,6 +112,8 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
                 new: hidden(&new),
             });
         }
+        plan.diff
+            .extend(pins::difference(Some(&*service.spec), &new));
         plan.notes.extend(warning);
         return Ok(json(&plan));
     }
@@ -117,6 +124,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     }
     api.write(write).await?;
     let mut warnings = Vec::from_iter(warning);
+    warnings.extend(note);
     let old = &service.spec;
     if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
         warnings.extend(super::claims::warnings(&api, &service.id, &new).await);

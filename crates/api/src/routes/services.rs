@@ -3,9 +3,10 @@
 use crate::body::{self, Body, json, json_with, read_json};
 use crate::convert;
 use crate::router::Call;
-use crate::{Api, ApiError, auth, filter, names};
+use crate::{Api, ApiError, auth, filter, names, pins};
 use api_types::service as json_service;
 use api_types::starling::Difference;
+use api_types::swarm_images::RESOLVE_IMAGE;
 use http::{Response, StatusCode};
 use model::control::{ControlError, Query, Selector, TaskSelector, Write, Written};
 use model::plan::WritePlan;
@@ -114,15 +115,19 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         spec.name = names::generate(call.api.host.random());
     }
     validate(&spec)?;
+    let resolves = call.query.boolean(RESOLVE_IMAGE)?;
+    let note = pins::settle(&call.api, &mut spec, None, resolves).await?;
     let write = Write::CreateService(Arc::new(spec.clone()));
     if call.query.boolean("dryRun")? {
-        let diff = convert::differences(None, &convert::service_spec_out(&spec, false));
+        let mut diff = convert::differences(None, &convert::service_spec_out(&spec, false));
+        diff.extend(pins::difference(None, &spec));
         return plan(&call.api, write, diff).await;
     }
     match call.api.write(write).await? {
         Written::Service(id) => {
             let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
             warnings.extend(warning);
+            warnings.extend(note);
             let answer = json_service::ServiceCreateResponse {
                 id: id.to_string(),
                 warnings: (!warnings.is_empty()).then_some(warnings),

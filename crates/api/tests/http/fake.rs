@@ -71,6 +71,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
         host: Arc::new(fake.clone()),
         engine: None,
         images,
+        lookups: Default::default(),
         audit: api::HostAudit::new(directory.join("audit")),
         events: EventHub::default(),
     };
@@ -426,7 +427,7 @@ impl FakeState {
             }
             Query::Claims => found.claims.clone_from(&self.claims),
             Query::Plan(..) => found.plan = Some(plan()),
-            Query::Audit => {}
+            Query::Audit | Query::Images(_) => {}
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }
         Ok(found)

@@ -1,6 +1,7 @@
 //! `node`: manages swarm nodes.
 
 mod drain;
+pub(crate) mod last_copies;
 mod pretty;
 
 use api_types::Filters;
@@ -181,6 +182,7 @@ pub async fn run(session: &mut Session, command: &NodeCommand) -> Result<()> {
             let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
             session
                 .each(&args.nodes, async |session: &mut Session, name: &str| {
+                    last_copies::warn(session, name).await;
                     session
                         .client
                         .delete(&object("/nodes", name, "")?, query)

@@ -2,10 +2,11 @@
 
 use crate::reference::Reference;
 use crate::session::{Session, object};
-use api_types::image::DistributionInspect;
+use api_types::image::{DistributionInspect, Image};
 use api_types::network::{Network, NetworkAttachmentConfig};
 use api_types::service::{ServiceSpec, UpdateConfig};
 use api_types::swarm::Platform;
+use api_types::swarm_images::SwarmImage;
 use api_types::task::{ContainerSpec, ResourceRequirements, RestartPolicy};
 use client::{Error, Result};
 
@@ -149,11 +150,29 @@ pub(super) async fn pin_image(
             Ok(needs_credentials)
         }
         Err(err @ (Error::Connect { .. } | Error::Permission { .. })) => Err(err),
+        Err(_) if is_only_here(session, &reference).await => Ok(false),
         Err(err) => {
             session.console.line_err(not_pinned(&reference, &err));
             Ok(false)
         }
     }
+}
+
+/// Whether the manager pins this tag itself, because the image was built or loaded there and is in no registry.
+pub async fn is_only_here(session: &Session, image: &Reference) -> bool {
+    let Ok(path) = object("/images", &image.to_string(), "/json") else {
+        return false;
+    };
+    let Ok(local) = session.client.get::<Image>(&path, &[]).await else {
+        return false;
+    };
+    let mut digests = local.repo_digests.iter();
+    if digests.any(|it| Reference::parse(it).is_ok_and(|it| it.name == image.name)) {
+        return false;
+    }
+    // This fails with Docker, and while an older manager remains.
+    let shared: Result<Vec<SwarmImage>> = session.client.get("/swarm/images", &[]).await;
+    image.digest.is_none() && shared.is_ok()
 }
 
 /// Returns the image's name with its digest, and its platforms.

@@ -24,6 +24,8 @@ pub struct Found {
     pub images: BTreeMap<String, Image>,
     /// The services whose tasks must be replaced because their image has changed under the same name.
     pub rebuilt: BTreeSet<String>,
+    /// The services whose image was built on the manager and is in no registry.
+    pub built: BTreeSet<String>,
 }
 
 /// A service's image.
@@ -203,6 +205,7 @@ fn resolved(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
     if let Some((same, current)) = found
         .same_image(&spec.name, &image.name)
         .zip(found.service(&spec.name))
+        .filter(|_| !found.built.contains(&spec.name))
     {
         image.name = same.to_owned();
         if !current.spec.labels.contains_key(PLATFORM) {

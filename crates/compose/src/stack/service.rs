@@ -76,10 +76,9 @@ pub(super) fn convert(
     ignore!("the cluster names containers; others reach the service by its name or an alias": container_name);
     ignore!("join an external network instead": external_links);
     let image = project.image_of(name);
-    let why = format!(
-        "a stack does not build images: the nodes need the image {image}, see `compose build --push`"
-    );
-    remarks.ignore("build", &build, &why);
+    if build.is_some() {
+        remarks.warn("build", super::NOT_BUILT.to_owned());
+    }
     let is_by_name = devices.iter().any(|it| !it.source.starts_with('/'));
     remarks.refuse(
         "devices",

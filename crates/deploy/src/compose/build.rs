@@ -99,6 +99,20 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildAr
     args.flags.build(&ctx, Some(session), names).await
 }
 
+/// Builds the images of these services for `stack deploy --build`.
+pub(crate) async fn build_for_stack(
+    session: &Session,
+    project: &Project,
+    names: Vec<String>,
+    quiet: bool,
+) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let ctx = ProjectContext::of_stack(session, project.clone());
+    BuildFlags::to_run(quiet).build(&ctx, None, names).await
+}
+
 impl BuildFlags {
     pub(super) fn to_run(quiet: bool) -> BuildFlags {
         BuildFlags {

@@ -151,6 +151,22 @@ impl ProjectContext {
         })
     }
 
+    /// The context in which `stack deploy` builds images.
+    pub(super) fn of_stack(session: &Session, project: Project) -> ProjectContext {
+        let style = super::progress::Style::Auto;
+        ProjectContext {
+            project,
+            client: Rc::new(session.client.under("")),
+            progress: Rc::new(Progress::new(&session.console, style, "auto")),
+            stopped: Rc::default(),
+            deadline: Rc::default(),
+            colours: false,
+            is_named: true,
+            config: session.config.clone(),
+            turns: Rc::new(Semaphore::new(CONCURRENCY)),
+        }
+    }
+
     /// Adds the proxies from the user's `config.json`. Variables in the Compose file take precedence.
     fn add_proxies(&mut self) {
         let file = self

@@ -26,6 +26,8 @@ use clap::{Args, Subcommand};
 use client::{Error, Result};
 use commands::session::Session;
 
+pub(crate) use build::build_for_stack;
+
 /// Flags of `compose`.
 #[derive(Debug, Clone, Args)]
 #[command(

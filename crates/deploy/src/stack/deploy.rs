@@ -2,6 +2,7 @@
 
 use api_types::network::CreateResponse;
 use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
+use api_types::swarm_images::RESOLVE_IMAGE;
 use compose::stack::{self, IMAGE, Stack};
 use serde::de::DeserializeOwned;
 
@@ -25,8 +26,19 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     }
     let mut warnings = Vec::new();
     let stack = stack::convert(&project, &Disk, &mut warnings).map_err(invalid)?;
+    if args.build {
+        warnings.retain(|it| it.message != stack::NOT_BUILT);
+    }
     project::warn(session, &warnings);
-    let mut survey = survey(session, args, &stack).await?;
+    let built = project.services.iter().filter(|it| it.1.build.is_some());
+    let built: Vec<String> = built.map(|it| it.0.clone()).collect();
+    if args.build {
+        // A build on a worker would be wasted.
+        super::parts::<Service>(session, "/services", &stack.name).await?;
+        crate::compose::build_for_stack(session, &project, built.clone(), args.quiet).await?;
+    }
+    let built: Vec<String> = built.iter().map(|it| project.image_of(it)).collect();
+    let mut survey = survey(session, args, &stack, &built).await?;
     let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
     crate::project::warn(session, &plan.warnings);
@@ -137,6 +149,8 @@ pub(super) async fn send<T: DeserializeOwned>(
     if let Some(image) = spec.labels.get(IMAGE).filter(|_| args.with_registry_auth) {
         session.use_registry_auth(image, true)?;
     }
+    let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
+    let query: &[(&str, &str)] = &[query, resolves.as_slice()].concat();
     let answer = match current {
         None => {
             session

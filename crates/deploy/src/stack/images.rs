@@ -1,6 +1,6 @@
 //! Resolves the digests of a stack's images. Each image is looked up once, and all lookups run concurrently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compose::stack::{Found, IMAGE, Image, Stack};
 use futures_util::future::join_all;
@@ -11,12 +11,21 @@ use commands::reference::Reference;
 use commands::service::spec::{self, lookup_image, retry_with_credentials};
 use commands::session::Session;
 
+/// Returns the images that the manager pins itself. For a `built` one, that takes precedence over a registry.
 pub(super) async fn resolve(
     session: &Session,
     args: &DeployArgs,
     stack: &Stack,
+    built: &[String],
     found: &mut Found,
-) -> Result<()> {
+) -> Result<BTreeSet<String>> {
+    let mut only_here = BTreeSet::new();
+    for image in built.iter().filter_map(|it| Reference::parse(it).ok()) {
+        let image = image.with_default_tag();
+        if spec::is_only_here(session, &image).await {
+            only_here.insert(image.to_string());
+        }
+    }
     let mut asked = BTreeMap::<String, (Reference, Vec<&String>)>::new();
     for service in &stack.services {
         let image = Reference::parse(service.labels.get(IMAGE).map_or("", String::as_str));
@@ -25,7 +34,10 @@ pub(super) async fn resolve(
             .with_default_tag();
         let name = image.to_string();
         let is_new = found.same_image(&service.name, &name).is_none();
-        if args.resolve_image == Resolve::Always
+        if only_here.contains(&name) {
+            // Otherwise the service would keep the digest of an image that was once pushed under this name.
+            found.built.insert(service.name.clone());
+        } else if args.resolve_image == Resolve::Always
             || (args.resolve_image == Resolve::Changed && is_new)
         {
             asked
@@ -75,8 +87,9 @@ pub(super) async fn resolve(
                     "image {name} could not be looked up ({err}): it keeps its current digest"
                 ));
             }
+            Err(_) if spec::is_only_here(session, &image).await => only_here.extend([name]),
             Err(err) => session.console.line_err(spec::not_pinned(&image, &err)),
         }
     }
-    Ok(())
+    Ok(only_here)
 }

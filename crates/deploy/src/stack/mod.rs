@@ -88,7 +88,7 @@ pub struct FileFlags {
 /// Flags of `stack deploy`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop"
+    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build shop"
 )]
 pub struct DeployArgs {
     /// Stack name
@@ -98,6 +98,9 @@ pub struct DeployArgs {
     /// Exit immediately (default); with --detach=false, wait for the services to converge
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
     detach: Option<bool>,
+    /// Build the images on the manager first; the nodes need no registry
+    #[arg(long, conflicts_with = "dry_run")]
+    build: bool,
     /// Remove services that are no longer in the Compose file
     #[arg(long)]
     prune: bool,
@@ -120,6 +123,13 @@ enum Resolve {
     Always,
     Changed,
     Never,
+}
+
+impl DeployArgs {
+    /// Whether a tag that has moved on the manager counts as a change.
+    fn follows_tags(&self) -> bool {
+        self.build || self.resolve_image == Resolve::Always
+    }
 }
 
 impl FileFlags {

@@ -2,7 +2,7 @@
 //! containers do.
 
 use notation::reference::never_a_short_id;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::container::Summary;
 use api_types::image::Image;
@@ -17,13 +17,19 @@ use commands::session::{Session, object};
 const SERVICE: &str = "com.docker.swarm.service.id";
 
 /// Records the affected services in `found` if this host is the only node. Other nodes would start their old copies
-/// again.
-pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Found) -> Result<()> {
+/// again. The manager itself detects a change of the images that are `only_here`.
+pub(super) async fn notice(
+    session: &Session,
+    args: &DeployArgs,
+    only_here: &BTreeSet<String>,
+    found: &mut Found,
+) -> Result<()> {
     let mut users = BTreeMap::<&str, Vec<_>>::new();
     for (service, image) in &found.images {
         if found
             .same_image(service, &image.name)
             .is_some_and(|it| !it.contains('@'))
+            && !(args.follows_tags() && only_here.contains(&image.name))
         {
             users
                 .entry(&image.name)
@@ -71,7 +77,7 @@ pub(super) async fn notice(session: &Session, args: &DeployArgs, found: &mut Fou
             found.rebuilt.extend(names);
         } else {
             session.console.line_err(format!(
-                "WARNING: {news}, but that does not update {list}: push it to a registry, or load it on each node and use `service update --force`"
+                "WARNING: {news}, but that does not update {list}: use `service update --force`, or push it to a registry"
             ));
         }
     }

@@ -19,7 +19,13 @@ pub(super) struct Survey {
     pub(super) secrets_and_configs: SecretsAndConfigs,
 }
 
-pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) -> Result<Survey> {
+/// `built` are the images of the services that have a `build` key.
+pub(super) async fn survey(
+    session: &Session,
+    args: &DeployArgs,
+    stack: &Stack,
+    built: &[String],
+) -> Result<Survey> {
     // Other daemons would execute a dry run for real.
     let daemon: VersionInfo = session.client.get("/version", &[]).await?;
     if daemon.platform.name != commands::plan::OUR_PLATFORM || daemon.version.starts_with("0.1.") {
@@ -38,8 +44,8 @@ pub(super) async fn survey(session: &Session, args: &DeployArgs, stack: &Stack) 
     }
     let networks = networks(session, stack, &mut found).await?;
     let secrets_and_configs = SecretsAndConfigs::survey(session, stack, &mut found).await?;
-    images::resolve(session, args, stack, &mut found).await?;
-    rebuilt::notice(session, args, &mut found).await?;
+    let only_here = images::resolve(session, args, stack, built, &mut found).await?;
+    rebuilt::notice(session, args, &only_here, &mut found).await?;
     Ok(Survey {
         found,
         networks,

@@ -4,6 +4,7 @@ use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeMap;
 
 use api_types::starling::DryRunPlan as Outcome;
+use api_types::swarm_images::IMAGE_ID;
 use compose::stack::{Action, DeployPlan, Step};
 
 use super::deploy::send;
@@ -46,11 +47,17 @@ pub(super) async fn try_all(
         // Credentials expire, so new ones justify an update, but not another run of a job.
         let may_renew =
             args.with_registry_auth && current.is_some_and(|it| it.job_status.is_none());
-        if *action == Action::Keep && !may_renew {
+        // Only the manager knows whether a tag still means the image that the service is pinned to.
+        let container = spec.task_template.container_spec.as_ref();
+        let may_move = args.follows_tags() && container.is_some_and(|it| !it.image.contains('@'));
+        if *action == Action::Keep && !may_renew && !may_move {
             continue;
         }
         let mut outcome: Outcome = send(session, args, current, trial, &[DRY_RUN]).await?;
-        outcome.diff.retain(|it| it.path == CREDENTIALS);
+        let counts_credentials = may_renew || *action != Action::Keep;
+        outcome
+            .diff
+            .retain(|it| it.path == IMAGE_ID || (it.path == CREDENTIALS && counts_credentials));
         match action {
             Action::Keep if outcome.diff.is_empty() => continue,
             Action::Update(differences) => outcome.diff.extend(differences.clone()),

@@ -275,6 +275,7 @@ impl Inner {
             .into_iter()
             .rev()
             .for_each(|image| state.insert(image));
+        self.changes.send_replace(());
         Ok(())
     }
 

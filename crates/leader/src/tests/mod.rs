@@ -6,6 +6,7 @@ mod canary;
 mod claims;
 mod deployers;
 mod facts;
+mod images;
 mod liveness;
 mod plan;
 mod rebalance;

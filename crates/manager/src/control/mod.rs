@@ -11,6 +11,7 @@ pub(crate) use service::ControlService;
 use crate::clock::wall;
 use crate::doctor::Doctor;
 use crate::driver::{DriverHandle, ProposalError};
+use crate::image_directory::ImageDirectory;
 use crate::machine::Machine;
 use crate::membership::member_error;
 use crate::roles;
@@ -31,6 +32,7 @@ pub(crate) struct LocalControl {
     pub(crate) raft: Raft,
     pub(crate) driver: DriverHandle,
     pub(crate) doctor: Arc<Doctor>,
+    pub(crate) images: Arc<ImageDirectory>,
 }
 
 impl LocalControl {
@@ -92,6 +94,17 @@ impl LocalControl {
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
             return self.plan(&write).await;
+        }
+        if let Query::Images(only) = query {
+            let common_format = *self.raft.common_format().borrow();
+            let format = self.machine.view().format().max(common_format);
+            if format < model::image::FORMAT_WITH_PINS {
+                return Err(older::unknown(older::IMAGES));
+            }
+            return Ok(Found {
+                images: (self.images).with(|it, view, _| it.list(view, only.as_deref())),
+                ..Found::default()
+            });
         }
         if let Query::Diagnosis = query {
             let diagnosis = self.doctor.examine().await;

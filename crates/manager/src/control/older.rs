@@ -9,6 +9,9 @@ use tonic::transport::Channel;
 use wire::log::formats;
 use wire::pb::control::FormatRequest;
 
+/// The name of the feature in a refusal.
+pub(super) const IMAGES: &str = "images that travel between nodes";
+
 /// Refuses a write that the leader would not fully understand.
 pub(super) async fn admit(
     here: &LocalControl,
@@ -32,7 +35,7 @@ pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
     Ok(())
 }
 
-fn unknown(what: &str) -> ControlError {
+pub(super) fn unknown(what: &str) -> ControlError {
     ControlError::FailedPrecondition(format!(
         "a manager runs a version of starling that does not know {what}: upgrade all managers first"
     ))
@@ -66,6 +69,9 @@ pub(super) async fn answer(
                 query,
             );
             found.map(Some).map_err(Failed::Final)
+        }
+        Query::Images(_) if reads(here, leader).await? < model::image::FORMAT_WITH_PINS => {
+            Err(Failed::Final(unknown(IMAGES)))
         }
         Query::Claims if reads(here, leader).await? < FORMAT_WITH_CLAIMS => {
             Ok(Some(Found::default()))

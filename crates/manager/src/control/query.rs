@@ -62,7 +62,7 @@ pub(crate) fn answer(
             let nodes = ids.into_iter().filter_map(|id| view.node(id).cloned());
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
-        Query::Plan(..) | Query::Diagnosis => {
+        Query::Plan(..) | Query::Diagnosis | Query::Images(_) => {
             let text = "only the leader can answer this query";
             return Err(ControlError::FailedPrecondition(text.into()));
         }

@@ -11,14 +11,18 @@ pub(super) fn of_services(view: &Store) -> ImageNames {
     let specs = view
         .services()
         .flat_map(|service| service.specs_in_use().chain(&service.previous_spec));
-    let names: BTreeSet<&String> = specs.map(|spec| &spec.task.container.image).collect();
+    let names = specs.map(|spec| spec.task.container.image.as_str());
+    // No registry has a pinned image, so it stays as long as any revision names it.
+    let revisions = view.services().flat_map(|it| it.specs_with_history());
+    let pins = revisions.filter_map(|spec| spec.task.pinned_id());
+    let names: BTreeSet<&str> = names.chain(pins).collect();
     ImageNames {
-        names: names.into_iter().cloned().collect(),
+        names: names.into_iter().map(str::to_owned).collect(),
     }
 }
 
 impl Connector {
-    /// The images of all services' current and previous revisions.
+    /// The images of all services' current and previous revisions, and the pinned ones of all revisions.
     ///
     /// # Errors
     /// Fails if the manager at `leader` is unreachable, is not the leader, or is too old to support this call.

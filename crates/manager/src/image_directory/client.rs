@@ -2,10 +2,12 @@
 
 use crate::Connector;
 use model::NodeId;
-use tonic::Status;
+use tokio::sync::watch;
+use tokio_stream::wrappers::WatchStream;
 use tonic::transport::Channel;
+use tonic::{Status, Streaming};
 use wire::pb::image_directory::image_directory_client::ImageDirectoryClient;
-use wire::pb::image_directory::{Fetcher, Sources, WhichImage};
+use wire::pb::image_directory::{Fetcher, Holdings, Orders, Sources, WhichImage};
 
 impl Connector {
     async fn directory(&self, leader: &str) -> Result<ImageDirectoryClient<Channel>, Status> {
@@ -23,6 +25,30 @@ impl Connector {
         let image = image.to_owned();
         let mut directory = self.directory(leader).await?;
         Ok(directory.find(WhichImage { image }).await?.into_inner())
+    }
+
+    /// Sends `holdings` now and after each change, and returns the leader's orders.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    pub async fn follow_images(
+        &self,
+        leader: &str,
+        holdings: watch::Receiver<Holdings>,
+    ) -> Result<Streaming<Orders>, Status> {
+        let mut directory = self.directory(leader).await?;
+        let orders = directory.follow(WatchStream::new(holdings)).await?;
+        Ok(orders.into_inner())
+    }
+
+    /// Waits until the pinned image with this ID has its copies, or until no more can be made.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or stops leading.
+    pub async fn await_copies(&self, leader: &str, id: &str) -> Result<(), Status> {
+        let image = id.to_owned();
+        let mut directory = self.directory(leader).await?;
+        directory.await_copies(WhichImage { image }).await.map(drop)
     }
 
     /// Whether `node` may fetch the image with this ID.

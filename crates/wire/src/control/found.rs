@@ -8,6 +8,7 @@ use crate::error::need;
 use crate::pb::control as pb;
 use crate::template::{Reader, Writer};
 use model::control::{ControlError, Found, FoundNode, FoundTask};
+use model::image::HeldImage;
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use std::sync::Arc;
 
@@ -57,6 +58,7 @@ impl From<&Found> for pb::Found {
                 .collect(),
             networks: found.networks.iter().map(|n| n.as_ref().into()).collect(),
             claims: write_claims(&found.claims),
+            images: found.images.iter().map(Into::into).collect(),
             plan: found.plan.as_ref().map(Into::into),
             audit: write_audit(&found.audit),
             diagnosis: found.diagnosis.as_ref().map(Into::into),
@@ -100,6 +102,7 @@ impl TryFrom<pb::Found> for Found {
             secrets_and_configs: secrets_and_configs.collect::<Result<_, DecodeError>>()?,
             networks: networks.collect::<Result<_, DecodeError>>()?,
             claims: read_claims(found.claims)?,
+            images: found.images.into_iter().map(Into::into).collect(),
             plan: maybe(found.plan)?,
             audit: read_audit(found.audit),
             diagnosis: found.diagnosis.map(Into::into),
@@ -109,6 +112,32 @@ impl TryFrom<pb::Found> for Found {
                 .map(task)
                 .collect::<Result<_, _>>()?,
         })
+    }
+}
+
+impl From<&HeldImage> for pb::HeldImage {
+    fn from(image: &HeldImage) -> Self {
+        pb::HeldImage {
+            name: image.name.clone(),
+            id: image.id.clone(),
+            is_pinned: image.is_pinned,
+            is_current: image.is_current,
+            services: image.services.clone(),
+            nodes: image.nodes.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl From<pb::HeldImage> for HeldImage {
+    fn from(image: pb::HeldImage) -> Self {
+        HeldImage {
+            name: image.name,
+            id: image.id,
+            is_pinned: image.is_pinned,
+            is_current: image.is_current,
+            services: image.services,
+            nodes: image.nodes.into_iter().map(Into::into).collect(),
+        }
     }
 }
 

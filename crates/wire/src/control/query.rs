@@ -25,6 +25,7 @@ impl From<&Query> for pb::QueryRequest {
             }
             Query::Networks(selector) => Kind::Networks(selector.into()),
             Query::Claims => Kind::Claims(pb::All {}),
+            Query::Images(id) => Kind::Images(pb::ImageQuery { id: id.clone() }),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
             Query::Plan(actor, write) => Kind::Plan(pb::WriteRequest {
                 id: None,
@@ -52,6 +53,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             ),
             Kind::Networks(selector) => Query::Networks(selector.try_into()?),
             Kind::Claims(pb::All {}) => Query::Claims,
+            Kind::Images(query) => Query::Images(query.id),
             Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
             Kind::Plan(request) => {
                 let actor = maybe(request.actor)?.unwrap_or_else(model::Actor::root);

@@ -341,7 +341,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
     prop_oneof![
         Just(Query::Cluster),
         Just(Query::Diagnosis),
-        Just(Query::Claims),
+        prop_oneof![Just(Query::Claims), of(text()).prop_map(Query::Images)],
         selector().prop_map(Query::Nodes),
         selector().prop_map(Query::Services),
         tasks.prop_map(Query::Tasks),
@@ -404,6 +404,22 @@ fn plan() -> BoxedStrategy<WritePlan> {
         .boxed()
 }
 
+fn held_image() -> BoxedStrategy<model::image::HeldImage> {
+    let flags = any::<(bool, bool)>();
+    (text(), text(), flags, texts(), vec(id(), 0..3))
+        .prop_map(
+            |(name, id, flags, services, nodes)| model::image::HeldImage {
+                name,
+                id,
+                is_pinned: flags.0,
+                is_current: flags.1,
+                services,
+                nodes,
+            },
+        )
+        .boxed()
+}
+
 pub(crate) fn found() -> BoxedStrategy<Found> {
     let node =
         (node(), any::<bool>(), any::<bool>()).prop_map(|(node, leader, reachable)| FoundNode {
@@ -422,7 +438,11 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
         vec(task, 0..3),
         vec(secret_or_config().prop_map(Arc::new), 0..3),
         vec(network().prop_map(Arc::new), 0..3),
-        (of(plan()), vec(audit_record(), 0..3)),
+        (
+            of(plan()),
+            vec(audit_record(), 0..3),
+            vec(held_image(), 0..3),
+        ),
         vec(claim().prop_map(Arc::new), 0..3),
     )
         .prop_map(
@@ -437,6 +457,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     secrets_and_configs,
                     plan: plan.0,
                     audit: plan.1,
+                    images: plan.2,
                     diagnosis: None,
                 }
             },

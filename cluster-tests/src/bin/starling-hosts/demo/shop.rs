@@ -1,23 +1,18 @@
 //! The demo's end: the application in `cluster-tests/shop` is built, run on one host, deployed to all, and changed under load.
 
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::visitors::{Visitors, ask};
-use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, Story, eventually};
-use serde_json::json;
+use cluster_tests::hosts::{Cluster, IMAGE, Story};
 
-use super::{STEP_LIMIT, all_answered, run};
+use super::{all_answered, run};
 
 /// As in its Compose file.
 const PORT: u16 = 8090;
-const REGISTRY_PORT: u16 = 5000;
 
 pub(super) fn tell(story: &Story, cluster: &Cluster) -> Result<()> {
     let host = cluster.host("m1");
-    let registry = SocketAddr::from((host.address(), REGISTRY_PORT));
-    let _registry = serve_images(host, registry)?;
     let dir = cluster.dir().join("shop");
     fs::create_dir(&dir)?;
     std::env::set_current_dir(&dir)?;
@@ -26,34 +21,30 @@ pub(super) fn tell(story: &Story, cluster: &Cluster) -> Result<()> {
         "compose.yaml",
         include_str!("../../../../shop/compose.yaml"),
     )?;
-    let edit = |offer: &str, version: u32, replicas: u32| {
+    let edit = |offer: &str, replicas: u32| {
         fs::write("offer.txt", offer)?;
-        fs::write(
-            ".env",
-            format!("BASE={IMAGE}\nREGISTRY={registry}\nVERSION={version}\nREPLICAS={replicas}\n"),
-        )
+        fs::write(".env", format!("BASE={IMAGE}\nREPLICAS={replicas}\n"))
     };
     let typed = |line: &str| run(host, &line.split(' ').collect::<Vec<_>>());
-    let deploy = "stack deploy -c compose.yaml --detach=false shop";
+    let deploy = "stack deploy --build --detach=false shop";
 
     story.step("a Dockerfile and a Compose file, on one host", || {
-        edit("apples", 1, 1)?;
+        edit("apples", 1)?;
         typed("compose up --wait")?;
         typed("compose ps")?;
         offers(cluster, "apples")?;
         typed("compose down")
     })?;
-    story.step("the same file on the cluster", || {
-        edit("apples", 1, 3)?;
-        typed("compose push web")?;
+    story.step("the same file on the cluster, without a registry", || {
+        edit("apples", 3)?;
         typed(deploy)?;
         offers(cluster, "apples")
     })?;
     let visitors = Visitors::start(cluster, cluster.managers(), PORT)?;
     story.step("a change is built and rolled out, under load", || {
-        edit("pears", 2, 3)?;
-        typed("compose build --push")?;
-        typed("stack deploy -c compose.yaml --dry-run shop")?;
+        edit("pears", 3)?;
+        typed("compose build")?;
+        typed("stack deploy --dry-run shop")?;
         typed(deploy)?;
         typed("stack services shop")?;
         offers(cluster, "pears")?;
@@ -70,24 +61,4 @@ fn offers(cluster: &Cluster, offer: &str) -> Result<()> {
     println!("    http://{address} says \"{page}\"");
     ensure!(page.ends_with(offer), "it should offer {offer}");
     Ok(())
-}
-
-fn serve_images(host: &Host, address: SocketAddr) -> Result<Background> {
-    let config = host.dir().join("registry.yml");
-    // JSON is YAML, which it reads.
-    let text = json!({
-        "version": "0.1",
-        "storage": {"inmemory": {}},
-        "http": {"addr": address.to_string()},
-    });
-    fs::write(&config, text.to_string())?;
-    let registry = host.run(
-        "registry",
-        &["docker-registry", "serve", &config.to_string_lossy()],
-    )?;
-    eventually("the registry listens", STEP_LIMIT, || {
-        ensure!(registry.runs(), "it ended:\n{}", registry.output());
-        host.in_network(|| Ok(TcpStream::connect(address)?))
-    })?;
-    Ok(registry)
 }

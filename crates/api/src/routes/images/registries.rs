@@ -20,6 +20,7 @@ const MAX_RESULTS: u64 = 100;
 pub(crate) async fn distribution(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let auth = auth::credentials(&call.headers)?;
     let found = call.api.images.distribution(name, auth).await;
+    call.api.lookups.note(&call.api.actor, name);
     let found = found.map_err(|e| image_error(e.kind(), e.to_string()))?;
     Ok(json(&out::DistributionInspect {
         descriptor: descriptor(found.media_type, &found.digest, found.size),

@@ -69,6 +69,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
                 && filters.labels("label", labels)
                 && !(filters.contains("label!") && filters.labels("label!", labels))
                 && users(&api, &image.id).is_empty()
+                && !api.images.is_pinned(&image.id)
         };
         let pruned = api
             .images

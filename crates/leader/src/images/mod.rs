@@ -1,0 +1,220 @@
+//! The directory of images: which node holds which image, who may fetch it, and from where.
+//!
+//! Nothing here is in the log, because nodes report again to each new leader. An *image* is what
+//! [`model::TaskSpec::exact_image`] returns: the ID of a pin, or a reference with a digest.
+
+mod copies;
+
+pub use copies::{COPIES, Orders};
+
+use model::image::HeldImage;
+use model::{Node, NodeId, NodeState, Role, TaskSpec};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// The most sources of each kind in one answer. More would not make a fetch faster or more likely to succeed.
+const MAX_SOURCES: usize = 8;
+
+/// What a node reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holdings {
+    /// The port on which it serves images; 0 for none.
+    pub port: u16,
+    /// The IDs of the images that it has.
+    pub held: BTreeMap<String, String>,
+    /// The images that it recently failed to copy.
+    pub failed: BTreeSet<String>,
+}
+
+/// A node from which an image can be fetched.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The node.
+    pub node: NodeId,
+    /// Its name.
+    pub hostname: String,
+    /// Its address.
+    pub addr: String,
+    /// The port on which it serves images.
+    pub port: u16,
+    /// Whether it is still fetching the image itself.
+    pub partial: bool,
+}
+
+/// Why a node gets no sources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoSources {
+    /// It has no task of the image and no order to copy it.
+    NotNeeded,
+    /// No manager of its platform has reported the ID of this reference.
+    UnknownId,
+}
+
+/// The leader's knowledge of images.
+#[derive(Debug, Default)]
+pub struct Directory {
+    nodes: BTreeMap<NodeId, Reporter>,
+    /// Counts reports and requests, to remember their order.
+    turn: u64,
+}
+
+#[derive(Debug, Default)]
+struct Reporter {
+    holdings: Holdings,
+    /// The turn at which it first reported each ID.
+    has: BTreeMap<String, u64>,
+    /// The turn at which it first asked for each ID that it lacks.
+    asked: BTreeMap<String, u64>,
+}
+
+impl Directory {
+    /// Replaces what a node has reported.
+    pub fn report(&mut self, node: &NodeId, holdings: Holdings) {
+        self.turn += 1;
+        let reporter = self.nodes.entry(node.clone()).or_default();
+        let since = |id: &String| reporter.has.get(id).copied().unwrap_or(self.turn);
+        let ids = holdings.held.values();
+        let has: BTreeMap<_, _> = ids.map(|id| (id.clone(), since(id))).collect();
+        let is_open = |id: &String| !has.contains_key(id) && !holdings.failed.contains(id);
+        reporter.asked.retain(|id, _| is_open(id));
+        (reporter.has, reporter.holdings) = (has, holdings);
+    }
+
+    /// Forgets a node whose connection has ended.
+    pub fn forget(&mut self, node: &NodeId) {
+        self.nodes.remove(node);
+    }
+
+    /// The nodes that have reported and are not down.
+    fn reporters<'a>(&'a self, view: &'a Store) -> impl Iterator<Item = (&'a Node, &'a Reporter)> {
+        self.nodes.iter().filter_map(|(id, reporter)| {
+            let node: &Node = view.node(id)?;
+            (node.status.state != NodeState::Down).then_some((node, reporter))
+        })
+    }
+
+    /// The ID of a reference for a node. Only managers are believed, or a worker could make others run its own image.
+    fn id_of<'a>(&'a self, view: &'a Store, reference: &str, asker: &NodeId) -> Option<&'a str> {
+        let platform = |node: &'a Node| node.description.as_ref().map(|it| &it.platform);
+        let wanted = platform(view.node(asker)?);
+        self.reporters(view)
+            .filter(|(node, _)| node.role == Role::Manager && platform(node) == wanted)
+            .find_map(|(_, reporter)| reporter.holdings.held.get(reference))
+            .map(String::as_str)
+    }
+
+    /// The images that a node's tasks and orders entitle it to, each with its ID if that is known.
+    fn needs<'a>(
+        &'a self,
+        view: &'a Store,
+        orders: &'a Orders,
+        node: &'a NodeId,
+    ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
+        let tasks = view.tasks_on_node(node);
+        let tasks = tasks.filter(|task| task.holds_resources());
+        let of_tasks = tasks.filter_map(move |task| {
+            let image = task.spec.exact_image()?;
+            if task.spec.image_pin.is_some() {
+                return Some((image, Some(image)));
+            }
+            // Otherwise a service could get another one's private image without credentials, just by naming it.
+            let service = view.service(&task.service)?;
+            (service.spec.shares_image() && copies::has_run(view, &service.id, image))
+                .then(|| (image, self.id_of(view, image, node)))
+        });
+        let ordered = orders.of(node).map(|(image, _)| image);
+        of_tasks.chain(ordered.map(|image| (image, Some(image))))
+    }
+
+    /// Whether a node may fetch the image with this ID.
+    pub fn may_fetch(&self, view: &Store, orders: &Orders, node: &NodeId, id: &str) -> bool {
+        self.needs(view, orders, node).any(|it| it.1 == Some(id))
+    }
+
+    /// The ID of an image and its sources: holders, then nodes that began to fetch before the asker. The latest come
+    /// first, which takes the load off the origin.
+    ///
+    /// # Errors
+    /// See [`NoSources`].
+    pub fn find(
+        &mut self,
+        view: &Store,
+        orders: &Orders,
+        asker: &NodeId,
+        image: &str,
+    ) -> Result<(String, Vec<Source>), NoSources> {
+        let needs = self.needs(view, orders, asker);
+        let needs: BTreeMap<_, _> = needs.map(|it| (it.0, it.1.map(str::to_owned))).collect();
+        let id = needs.get(image).ok_or(NoSources::NotNeeded)?.clone();
+        let id = id.ok_or(NoSources::UnknownId)?;
+        let needed: BTreeSet<String> = needs.into_values().flatten().collect();
+        self.turn += 1;
+        let mut turn = self.turn;
+        if let Some(reporter) = self.nodes.get_mut(asker) {
+            reporter.asked.retain(|id, _| needed.contains(id));
+            turn = *reporter.asked.entry(id.clone()).or_insert(turn);
+        }
+        let (mut holders, mut fetchers) = (Vec::new(), Vec::new());
+        for (node, reporter) in self.reporters(view) {
+            if node.id == *asker || reporter.holdings.port == 0 {
+                continue;
+            }
+            let source = |partial| Source {
+                node: node.id.clone(),
+                hostname: node.hostname().to_owned(),
+                addr: node.status.addr.clone(),
+                port: reporter.holdings.port,
+                partial,
+            };
+            if let Some(since) = reporter.has.get(&id) {
+                holders.push((*since, source(false)));
+            } else if let Some(since) = reporter.asked.get(&id).filter(|since| **since < turn)
+                && self.may_fetch(view, orders, &node.id, &id)
+            {
+                fetchers.push((*since, source(true)));
+            }
+        }
+        let latest = |mut sources: Vec<(u64, Source)>| {
+            sources.sort_by_key(|it| Reverse(it.0));
+            sources.into_iter().take(MAX_SOURCES).map(|it| it.1)
+        };
+        Ok((id, latest(holders).chain(latest(fetchers)).collect()))
+    }
+
+    /// The images that services name, or only the pinned one with this ID.
+    pub fn list(&self, view: &Store, only: Option<&str>) -> Vec<HeldImage> {
+        let mut images = BTreeMap::<&str, HeldImage>::new();
+        for service in view.services() {
+            for spec in service.specs_with_history() {
+                let image = spec.task.exact_image();
+                let Some(image) = image.filter(|it| only.is_none_or(|only| only == *it)) else {
+                    continue;
+                };
+                let entry = images.entry(image);
+                let held = entry.or_insert_with(|| self.held(view, image, &spec.task));
+                let mut in_use = service.specs_in_use();
+                held.is_current |= in_use.any(|it| it.task.exact_image() == Some(image));
+                if held.services.last() != Some(&spec.name) {
+                    held.services.push(spec.name.clone());
+                }
+            }
+        }
+        images.into_values().collect()
+    }
+
+    fn held(&self, view: &Store, image: &str, task: &TaskSpec) -> HeldImage {
+        let holders = self.reporters(view);
+        let holders = holders.filter(|(_, it)| it.holdings.held.contains_key(image));
+        let nodes: Vec<NodeId> = holders.map(|(node, _)| node.id.clone()).collect();
+        let believed = || nodes.iter().find_map(|node| self.id_of(view, image, node));
+        let id = task.pinned_id().or_else(believed);
+        HeldImage {
+            name: task.container.image.clone(),
+            id: id.unwrap_or_default().to_owned(),
+            is_pinned: task.image_pin.is_some(),
+            nodes,
+            ..HeldImage::default()
+        }
+    }
+}

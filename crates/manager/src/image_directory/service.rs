@@ -1,0 +1,162 @@
+//! The gRPC side of the directory.
+
+use super::ImageDirectory;
+use crate::auth::Authorizer;
+use crate::control::forward::NOT_LEADING;
+use consensus::Raft;
+use leader::images::{Holdings, NoSources, Orders, Source};
+use model::NodeId;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use wire::pb::image_directory as pb;
+
+type Outbound = mpsc::Sender<Result<pb::Orders, Status>>;
+
+#[derive(Clone)]
+pub(crate) struct ImageDirectoryService {
+    pub(crate) authorizer: Authorizer,
+    pub(crate) raft: Raft,
+    pub(crate) images: Arc<ImageDirectory>,
+}
+
+impl ImageDirectoryService {
+    fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
+        let node = self.authorizer.node(request)?;
+        let leads = self.raft.leadership().borrow().is_leader;
+        match leads {
+            true => Ok(node),
+            false => Err(Status::unavailable(NOT_LEADING)),
+        }
+    }
+
+    async fn deposed(&self) {
+        let mut leadership = self.raft.leadership();
+        drop(leadership.wait_for(|it| !it.is_leader).await);
+    }
+
+    async fn serve(self, node: NodeId, mut incoming: Streaming<pb::Holdings>, outbound: Outbound) {
+        let call = self.images.open(&node);
+        // The orders that exist now may be from an earlier term. The node's first report causes new ones.
+        let mut orders = self.images.orders.subscribe();
+        let read = async {
+            while let Ok(Some(sent)) = incoming.message().await {
+                for (image, error) in &sent.failed {
+                    tracing::debug!(%node, image, error, "a node cannot copy an image");
+                }
+                let holdings = Holdings {
+                    port: u16::try_from(sent.port).unwrap_or(0),
+                    held: sent.held,
+                    failed: sent.failed.into_keys().collect(),
+                };
+                self.images.note(&node, call, Some(holdings));
+            }
+        };
+        let write = async {
+            let mut last = None;
+            while orders.changed().await.is_ok() {
+                let all = Arc::clone(&orders.borrow_and_update());
+                let own = orders_of(&all, &node);
+                if last.as_ref() != Some(&own) && outbound.send(Ok(own.clone())).await.is_err() {
+                    return;
+                }
+                last = Some(own);
+            }
+        };
+        tokio::select! {
+            () = read => {}
+            () = write => {}
+            () = self.deposed() => {}
+        }
+        self.images.note(&node, call, None);
+    }
+}
+
+fn orders_of(orders: &Orders, node: &NodeId) -> pb::Orders {
+    let copies = orders.of(node).map(|(image, auth)| pb::CopyOrder {
+        image: image.to_owned(),
+        registry_auth: auth.map(|auth| wire::pb::objects::RegistryAuth {
+            value: auth.0.clone(),
+        }),
+    });
+    pb::Orders {
+        report: orders.report.iter().cloned().collect(),
+        copies: copies.collect(),
+    }
+}
+
+fn source(source: Source) -> Option<pb::Source> {
+    let address: IpAddr = source.addr.parse().ok()?;
+    Some(pb::Source {
+        node: source.node.to_string(),
+        addr: SocketAddr::new(address, source.port).to_string(),
+        hostname: source.hostname,
+        partial: source.partial,
+    })
+}
+
+#[tonic::async_trait]
+impl pb::image_directory_server::ImageDirectory for ImageDirectoryService {
+    type FollowStream = ReceiverStream<Result<pb::Orders, Status>>;
+
+    async fn follow(
+        &self,
+        request: Request<Streaming<pb::Holdings>>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let node = self.caller(&request)?;
+        let (outbound, receiver) = mpsc::channel(1);
+        tokio::spawn(self.clone().serve(node, request.into_inner(), outbound));
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn find(
+        &self,
+        request: Request<pb::WhichImage>,
+    ) -> Result<Response<pb::Sources>, Status> {
+        let node = self.caller(&request)?;
+        let image = request.into_inner().image;
+        let found = (self.images).with(|it, view, orders| it.find(view, orders, &node, &image));
+        let (id, sources) = found.map_err(|why| match why {
+            NoSources::NotNeeded => Status::permission_denied(format!(
+                "this node has no task that may get {image} from other nodes"
+            )),
+            NoSources::UnknownId => {
+                Status::not_found(format!("no manager of this node's platform holds {image}"))
+            }
+        })?;
+        let sources = sources.into_iter().filter_map(source).collect();
+        Ok(Response::new(pb::Sources { id, sources }))
+    }
+
+    async fn may_fetch(
+        &self,
+        request: Request<pb::Fetcher>,
+    ) -> Result<Response<pb::Permission>, Status> {
+        self.caller(&request)?;
+        let pb::Fetcher { node, id } = request.into_inner();
+        let node = NodeId::from(node);
+        let granted = (self.images).with(|it, view, orders| it.may_fetch(view, orders, &node, &id));
+        Ok(Response::new(pb::Permission { granted }))
+    }
+
+    async fn await_copies(
+        &self,
+        request: Request<pb::WhichImage>,
+    ) -> Result<Response<pb::CopiesMade>, Status> {
+        let node = self.caller(&request)?;
+        let id = request.into_inner().image;
+        let mut orders = self.images.orders.subscribe();
+        while !self
+            .images
+            .with(|it, view, _| it.is_copied(view, &node, &id))
+        {
+            tokio::select! {
+                _ = orders.changed() => {}
+                () = self.deposed() => return Err(Status::unavailable(NOT_LEADING)),
+            }
+        }
+        Ok(Response::new(pb::CopiesMade {}))
+    }
+}
