@@ -33,6 +33,7 @@ impl World {
             return;
         }
         self.summary.faults += 1;
+        self.step_a_clock();
         match self.rng.below(100) {
             0..=17 => self.kill_daemon(),
             18..=29 => self.cut_power(),

@@ -22,6 +22,7 @@ mod manager;
 mod network;
 mod plans;
 mod rng;
+mod schedules;
 mod script;
 mod session;
 mod slow;
@@ -113,6 +114,10 @@ pub struct Summary {
     pub adopted: u64,
     /// Volume claims that were released.
     pub released: u64,
+    /// Runs that a schedule started.
+    pub scheduled: u64,
+    /// Times of a schedule that were recorded as skipped.
+    pub skipped: u64,
     /// Slow hosts that were declared down.
     pub mistaken: u64,
 }
@@ -149,6 +154,8 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.claimed += other.claimed;
         self.adopted += other.adopted;
         self.released += other.released;
+        self.scheduled += other.scheduled;
+        self.skipped += other.skipped;
         self.mistaken += other.mistaken;
     }
 }

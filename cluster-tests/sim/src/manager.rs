@@ -33,6 +33,8 @@ pub(super) struct Manager {
     next_request: u64,
     /// Its clock is off by this many nanoseconds.
     skew: i64,
+    /// Its wall clock has stepped by this many seconds, which the leader's clock ignores.
+    pub(super) wall_step: i64,
 }
 
 impl Manager {
@@ -49,6 +51,7 @@ impl Manager {
             requests: BTreeMap::new(),
             next_request: 0,
             skew,
+            wall_step: 0,
         }
     }
 }
@@ -65,6 +68,8 @@ impl World {
         if !state.up {
             return;
         }
+        let wall = Timestamp(now.0 + state.wall_step * 1_000_000_000);
+        state.leader.follow_wall_clock(now, wall, &state.store);
         let outputs = state.leader.step(now, input, &state.store, &mut self.ids);
         for output in outputs {
             self.do_for_leader(manager, output);

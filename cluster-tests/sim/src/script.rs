@@ -18,6 +18,7 @@ use super::world::World;
 use super::{Failure, TRACE_LINES};
 use model::control::Write;
 use model::node::{Availability, DrainConfig};
+use model::schedule::Overlap;
 use model::secret_or_config::{FileTarget, SecretOrConfigData, SecretRef};
 use model::service::{FailureAction, Mode, Service, ServiceSpec, UpdateConfig, UpdateOrder};
 use model::task::{
@@ -107,6 +108,10 @@ impl World {
                 self.begin_hops(time);
             }
             ["slow", host, cost] => self.set_slow(number(host)?, seconds(cost)?),
+            ["clocks", step] => {
+                let step = number(step)?;
+                self.managers.iter_mut().for_each(|it| it.wall_step = step);
+            }
             ["supervised", host] => self.supervise(number(host)?),
             ["kill", host] => self.crash_daemon(number(host)?),
             ["start", host] => self.start_daemon(number(host)?),
@@ -272,6 +277,7 @@ impl World {
                 let counts = self.checker.reference.active_nodes(&service.id);
                 counts.map(|(_, n)| n).max().unwrap_or(0).to_string()
             }
+            "runs" => self.checker.scheduled_runs(&service.id).to_string(),
             "revision" => service.history.last().map_or(0, |r| r.number).to_string(),
             "image" => service.spec.task.container.image.clone(),
             _ => return Err(format!("{key}: unknown key")),
@@ -290,6 +296,7 @@ impl World {
                 "mode" => spec.mode = mode_of(value)?,
                 "deadline" => spec.progress_deadline = Some(seconds(value)?),
                 "canary" => spec.update_canary = number(value)?,
+                "scheduled" => spec.schedule = Some(super::schedules::schedule(Overlap::Replace)),
                 "auto-rebalance" => spec.auto_rebalance = true,
                 "stopped" => spec.stopped = Some(number(value)?),
                 "started" => spec.stopped = None,

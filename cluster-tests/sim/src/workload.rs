@@ -357,6 +357,7 @@ impl World {
         fit_to_mode(&mut spec);
         connect(&mut spec);
         super::volumes::add_volumes(&mut spec);
+        super::schedules::add_schedule(&mut spec);
         spec
     }
 

@@ -29,6 +29,7 @@ mod recovery;
 mod registry_credentials;
 mod released;
 mod rotation;
+mod schedules;
 mod services_further;
 mod services_in_full;
 mod stacks;

@@ -134,6 +134,10 @@ fn new_features_are_refused(manager: &Host) -> Result<()> {
         ("swarm ca --rotate", "CA rotation"),
         ("swarm update --api-port 2376", "api port"),
         ("service update -d --host-wait 1m web", "host wait"),
+        (
+            "service create -d --no-resolve-image --schedule @daily nightly",
+            "schedule",
+        ),
     ] {
         // The wording depends on the version of the leader.
         let refusal = manager.cli_refuses(line, &[])?;

@@ -75,6 +75,7 @@ fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a 
         registry_auth: _,
         // These decide only how many tasks run, and when.
         mode: _,
+        schedule: _,
         update: _,
         rollback: _,
         progress_deadline: _,

@@ -23,6 +23,7 @@ pub mod image;
 pub mod life;
 pub mod mount;
 pub mod network;
+pub mod schedule;
 pub mod secret_or_config;
 pub mod service;
 pub mod starling;

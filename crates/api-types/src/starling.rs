@@ -3,6 +3,7 @@
 //! Docker's clients ignore and omit the key. An update keeps the values that it omits; an explicit `null` clears one.
 
 use crate::macros::go_json;
+use crate::schedule::{Schedule, ScheduleStatus};
 use crate::service::ServiceSpec;
 use crate::{StringMap, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -67,6 +68,7 @@ go_json! {
         drain_period: Change<i64> = "DrainPeriod" omitempty,
         /// Set while the service is stopped.
         stopped: Change<Stopped> = "Stopped" omitempty,
+        schedule: Change<Schedule> = "Schedule" omitempty,
         auto_rebalance: Change<bool> = "AutoRebalance" omitempty,
         devices: Change<Vec<Device>> = "Devices" omitempty,
         privileged: Change<bool> = "Privileged" omitempty,
@@ -135,6 +137,7 @@ go_json! {
         /// Number of the current revision.
         revision: u64 = "Revision",
         revisions: Vec<RevisionSummary> = "Revisions" omitempty,
+        schedule: Option<ScheduleStatus> = "Schedule" omitempty,
         /// The revision that a rollback without a number targets. It is the current revision if the last change did not
         /// create a new one, and 0 if there is none.
         rollback_to: u64 = "RollbackTo" omitempty,

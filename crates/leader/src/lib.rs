@@ -46,6 +46,8 @@ pub struct Leader {
     deciding: BTreeSet<ProposalToken>,
     /// When each service must be reconciled even without an event.
     due: BTreeMap<ServiceId, Timestamp>,
+    /// How far the wall clock has stepped ahead of the leader's, in nanoseconds.
+    wall_ahead: i64,
     rebalance: rebalance::Rebalance,
     requests: requests::Pending,
     reports: reports::Reports,
@@ -73,6 +75,7 @@ impl Leader {
             loop_state: loops::LoopState::default(),
             deciding: BTreeSet::new(),
             due: BTreeMap::new(),
+            wall_ahead: 0,
             rebalance: rebalance::Rebalance::default(),
             requests: requests::Pending::default(),
             reports: reports::Reports::default(),

@@ -4,7 +4,11 @@ use super::{Leader, Limits, Step};
 use model::{Change, IdSource, Proposal, ServiceId, Timestamp};
 use scheduler::Scheduler;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use store::{Dirty, Store};
+
+/// The smallest step of the wall clock that counts. Two clocks are never read at exactly the same time.
+const MIN_CLOCK_STEP: Duration = Duration::from_millis(500);
 
 /// The state that the loops keep between runs. It is reset when leadership changes.
 #[derive(Default)]
@@ -27,6 +31,7 @@ pub(crate) struct Decided {
 /// Runs the loops over the dirty objects. `loop_state` is kept between calls.
 pub(crate) fn decide(
     now: Timestamp,
+    wall: Option<Timestamp>,
     view: &Store,
     ids: &mut dyn IdSource,
     limits: &Limits,
@@ -35,6 +40,7 @@ pub(crate) fn decide(
 ) -> Decided {
     let mut context = orchestrator::Context {
         now,
+        wall,
         ids,
         limits: &limits.orchestrator,
     };
@@ -83,6 +89,18 @@ pub(crate) fn mark_due(
 }
 
 impl Leader {
+    /// Notes the wall-clock time at the leader's time `now`. Only schedules follow its steps, from the next input on.
+    pub fn follow_wall_clock(&mut self, now: Timestamp, wall: Timestamp, view: &Store) {
+        let ahead = wall.0.saturating_sub(now.0);
+        if Duration::from_nanos(ahead.abs_diff(self.wall_ahead)) >= MIN_CLOCK_STEP {
+            self.wall_ahead = ahead;
+            let scheduled = view.services().filter(|it| it.spec.schedule.is_some());
+            self.dirty
+                .services
+                .extend(scheduled.map(|it| it.id.clone()));
+        }
+    }
+
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
         if !self.deciding.is_empty() || self.awaits_nodes(step) {
@@ -99,6 +117,7 @@ impl Leader {
         }
         let decided = decide(
             step.now,
+            Some(Timestamp(step.now.0.saturating_add(self.wall_ahead))),
             step.view,
             step.ids,
             &self.limits,

@@ -117,7 +117,10 @@ pub fn adopt(
         // The operator has updated it since the restore, or it is frozen already.
         Some(service) if service.meta.version > epoch || view.is_frozen(&service.id) => {}
         Some(service) => {
-            let why = if service.spec.mode.is_job() {
+            let why = if service.spec.schedule.is_some() && is_current {
+                // The task finishes, and the schedule continues.
+                None
+            } else if service.spec.mode.is_job() {
                 Some(format!("job {name} has run since the backup"))
             } else if !is_current {
                 Some(format!("service {name} was updated after the backup"))

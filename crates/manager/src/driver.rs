@@ -217,9 +217,11 @@ impl Driver {
     }
 
     fn step(&mut self, input: Input) {
-        let now = self.clock.now();
+        // In this order, a pause between the two readings can only delay a scheduled run.
+        let (wall, now) = (crate::clock::wall(), self.clock.now());
         let outputs = {
             let view = self.machine.view();
+            self.leader.follow_wall_clock(now, wall, &view);
             self.leader.step(now, input, &view, &mut self.ids)
         };
         for output in outputs {

@@ -78,7 +78,7 @@ pub enum Change {
         secrets: Option<Box<JoinSecrets>>,
     },
     /// Replaces a service's spec. The old spec becomes the previous one, and stays in the history if a new revision
-    /// starts. A job starts a new run.
+    /// starts. A job without a schedule starts a new run.
     UpdateService {
         /// The service's ID.
         id: ServiceId,
@@ -113,6 +113,17 @@ pub enum Change {
         id: ServiceId,
         /// Refused unless the service has this version.
         if_version: u64,
+    },
+    /// Records the progress of a job's schedule.
+    SetScheduleStatus {
+        /// Which service.
+        id: ServiceId,
+        /// Refused unless the service still has this spec version.
+        if_spec_version: u64,
+        /// Refused if its next time is earlier than the stored one.
+        status: crate::schedule::ScheduleStatus,
+        /// Whether the status's last run starts now. Refused if the schedule has already passed its time.
+        starts_run: bool,
     },
     /// Sets a service's virtual IPs and published ports.
     SetEndpoint {

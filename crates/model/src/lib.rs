@@ -24,6 +24,7 @@ pub mod network;
 pub mod node;
 pub mod plan;
 pub mod replicas;
+pub mod schedule;
 pub mod secret_or_config;
 pub mod service;
 pub mod snapshot;

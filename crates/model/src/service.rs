@@ -3,6 +3,7 @@
 use crate::canary::Canary;
 use crate::dependency::{Dependency, Hold};
 use crate::network::{Endpoint, Port, PublishMode};
+use crate::schedule::{JobSchedule, ScheduleStatus};
 use crate::{Labels, Meta, ServiceId, TaskSpec, Timestamp};
 use std::fmt;
 use std::sync::Arc;
@@ -30,8 +31,10 @@ pub struct Service {
     /// Revisions, oldest first, at most [`MAX_REVISIONS`]; the last one is the current one and its spec is `spec`.
     /// Written by the store.
     pub history: Vec<Revision>,
-    /// The job's current run; absent for other services. Written by the store at creation and with each update.
+    /// The job's current run; absent for other services. Written by the store at creation and when a run starts.
     pub job: Option<JobStatus>,
+    /// The default unless the spec has a schedule. Written by the orchestrator; an update by the API adapts it.
+    pub schedule_status: ScheduleStatus,
     /// The allocated ports and addresses. Written by the allocator, which follows the spec.
     pub endpoint: Endpoint,
     /// Set while it waits for its dependencies. Set by the store with the spec, and cleared by the orchestrator.
@@ -94,6 +97,8 @@ pub struct ServiceSpec {
     pub task: Arc<TaskSpec>,
     /// How many tasks.
     pub mode: Mode,
+    /// When a job runs; with each update when absent. A Starling extension.
+    pub schedule: Option<JobSchedule>,
     /// How tasks are replaced; defaults when absent.
     pub update: Option<UpdateConfig>,
     /// How tasks are replaced during a rollback; defaults when absent.
@@ -211,6 +216,7 @@ impl ServiceSpec {
         ServiceSpec {
             labels: self.labels.clone(),
             mode: self.mode.clone(),
+            schedule: self.schedule.clone(),
             registry_auth: self.registry_auth.clone(),
             stopped: self.stopped,
             auto_rebalance: self.auto_rebalance,

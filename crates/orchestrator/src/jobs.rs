@@ -1,20 +1,31 @@
-//! Jobs: tasks that run to completion. Each update of the service starts a new run. Tasks of older runs are stopped and
-//! kept as history.
+//! Jobs: tasks that run to completion. Each update of the service starts a new run, unless it has a [`schedule`]. Tasks
+//! of older runs are stopped and kept as history.
 //!
 //! A slot of a run is done when one of its tasks has completed, and exhausted when its restart policy allows no more
 //! attempts. A replicated job has one slot for each requested completion, and a global job has one for each node. Jobs
 //! have no rolling updates, so an update in progress is marked as completed.
 
-use crate::Context;
 use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::slot::{self, Refill};
+use crate::{Context, schedule};
 use model::service::UpdateState;
 use model::{DesiredState, SlotKey, TaskState};
 
 /// Reconciles a job's tasks with its spec.
 pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     close_update(ctx, plan);
+    if schedule::is_between_runs(plan) {
+        schedule::wait(plan);
+    } else {
+        run(ctx, plan);
+    }
+    slot::finish(ctx, plan, |_, _| {});
+    schedule::advance(ctx, plan);
+}
+
+/// Keeps the current run going.
+fn run(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     retire_older_runs(plan);
     let stopped = plan.service.spec.stopped.is_some();
     for key in plan.keys() {
@@ -41,7 +52,32 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     if !stopped && plan.service.hold.is_none() {
         start(ctx, plan);
     }
-    slot::finish(ctx, plan, |_, _| {});
+}
+
+/// Whether all slots of the current run have completed; `None` while it has tasks to finish or to start.
+pub(crate) fn has_succeeded(plan: &ServicePlan<'_>) -> Option<bool> {
+    let has_free_slot = match plan.service.spec.completions() {
+        Some((_, total)) => (1..=total).any(|number| is_free(plan, &SlotKey::Replica(number))),
+        None => global::wanted_slots(plan)
+            .iter()
+            .any(|key| is_free(plan, key)),
+    };
+    let of_this_run = |member: &Member| is_of_this_run(plan, member);
+    let mut members = plan.slots.values().flatten();
+    if has_free_slot || members.any(|member| of_this_run(member) && is_live(member)) {
+        return None;
+    }
+    let tried = plan.slots.iter();
+    let mut tried = tried
+        .filter(|(_, members)| members.iter().any(of_this_run))
+        .peekable();
+    let found_no_node = plan.service.spec.mode.is_global() && tried.peek().is_none();
+    Some(!found_no_node && tried.all(|(key, _)| completed(plan, key).is_some()))
+}
+
+/// A task that failed to prepare ahead of its turn is terminal, but its slot still waits for that turn.
+fn is_live(member: &Member) -> bool {
+    (member.is_wanted() && member.state() != TaskState::Complete) || member.may_run()
 }
 
 /// Completes an update in progress, such as a client's rollback. A job has nothing to replace step by step.
@@ -76,7 +112,7 @@ fn retire_older_runs(plan: &mut ServicePlan<'_>) {
 }
 
 /// The task of this run that has completed in a slot.
-fn completed(plan: &ServicePlan<'_>, slot: &SlotKey) -> Option<usize> {
+pub(crate) fn completed(plan: &ServicePlan<'_>, slot: &SlotKey) -> Option<usize> {
     let members = plan.slots.get(slot)?;
     members
         .iter()
@@ -104,8 +140,6 @@ fn start(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         }
         return;
     };
-    // A task that failed to prepare ahead of its turn is terminal, but its slot still waits for that turn.
-    let is_live = |m: &Member| (m.is_wanted() && m.state() != TaskState::Complete) || m.may_run();
     let live = |members: &Vec<Member>| members.iter().any(is_live);
     let mut running = plan.slots.values().filter(|members| live(members)).count() as u64;
     for number in 1..=total {

@@ -13,6 +13,7 @@
 //! [`Dirty`]. A stale entry only costs an extra pass. A new leader marks everything.
 #![forbid(unsafe_code)]
 
+mod calendar;
 mod claims;
 mod dependencies;
 pub mod dirty;
@@ -25,12 +26,14 @@ mod plan;
 mod reaper;
 mod replicated;
 mod restart;
+mod schedule;
 mod silence;
 mod slot;
 mod suits;
 mod updater;
 mod words;
 
+pub use calendar::Calendar;
 pub use claims::claims_to_adopt;
 pub use dependencies::circular;
 pub use restart::waiting_reason;
@@ -67,6 +70,8 @@ impl Default for Limits {
 pub struct Context<'a> {
     /// The leader's clock.
     pub now: Timestamp,
+    /// The wall-clock time, which schedules follow. Absent in a dry run, where they would never come to rest.
+    pub wall: Option<Timestamp>,
     /// The source of IDs for new tasks.
     pub ids: &'a mut dyn IdSource,
     /// The limits.

@@ -2,7 +2,7 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan, Start, closing_status};
 use crate::restart::{self, RestartDecision, Retry};
-use crate::{Context, claims, drain, enforcer, reaper, updater};
+use crate::{Context, claims, drain, enforcer, jobs, reaper, updater};
 use model::{DesiredState, NodeState, SlotKey, TaskState};
 
 /// Ends the tasks on which no agent will ever report: unwanted tasks that never got a node, and tasks of nodes that are
@@ -112,11 +112,12 @@ pub(crate) fn renew(
     }
 }
 
-/// How to start a slot that has no wanted task. Earlier attempts with the same spec still count, such as failures
-/// before its node was paused.
+/// How to start a slot that has no wanted task. Earlier attempts with the same spec and in the same run still count,
+/// such as failures before its node was paused.
 pub(crate) fn refill(ctx: &Context<'_>, plan: &ServicePlan<'_>, slot: &SlotKey) -> Start {
     let members = plan.slots.get(slot).into_iter().flatten();
     let last = members
+        .filter(|m| jobs::is_of_this_run(plan, m))
         .filter_map(|m| m.task.as_ref())
         .rfind(|t| t.spec_version == plan.version_of(slot));
     let Some(task) = last else {

@@ -180,6 +180,7 @@ impl Run<'_> {
             | Change::SetUpdateStatus { .. }
             | Change::ReleaseService { .. }
             | Change::PromoteService { .. }
+            | Change::SetScheduleStatus { .. }
             | Change::SetEndpoint { .. } => self.change_service(change),
             Change::CreateTask(_)
             | Change::SetDesired { .. }

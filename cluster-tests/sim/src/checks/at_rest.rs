@@ -206,6 +206,9 @@ impl AtRest<'_> {
 
     fn check(&self) -> Result<(), String> {
         let view = self.view;
+        if self.service.spec.schedule.is_some() {
+            return super::schedules::rests(view, self.service, self.now);
+        }
         let limit = view.cluster().map_or(5, |c| c.spec.task_history_limit);
         let mut outcomes = Vec::new();
         for (slot, tasks) in view.slots_of_service(&self.service.id) {

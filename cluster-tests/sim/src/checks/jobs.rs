@@ -60,7 +60,8 @@ fn begins(step: &Step<'_>, task: &Task) -> CheckResult {
     let Some((concurrent, total)) = service.spec.completions() else {
         return Ok(());
     };
-    if task.slot > total {
+    // An update does not end a scheduled run, whose slots keep their attempts even if the total was lowered.
+    if task.slot > total && service.spec.schedule.is_none() {
         return Err(format!("task {} is beyond {total} completions", task.id));
     }
     // A slot's next attempt replaces its last one, even if the concurrency has been lowered since.
@@ -112,7 +113,8 @@ pub(super) fn stops(step: &Step<'_>, service: &Service, task: &Task) -> CheckRes
     let is_done = others
         .iter()
         .any(|t| t.status.state == TaskState::Complete && t.job_iteration == iteration);
-    let stopped = service.spec.stopped.is_some();
+    let has_ended = service.spec.schedule.is_some() && !service.schedule_status.is_running();
+    let stopped = service.spec.stopped.is_some() || has_ended;
     if task.job_iteration != iteration || stopped || task.replace.is_some() || is_done {
         return Ok(());
     }

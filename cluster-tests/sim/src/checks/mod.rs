@@ -13,6 +13,7 @@ mod jobs;
 mod pace;
 mod placement;
 mod restarts;
+mod schedules;
 mod secrets_and_configs;
 mod services;
 mod slots;
@@ -51,6 +52,7 @@ struct RuleState {
     failures: failures::Failures,
     turns: turns::GradualDrains,
     deadlines: deadlines::Deadlines,
+    schedules: schedules::Schedules,
     balance: balance::Balance,
 }
 
@@ -97,6 +99,7 @@ fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     services::check(step)?;
     canaries::check(step)?;
     jobs::check(step)?;
+    memory.schedules.check(step)?;
     memory.turns.check(step)?;
     restarts::check(step)?;
     memory.balance.check(step)?;
@@ -104,6 +107,11 @@ fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
 }
 
 impl Checker {
+    /// The number of runs that a job's schedule has started.
+    pub(super) fn scheduled_runs(&self, job: &model::ServiceId) -> usize {
+        self.memory.schedules.runs(job)
+    }
+
     fn commit(&mut self, index: u64, now: Timestamp, proposals: &[Proposal]) -> CheckResult {
         let mut whole = Applied::default();
         let rule = self.commit_all(index, now, proposals, &mut whole);
@@ -249,6 +257,10 @@ impl World {
                 }
                 let is_promoted = old.spec_version == new.spec_version && old.canary != new.canary;
                 self.summary.promoted += u64::from(is_promoted);
+                let (was, is) = (old.schedule_status, new.schedule_status);
+                let is_same_spec = old.spec_version == new.spec_version;
+                self.summary.scheduled += u64::from(is_same_spec && old.job != new.job);
+                self.summary.skipped += u64::from(was.last_skip != is.last_skip);
                 let last = new.history.last().map(|r| r.cause);
                 let failed = last == Some(model::service::RevisionCause::FailedUpdate);
                 if old.spec_version != new.spec_version && failed {

@@ -51,6 +51,7 @@ fn waits(step: &Step<'_>, task: &Task) -> CheckResult {
         || left
         || last.replace.is_some()
         || last.spec_version != task.spec_version
+        || last.job_iteration != task.job_iteration
         || step.is_fresh(last.meta.version)
     {
         return Ok(());

@@ -219,6 +219,9 @@ const ALLOWED_IN_PURE: &[&str] = &[
     "sha2",
     "strsim",
     "saphyr-parser",
+    "croner",
+    // Built with its own time zones, and without the features that read the host's.
+    "jiff",
 ];
 /// What of the standard library would make a pure crate impure. `HashMap` has an order of its own in each process.
 const IMPURE: &[&str] = &[

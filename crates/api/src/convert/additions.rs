@@ -2,7 +2,7 @@
 
 use super::plan::differences;
 use super::service_out::service_spec;
-use super::{duration, invalid, nanos, timestamp};
+use super::{duration, invalid, nanos, schedule, timestamp};
 use crate::ApiError;
 use api_types::starling as json;
 use api_types::starling::Change;
@@ -38,6 +38,9 @@ pub(crate) fn settle(
     if !names_stopped && spec.replicas() > 0 {
         spec.stopped = None;
     }
+    spec.schedule = pick(sent.schedule, &current.schedule, |sent| {
+        schedule::read(sent).map(Some)
+    })?;
     spec.auto_rebalance = pick(sent.auto_rebalance, &current.auto_rebalance, Ok)?;
     spec.depends_on = pick(sent.depends_on, &current.depends_on, |all| {
         all.into_iter().map(dependency).collect()
@@ -130,6 +133,7 @@ pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
         update_canary: shown_if(spec.update_canary > 0, spec.update_canary),
         drain_period: Change::shown(container.drain_period.map(nanos)),
         stopped: Change::shown(stopped),
+        schedule: Change::shown(spec.schedule.as_ref().map(schedule::write)),
         auto_rebalance: shown_if(spec.auto_rebalance, true),
         devices: shown_if(!container.devices.is_empty(), devices.collect()),
         privileged: shown_if(container.privileged, true),
@@ -159,6 +163,7 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
     Some(json::StarlingService {
         revision: current.number,
         revisions: service.history.iter().map(summary).collect(),
+        schedule: schedule::status(service),
         rollback_to: rollback_to(service).unwrap_or(0),
         canary: service.canary_state().map_or("", |it| it.name()).into(),
         image_id: service.spec.task.pinned_id().unwrap_or_default().into(),

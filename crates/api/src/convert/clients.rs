@@ -228,6 +228,24 @@ fn additions_are_kept_changed_and_cleared() {
 }
 
 #[test]
+fn a_schedule_is_kept_by_a_client_that_does_not_know_it() {
+    let schedule = json!({"Cron": "@daily", "TimeZone": "Asia/Tokyo", "Overlap": "replace", "Window": 5, "Timeout": 7});
+    let job = json!({
+        "Name": "j",
+        "TaskTemplate": {"ContainerSpec": {"Image": "i"}},
+        "Mode": {"GlobalJob": {}},
+        "Starling": {"Schedule": schedule},
+    });
+    let current = updated(&current(), job, Version(1, 50));
+    let mut sent = api_response(&current);
+    assert_eq!(sent["Starling"]["Schedule"], schedule);
+    remove(&mut sent, "Starling");
+    assert_eq!(updated(&current, sent.clone(), Version(1, 50)), current);
+    sent["Starling"] = json!({"Schedule": null});
+    assert_eq!(updated(&current, sent, Version(1, 50)).schedule, None);
+}
+
+#[test]
 fn scaling_up_clears_the_stopped_state() {
     let mut stopped = current();
     stopped.mode = Mode::Replicated { replicas: Some(0) };

@@ -11,6 +11,7 @@ mod network;
 mod objects;
 mod order;
 mod plan;
+mod schedule;
 mod secret_or_config;
 mod service_in;
 mod service_out;

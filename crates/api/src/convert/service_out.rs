@@ -1,7 +1,7 @@
 //! Converts services to their response JSON.
 
 use super::container_out::container_spec;
-use super::{additions, nanos, network, objects, timestamp};
+use super::{additions, nanos, network, objects, schedule, timestamp};
 use api_types::network::NetworkAttachmentConfig;
 use api_types::service as json;
 use api_types::task as json_task;
@@ -43,7 +43,8 @@ pub(crate) fn service(
                 .collect(),
             virtual_ips: virtual_addresses(service),
         },
-        update_status: service.update_status.as_ref().map(update_status),
+        update_status: (service.update_status.as_ref().map(update_status))
+            .or_else(|| schedule::update_status(service)),
         service_status: counts.map(|c| json::ServiceStatus {
             running_tasks: c.running,
             desired_tasks: c.desired,

@@ -29,6 +29,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
         update_status: None,
         history: Vec::new(),
         job: None,
+        schedule_status: Default::default(),
         endpoint: Default::default(),
     }
 }

@@ -234,6 +234,7 @@ impl FakeState {
             meta: meta(self.index),
             spec,
             previous_spec: None,
+            schedule_status: Default::default(),
             hold: None,
             canary: None,
             spec_version: self.index,

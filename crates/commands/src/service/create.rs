@@ -158,6 +158,7 @@ impl CreateArgs {
         if *health == Some(HealthConfig::default()) && !self.shared.health.has_times() {
             *health = None;
         }
+        self.shared.own.schedule.apply(&mut spec)?;
         self.own.apply(&mut spec);
         Ok(spec)
     }
@@ -165,7 +166,13 @@ impl CreateArgs {
     fn mode(&self) -> Result<ServiceMode> {
         let mut mode = ServiceMode::default();
         let shared = &self.shared;
-        let global = self.mode.starts_with("global");
+        // As in a stack file, a schedule turns either kind of service into its kind of job.
+        let name = match (self.mode.as_str(), shared.own.schedule.is_set()) {
+            ("replicated", true) => "replicated-job",
+            ("global", true) => "global-job",
+            (name, _) => name,
+        };
+        let global = name.starts_with("global");
         if global && shared.replicas.is_some() {
             return Err(Error::usage(
                 "replicas can only be used with replicated or replicated-job mode",
@@ -176,12 +183,12 @@ impl CreateArgs {
                 "replicas-max-per-node can only be used with replicated or replicated-job mode",
             ));
         }
-        if self.mode != "replicated-job" && shared.max_concurrent.is_some() {
+        if name != "replicated-job" && shared.max_concurrent.is_some() {
             return Err(Error::usage(
                 "max-concurrent can only be used with replicated-job mode",
             ));
         }
-        match self.mode.as_str() {
+        match name {
             "replicated" => {
                 mode.replicated = Some(ReplicatedService {
                     replicas: shared.replicas,

@@ -1,13 +1,13 @@
 //! `service ls` and `service ps`.
 
-use super::{ListArgs, PsArgs};
+use super::{ListArgs, PsArgs, schedule};
 use crate::listing::{Layout, Row, natural_order, row};
 use crate::reference;
 use crate::session::{Session, filter_query, filters};
 use crate::table::short_id;
 use crate::tasks;
 use api_types::service::{PortConfig, Service};
-use api_types::{Filters, task::Task};
+use api_types::{Filters, Timestamp, task::Task};
 use client::{Error, Result};
 
 const LAYOUT: Layout = Layout {
@@ -18,8 +18,16 @@ const LAYOUT: Layout = Layout {
         ("Replicas", "REPLICAS"),
         ("Image", "IMAGE"),
         ("Ports", "PORTS"),
+        ("LastRun", "LAST RUN"),
+        ("NextRun", "NEXT RUN"),
     ],
     table: r"{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}",
+};
+
+/// The layout of a list with a scheduled job. Other lists stay as Docker prints them.
+const WITH_RUNS: Layout = Layout {
+    headings: LAYOUT.headings,
+    table: r"{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}\t{{.LastRun}}\t{{.NextRun}}",
 };
 
 /// The supported task filters. Docker's client does not support `label` here.
@@ -46,8 +54,20 @@ pub async fn find(session: &Session, args: &ListArgs) -> Result<Vec<Service>> {
 /// Prints services, sorted by name.
 pub fn write(session: &mut Session, args: &ListArgs, mut services: Vec<Service>) -> Result<()> {
     services.sort_by(|a, b| natural_order(&a.spec.name, &b.spec.name));
-    args.format
-        .write(session, &LAYOUT, services.iter().map(service_row).collect())
+    let mut rows: Vec<Row> = services.iter().map(service_row).collect();
+    let is_asked = args
+        .format
+        .format
+        .as_ref()
+        .is_some_and(|it| it.contains("Run"));
+    if !is_asked && services.iter().all(|it| it.spec.schedule().is_none()) {
+        return args.format.write(session, &LAYOUT, rows);
+    }
+    for (fields, service) in rows.iter_mut().zip(&services) {
+        let (last, next) = schedule::columns(service, Timestamp::now());
+        fields.extend(row([("LastRun", last.into()), ("NextRun", next.into())]));
+    }
+    args.format.write(session, &WITH_RUNS, rows)
 }
 
 fn service_row(service: &Service) -> Row {

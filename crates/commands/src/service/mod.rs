@@ -12,6 +12,7 @@ mod promote;
 mod reach;
 mod revisions;
 mod running;
+mod schedule;
 pub mod spec;
 mod update;
 

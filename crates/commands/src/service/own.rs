@@ -40,6 +40,8 @@ pub(super) struct OwnFlags {
     #[arg(long, value_name = "SERVICE")]
     pub depends_on: Vec<String>,
     #[command(flatten)]
+    pub schedule: super::schedule::ScheduleFlags,
+    #[command(flatten)]
     pub plan: PlanFlags,
 }
 

@@ -40,7 +40,7 @@ fn text(service: &Service, now: Timestamp) -> String {
     resources(&mut sheet, service);
     endpoint(&mut sheet, service);
     health(&mut sheet, container.unwrap_or(&nothing));
-    ours(&mut sheet, service);
+    ours(&mut sheet, service, now);
     // Docker's output ends with an empty line.
     sheet.line("");
     sheet.finish()
@@ -301,8 +301,9 @@ fn health(sheet: &mut Sheet, container: &ContainerSpec) {
 }
 
 /// Adds Starling's extensions.
-fn ours(sheet: &mut Sheet, service: &Service) {
+fn ours(sheet: &mut Sheet, service: &Service, now: Timestamp) {
     let mut own = Sheet::default();
+    super::schedule::describe(&mut own, service, now);
     if let Some(spec) = &service.spec.starling {
         if let Some(deadline) = spec.progress_deadline.value() {
             own.line(format!(

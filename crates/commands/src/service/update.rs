@@ -59,6 +59,7 @@ impl UpdateArgs {
             ));
         }
         self.shared.apply(spec)?;
+        self.shared.own.schedule.apply(spec)?;
         self.own.apply(spec)?;
         set_replicas(
             &mut spec.mode,

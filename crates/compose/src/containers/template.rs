@@ -91,7 +91,7 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         container_name: _, external_links: _, links: _, volumes_from: _, pre_start: _, scale: _,
         // Handled by the client.
         attach: _, build: _, depends_on: _, develop: _, platform: _, post_start: _, pre_stop: _, profiles: _,
-        pull_policy: _, pull_refresh_after: _, extensions: _,
+        pull_policy: _, pull_refresh_after: _, extensions,
     } = service.clone();
     remarks.refuse("gpus", &gpus, limits::NO_DRIVERS)?;
     remarks.refuse("cpu_rt_period", &cpu_rt_period, NOT_BUILT)?;
@@ -112,6 +112,11 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         &use_api_socket,
         "it is not supported; mount the daemon's socket under volumes",
     )?;
+    remarks.ignore(
+        crate::SCHEDULE,
+        &extensions.get(crate::SCHEDULE),
+        "only stacks have schedules; the container starts now",
+    );
     let windows = "it is for Windows";
     remarks.ignore("credential_spec", &credential_spec, windows);
     remarks.ignore("cpu_count", &cpu_count, windows);

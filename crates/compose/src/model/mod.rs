@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 pub type Texts = BTreeMap<String, String>;
 /// Variables. One has no value if it was listed by name only and is not set in the client's environment.
 pub type Variables = BTreeMap<String, Option<String>>;
-/// The keys that start with `x-`. They are preserved in output. Only a service's `x-host-wait` and `x-canary` have an
-/// effect, in stacks.
+/// The keys that start with `x-`. They are preserved in output. Only Starling's own have an effect, in stacks.
 pub type Extensions = BTreeMap<String, serde_json::Value>;
+/// The service key that makes it a scheduled job.
+pub const SCHEDULE: &str = "x-schedule";

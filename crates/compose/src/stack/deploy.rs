@@ -31,9 +31,14 @@ pub(super) fn convert(
         endpoint_mode,
     } = service.deploy.clone();
     let is_awaited = project.is_awaited(name);
+    let schedule = super::schedule::read(service, remarks)?;
+    if is_awaited {
+        let why = "another service waits for this one to complete, but a deploy does not run it";
+        remarks.refuse(SCHEDULE, &schedule, why)?;
+    }
     let (is_global, is_job) = (
         mode.starts_with("global"),
-        is_awaited || mode.ends_with("-job"),
+        is_awaited || schedule.is_some() || mode.ends_with("-job"),
     );
     if is_global {
         remarks.refuse(

@@ -8,6 +8,7 @@ mod deploy;
 mod mounts;
 mod networks;
 mod plan;
+mod schedule;
 mod secrets_and_configs;
 mod service;
 

@@ -246,7 +246,8 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
             "service {name}: its mode cannot change from {was} to {is}: remove it first with `service rm {name}`"
         )));
     }
-    let is_rebuilt = found.rebuilt.contains(name);
+    // A forced update would run a scheduled job, whose next run uses the new image anyway.
+    let is_rebuilt = found.rebuilt.contains(name) && spec.schedule().is_none();
     spec.task_template.force_update = old
         .task_template
         .force_update
@@ -265,6 +266,9 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
     }
     if own.update_canary == Change::Keep && by_hand.update_canary != Change::Keep {
         own.update_canary = Change::Clear;
+    }
+    if own.schedule == Change::Keep && old.schedule().is_some() {
+        own.schedule = Change::Clear;
     }
     let differences = compare::align(old, spec);
     Ok(match found.stalled.get(name) {
@@ -293,7 +297,7 @@ fn trial(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
     container.secrets.retain(|it| !it.secret_id.is_empty());
     container.configs.retain(|it| !it.config_id.is_empty());
     // The omitted parts would cause the tasks to be replaced.
-    if spec != whole {
+    if spec != whole && spec.schedule().is_none() {
         spec.task_template.force_update = whole.task_template.force_update.wrapping_add(1);
     }
     spec.starling.get_or_insert_default().depends_on = Change::Clear;

@@ -174,6 +174,7 @@ pub(super) fn convert(
         host_wait: wait.transpose()?.map_or(Change::Keep, change),
         update_canary: deploy::canary(&service.deploy, &spec, remarks)?,
         depends_on: change(deploy::dependencies(project, service, remarks)),
+        schedule: Change::shown(super::schedule::read(service, remarks)?),
         stopped: Change::Clear,
         ..StarlingServiceSpec::default()
     });

@@ -5,6 +5,7 @@ mod fuzz;
 mod keys;
 mod properties;
 mod scenarios;
+mod schedules;
 
 use compose::{Error, Loaded, Options, Texts};
 

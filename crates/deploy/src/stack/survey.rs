@@ -55,6 +55,15 @@ pub(super) async fn survey(
 
 /// Returns why a service cannot make progress unless it is updated again.
 async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
+    if service.spec.schedule().is_some() {
+        // Only a job that a restore has frozen needs an update: its next run retries a failed one.
+        let status = service
+            .starling
+            .as_ref()
+            .and_then(|it| it.schedule.as_ref());
+        let is_frozen = status.is_some_and(|it| it.next_run.is_none());
+        return Ok(is_frozen.then_some("its schedule is not active"));
+    }
     if service.job_status.is_some() {
         let has_failed = progress::has_given_up(session, &service.id).await?;
         return Ok(has_failed.then_some("its last run has failed"));

@@ -22,6 +22,9 @@ pub const MAX_ROUNDS: usize = 20_000;
 /// monitoring periods also expire without a change.
 const MAX_IDLE: usize = 32;
 
+/// The number of a schedule's times in a plan: enough to see the pattern.
+const SHOWN_RUNS: usize = 3;
+
 /// Predicts the effect of `write`, assuming that nothing else happens. `state` is a copy.
 ///
 /// # Errors
@@ -59,12 +62,29 @@ pub fn plan(
     plan.version = subject.version(&before);
     let is_failure = |note: &String| !note.contains(compare::WOULD_AWAIT_PROMOTION);
     plan.fails = !plan.unplaced.is_empty() || plan.notes.iter().any(is_failure);
+    let name = subject.service(&before);
+    let service = name.and_then(|name| state.service_by_name(name));
+    plan.notes
+        .extend(service.and_then(|it| next_runs(&it.spec, now)));
     if !came_to_rest {
         plan.notes.push(format!(
             "only the first {MAX_ROUNDS} steps are shown: there would be more"
         ));
     }
     Ok(plan)
+}
+
+/// A note on when a scheduled job would run, which lets the user check the expression.
+fn next_runs(spec: &model::ServiceSpec, now: Timestamp) -> Option<String> {
+    let schedule = spec.schedule.as_ref().filter(|_| spec.stopped.is_none())?;
+    let calendar = orchestrator::Calendar::of(schedule).ok()?;
+    let times = std::iter::successors(calendar.after(now), |at| calendar.after(*at));
+    let times = Vec::from_iter(times.take(SHOWN_RUNS).map(|at| calendar.show(at)));
+    Some(format!(
+        "job {} would run at {}, ...",
+        spec.name,
+        times.join(", ")
+    ))
 }
 
 /// The object that a write affects.
@@ -214,6 +234,7 @@ impl Simulation<'_> {
             postponed,
         } = loops::decide(
             self.now,
+            None,
             self.state,
             &mut self.ids,
             self.limits,

@@ -14,6 +14,7 @@ use store::Store;
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
+    schedule_is_valid(&spec)?;
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     if context.view.service_by_name(&spec.name).is_some() {
         let taken = Refusal::NameTaken {
@@ -42,6 +43,7 @@ pub(super) fn update(
         return not_found("service", id.as_str());
     };
     validate::service(&spec)?;
+    schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;
     let unimplemented = |text: &str| Err(Rejected(ControlError::Unimplemented(text.into())));
     if service.spec.name != spec.name {
@@ -152,6 +154,13 @@ pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {
         return not_found("service", id.as_str());
     }
     Ok((vec![Change::RemoveService { id }], Written::Done))
+}
+
+fn schedule_is_valid(spec: &ServiceSpec) -> Result<(), Rejected> {
+    match spec.schedule.as_ref().map(orchestrator::Calendar::of) {
+        Some(Err(why)) => invalid(why),
+        _ => Ok(()),
+    }
 }
 
 fn ensure_no_cycle(view: &Store, spec: &ServiceSpec) -> Result<(), Rejected> {

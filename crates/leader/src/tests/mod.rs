@@ -14,6 +14,7 @@ mod recovery;
 mod refusals;
 mod requests;
 mod rotation;
+mod schedule;
 mod slow;
 mod successors;
 mod users;

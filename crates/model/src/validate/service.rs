@@ -8,6 +8,10 @@ use std::time::Duration;
 pub const MAX_REPLICAS: u64 = 1_000_000;
 /// The minimum progress deadline. No container starts within a shorter one.
 const MIN_PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
+/// The minimum window and timeout of a schedule. No run starts within a shorter time.
+const MIN_SCHEDULE_LIMIT: Duration = Duration::from_secs(1);
+/// The maximum bytes of a cron expression and its time zone. A list of all 60 minutes has 169.
+const MAX_SCHEDULE_LEN: usize = 1024;
 /// The maximum dependencies of one service. The leader checks all of them whenever one changes.
 const MAX_DEPENDENCIES: usize = 256;
 
@@ -19,6 +23,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     name::service_name(&spec.name)?;
     cluster::labels("the service", &spec.labels)?;
     mode(spec)?;
+    schedule(spec)?;
     task::task(&spec.task)?;
     spec.endpoint.as_ref().map_or(Ok(()), network::endpoint)?;
     for (config, of) in [(&spec.update, "update"), (&spec.rollback, "rollback")] {
@@ -67,6 +72,29 @@ fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
     if spec.mode.is_job() && spec.rollback.is_some() {
         return invalid("Jobs may not have a rollback config");
+    }
+    Ok(())
+}
+
+/// The orchestrator, which has the calendar, validates the expression and the time zone.
+fn schedule(spec: &ServiceSpec) -> Result<(), Invalid> {
+    let Some(schedule) = &spec.schedule else {
+        return Ok(());
+    };
+    if !spec.mode.is_job() {
+        return invalid(
+            "Starling.Schedule can only be used with replicated-job or global-job mode",
+        );
+    }
+    if schedule.cron.len() + schedule.time_zone.len() > MAX_SCHEDULE_LEN {
+        return invalid(format!(
+            "Starling.Schedule must be at most {MAX_SCHEDULE_LEN} bytes long"
+        ));
+    }
+    for (limit, field) in [(schedule.window, "Window"), (schedule.timeout, "Timeout")] {
+        if limit.is_some_and(|limit| limit < MIN_SCHEDULE_LIMIT) {
+            return invalid(format!("Starling.Schedule.{field} must be at least 1s"));
+        }
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Scenarios on a small cluster whose agents obey immediately and whose clock the test advances.
 
+mod calendar;
 mod canary;
 mod dependencies;
 mod drain;
@@ -13,6 +14,7 @@ mod reaper;
 mod replicated;
 mod restart;
 mod rollback;
+mod schedule;
 mod update;
 mod wake;
 mod world;

@@ -25,6 +25,7 @@ fn each_service_has_its_own_wake_up_time() {
     let now = world.now;
     let limits = Limits::default();
     let mut ctx = Context {
+        wall: None,
         now,
         ids: &mut NoIds,
         limits: &limits,
@@ -102,6 +103,7 @@ fn a_full_decision_lists_the_postponed_services() {
         ..Limits::default()
     };
     let mut ctx = Context {
+        wall: None,
         now: world.now,
         ids: &mut Zeros(100),
         limits: &limits,

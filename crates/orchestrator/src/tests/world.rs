@@ -53,6 +53,8 @@ pub(super) enum Behaviour {
 pub(super) struct World {
     pub(super) store: Store,
     pub(super) now: Timestamp,
+    /// How far the wall clock is ahead of `now`, in nanoseconds.
+    pub(super) wall_ahead: i64,
     ids: Ids,
     pub(super) dirty: Dirty,
     /// The wake-up times, kept as the leader keeps them.
@@ -80,6 +82,7 @@ impl World {
         let mut world = World {
             store: Store::new(),
             now: Timestamp(1_000_000_000),
+            wall_ahead: 0,
             ids: Ids(0),
             dirty: Dirty::everything(),
             due: BTreeMap::new(),
@@ -145,10 +148,15 @@ impl World {
         }
     }
 
+    pub(super) fn wall(&self) -> Timestamp {
+        Timestamp(self.now.0 + self.wall_ahead)
+    }
+
     fn reconcile(&mut self, dirty: &Dirty) -> Decision {
         let limits = Limits::default();
         let mut ctx = Context {
             now: self.now,
+            wall: Some(self.wall()),
             ids: &mut self.ids,
             limits: &limits,
         };
@@ -176,7 +184,7 @@ impl World {
             .nodes()
             .any(|node| crate::drain::drains_gradually(node));
         let needs_another_pass = |change: &Change| match change {
-            Change::UpdateService { .. } => true,
+            Change::UpdateService { .. } | Change::SetScheduleStatus { .. } => true,
             // A task that does not move after all passes its turn to another one.
             Change::SetDesired { .. } | Change::RemoveTask { .. } => in_turns,
             _ => false,

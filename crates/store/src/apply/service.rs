@@ -7,6 +7,7 @@ use model::canary::Canary;
 use model::change::{Change, Refusal};
 use model::dependency::Hold;
 use model::network::Endpoint;
+use model::schedule::ScheduleStatus;
 use model::service::{
     JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateState, UpdateStatus,
 };
@@ -63,6 +64,19 @@ impl Run<'_> {
                 Ok(())
             }
             Change::PromoteService { id, if_version } => self.promote_service(id, *if_version),
+            Change::SetScheduleStatus {
+                id,
+                if_spec_version,
+                status,
+                starts_run,
+            } => {
+                let old = self.tables.known_service(id)?;
+                ensure(
+                    old.spec_version == *if_spec_version && old.spec.schedule.is_some(),
+                    "the progress belongs to a schedule that the service no longer has",
+                )?;
+                self.advance_schedule(&old, *status, *starts_run)
+            }
             Change::SetEndpoint {
                 id,
                 if_spec_version,
@@ -105,8 +119,9 @@ impl Run<'_> {
             update_status: None,
             history: vec![self.revision(1, spec, RevisionCause::Create)],
             job: self.run_of(spec),
+            schedule_status: ScheduleStatus::default(),
             endpoint: Endpoint::default(),
-            hold: Hold::at_first(spec),
+            hold: Hold::at_first(spec).filter(|_| spec.schedule.is_none()),
             canary: None,
         };
         self.put(new);
@@ -177,8 +192,14 @@ impl Run<'_> {
         new.spec = spec.clone();
         new.spec_version = self.index;
         new.update_status = status.cloned();
-        new.job = self.run_of(spec);
-        new.hold = Hold::after(old, spec, cause);
+        let (schedule_status, is_forced) = ScheduleStatus::after(old, spec, cause);
+        new.schedule_status = schedule_status;
+        if spec.schedule.is_none() || is_forced {
+            new.job = self.run_of(spec);
+            new.hold = Hold::after(old, spec, cause);
+        } else if !schedule_status.is_running() {
+            new.hold = None;
+        }
         new.canary = Canary::after(old, spec, self.index, cause);
         if let Some(canary) = new.canary.as_mut().filter(|_| self.is_frozen(&old.id)) {
             // Tasks that are newer than a restored backup must not be taken for canaries and be downgraded.
@@ -196,6 +217,38 @@ impl Run<'_> {
         let surplus = new.history.len().saturating_sub(MAX_REVISIONS);
         new.history.drain(..surplus);
         self.write_spec(&mut new.meta);
+        self.put(new);
+        Ok(())
+    }
+
+    /// Each run of a scheduled job waits for the job's dependencies, and is held no longer than it lasts.
+    fn advance_schedule(
+        &mut self,
+        old: &Service,
+        status: ScheduleStatus,
+        starts_run: bool,
+    ) -> Result<(), Refusal> {
+        let next = old.schedule_status.next;
+        ensure(
+            status.next.is_none() || status.next >= next,
+            "a schedule cannot go back",
+        )?;
+        let mut new = Service::clone(old);
+        new.schedule_status = status;
+        if starts_run {
+            let due = status.last_run.and_then(|run| run.due);
+            ensure(
+                next.is_some() && due >= next && status.next != next,
+                "this time of the schedule has already been run or skipped",
+            )?;
+            new.job = self.run_of(&old.spec);
+            new.hold = Hold::at_first(&old.spec);
+        } else if !status.is_running() {
+            new.hold = None;
+        }
+        if old.hold.is_some() && new.hold.is_none() {
+            new.update_status = None;
+        }
         self.put(new);
         Ok(())
     }

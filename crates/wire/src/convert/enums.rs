@@ -52,6 +52,12 @@ enumerations! {
     "the condition of a dependency": model::dependency::Condition, pb::DependencyCondition {
         Started = Started, Healthy = Healthy, Completed = Completed,
     }
+    "the overlap of a schedule": model::schedule::Overlap, pb::Overlap { Forbid = Forbid, Replace = Replace }
+    "the state of a run": model::schedule::RunState, pb::RunState {
+        Running = Running, Succeeded = Succeeded, Failed = Failed, TimedOut = TimedOut, Stopped = Stopped,
+        Unknown = Unknown,
+    }
+    "the reason of a skipped run": model::schedule::SkipReason, pb::SkipReason { Missed = Missed, Overlap = Overlap }
     "the endpoint mode": model::service::EndpointMode, pb::EndpointMode { Vip = Vip, DnsRr = Dnsrr }
     "the state of an update": model::service::UpdateState, pb::UpdateState {
         Updating = Updating, Paused = Paused, Completed = Completed, RollbackStarted = RollbackStarted,

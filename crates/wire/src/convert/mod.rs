@@ -10,6 +10,7 @@ mod container_parts;
 pub(crate) mod enums;
 pub(crate) mod network;
 mod node;
+mod schedule;
 mod secret_or_config;
 mod service;
 mod task;

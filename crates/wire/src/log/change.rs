@@ -79,6 +79,17 @@ fn write(change: &Change) -> Kind {
             id: id.as_str().into(),
             if_spec_version: *if_spec_version,
         }),
+        Change::SetScheduleStatus {
+            id,
+            if_spec_version,
+            status,
+            starts_run,
+        } => Kind::SetScheduleStatus(pb::SetScheduleStatus {
+            id: id.as_str().into(),
+            if_spec_version: *if_spec_version,
+            status: Some((*status).into()),
+            starts_run: *starts_run,
+        }),
         Change::SetEndpoint {
             id,
             if_spec_version,
@@ -257,6 +268,12 @@ impl TryFrom<pb::Change> for Change {
             Kind::ReleaseService(release) => Ok(Change::ReleaseService {
                 id: release.id.into(),
                 if_spec_version: release.if_spec_version,
+            }),
+            Kind::SetScheduleStatus(set) => Ok(Change::SetScheduleStatus {
+                id: set.id.into(),
+                if_spec_version: set.if_spec_version,
+                status: need("the status of a schedule", set.status)?.try_into()?,
+                starts_run: set.starts_run,
             }),
             Kind::SetEndpoint(set) => Ok(Change::SetEndpoint {
                 id: set.id.into(),

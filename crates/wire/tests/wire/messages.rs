@@ -120,6 +120,9 @@ fn change() -> BoxedStrategy<Change> {
         }),
         (id(), any::<u64>()).prop_map(|(id, if_spec_version)| Change::ReleaseService { id, if_spec_version }),
         (id(), any::<u64>()).prop_map(|(id, if_version)| Change::PromoteService { id, if_version }),
+        (id(), any::<u64>(), schedule_status(), any::<bool>()).prop_map(|(id, if_spec_version, status, starts_run)| {
+            Change::SetScheduleStatus { id, if_spec_version, status, starts_run }
+        }),
         id().prop_map(|id| Change::RemoveService { id }),
         new_task.prop_map(
             |(id, service, spec_version, slot, node, desired, start_after, restarts)| {

@@ -9,6 +9,7 @@ mod several;
 pub use several::{has_completed, has_given_up, wait_for_all};
 
 use super::running::stopped;
+use super::schedule;
 use crate::program;
 use crate::progress_lines::ProgressLines;
 use crate::session::{Session, object};
@@ -236,6 +237,25 @@ impl Watch {
             );
             self.show(session, "stopped", &text)?;
             return Ok(Some(Ok(())));
+        }
+        if let Some(status) = schedule::status(&snapshot.service) {
+            match schedule::forced_run(&snapshot.service).map(|run| run.state.as_str()) {
+                Some("running" | "succeeded") => {}
+                Some(state) => {
+                    let (program, name) = (program::name(), &self.wait.name);
+                    return Ok(Some(failed(format!(
+                        "the run ended as {state}: see '{program} service ps {name}'"
+                    ))));
+                }
+                None => {
+                    let Some(at) = status.next_run else {
+                        return Ok(None);
+                    };
+                    let at = schedule::time(at, api_types::Timestamp::now());
+                    self.show(session, "next run", &at)?;
+                    return Ok(Some(Ok(())));
+                }
+            }
         }
         if let Some(status) = &snapshot.service.update_status {
             // The other tasks keep the old spec, so the service does not converge.

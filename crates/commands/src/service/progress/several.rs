@@ -141,6 +141,9 @@ fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
 impl Member {
     async fn state(&mut self, session: &mut Session) -> Result<State> {
         let mut snapshot = snapshot(session, &self.watch.wait.name).await?;
+        if snapshot.service.spec.schedule().is_some() {
+            return Ok(State::Done("scheduled"));
+        }
         // The outcome of an earlier update is irrelevant to this deploy.
         if let Some(status) = snapshot
             .service

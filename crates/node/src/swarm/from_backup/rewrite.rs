@@ -70,9 +70,11 @@ pub(super) fn rewrite(
             true => format!("job {name} belongs to the original swarm"),
             false => format!("job {name} was not finished in the backup, and may have run since"),
         };
-        if service.spec.mode.is_job() && (target.clone || !is_finished(service, &tasks)) {
+        let may_repeat = service.spec.schedule.is_none() && !is_finished(service, &tasks);
+        if service.spec.mode.is_job() && (target.clone || may_repeat) {
             recovery.frozen.insert(service.id.clone(), why);
         }
+        Arc::make_mut(service).schedule_status.restore();
         advance(&mut Arc::make_mut(service).meta, epoch);
     }
     if target.clone {
@@ -272,6 +274,7 @@ mod tests {
     use super::*;
     use model::backup::Schedule;
     use model::node::ManagerStatus;
+    use model::schedule::{JobRun, RunState, ScheduleStatus};
     use model::{Change, ClusterSpec, Mode, NodeSpec, Proposal, ServiceSpec};
     use pki::random::OsIds;
     use store::Store;
@@ -335,6 +338,25 @@ mod tests {
                 Change::CreateNode(Box::new(node("w1", Role::Worker))),
                 service("web", Mode::Global),
                 service("migrate", Mode::GlobalJob),
+                Change::CreateService {
+                    id: "nightly".into(),
+                    spec: Arc::new(ServiceSpec {
+                        name: "nightly".into(),
+                        mode: Mode::GlobalJob,
+                        schedule: Some(Default::default()),
+                        ..ServiceSpec::default()
+                    }),
+                },
+                Change::SetScheduleStatus {
+                    id: "nightly".into(),
+                    if_spec_version: 1,
+                    status: ScheduleStatus {
+                        next: Some(Timestamp(2)),
+                        last_run: Some(JobRun::started(None)),
+                        ..ScheduleStatus::default()
+                    },
+                    starts_run: false,
+                },
             ],
         };
         let mut store = Store::new();
@@ -366,6 +388,17 @@ mod tests {
         assert!(cluster.users.ca.is_some() && cluster.spec.unlock_key.is_some());
         assert!(restored(false, 1_800_000_001).index() > recovery.epoch + 10_000);
         assert!(restored(false, 0).index() > MIN_INDEX_GAP);
+    }
+
+    #[test]
+    fn a_schedule_continues_without_repeating_a_run_but_not_in_a_clone() {
+        for clone in [false, true] {
+            let store = restored(clone, 1);
+            let status = store.service(&"nightly".into()).unwrap().schedule_status;
+            assert_eq!(status.next, None);
+            assert_eq!(status.last_run.unwrap().state, RunState::Unknown);
+            assert_eq!(store.is_frozen(&"nightly".into()), clone);
+        }
     }
 
     #[test]

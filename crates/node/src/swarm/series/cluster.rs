@@ -7,7 +7,9 @@ use metrics::{Labels, Page};
 use model::canary::BEHIND_PROMOTION;
 use model::replicas::Replicas;
 use model::service::UpdateState;
-use model::{Cluster, Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState};
+use model::{
+    Cluster, Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState, Timestamp,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -121,6 +123,27 @@ fn write_services(page: &mut Page, manager: &Manager, nodes: &[Arc<Node>]) {
         tasks.add_with(Labels::NONE, Some(("state", state.name())), count);
     }
     write_rows(page, &rows);
+    write_schedules(page, &rows);
+}
+
+type Time = fn(&Service) -> Option<Timestamp>;
+
+#[rustfmt::skip]
+const SCHEDULE_TIMES: [(&str, &str, Time); 3] = [
+    ("starling_job_last_run_timestamp_seconds", "When a scheduled job's last run started, or 0",
+        |it| it.schedule_status.last_run.and(it.job).map(|job| job.last_execution)),
+    ("starling_job_last_success_timestamp_seconds", "When a scheduled job last succeeded, or 0", |it| it.schedule_status.last_success),
+    ("starling_job_next_run_timestamp_seconds", "When a scheduled job's next run is due, or 0", |it| it.schedule_status.next),
+];
+
+fn write_schedules(page: &mut Page, rows: &[Row]) {
+    for (name, help, time) in SCHEDULE_TIMES {
+        let mut family = page.gauges(name, help);
+        for row in rows.iter().filter(|it| it.service.spec.schedule.is_some()) {
+            let seconds = time(&row.service).map_or(0, |at| at.0 / NANOS_PER_SECOND);
+            family.add(&row.labels, seconds);
+        }
+    }
 }
 
 fn labels(service: &Service) -> Labels {

@@ -5,11 +5,13 @@
 pub mod backups;
 mod container;
 mod networks;
+mod schedules;
 mod trust;
 mod users;
 
 pub use container::container_spec;
 pub use networks::*;
+pub use schedules::*;
 pub use trust::*;
 pub use users::{user_write, users};
 
@@ -261,12 +263,13 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         of(of(duration())),
     );
     let canaries = prop_oneof![Just(0), any::<u64>()];
-    (first, second, canaries)
-        .prop_map(|(a, b, update_canary)| ServiceSpec {
+    (first, second, canaries, of(job_schedule()))
+        .prop_map(|(a, b, update_canary, schedule)| ServiceSpec {
             name: a.0,
             labels: a.1,
             task: Arc::new(a.2),
             mode: a.3,
+            schedule,
             update: a.4,
             rollback: a.5,
             endpoint: a.6,
@@ -342,7 +345,7 @@ pub fn service() -> BoxedStrategy<Service> {
     });
     let rest = (
         vec((revision, 0..3_u8), 0..3),
-        of(job),
+        (of(job), schedule_status()),
         endpoint_of_service(),
         of(of((service_spec().prop_map(Arc::new), any::<u64>()))),
         of((service_spec().prop_map(Arc::new), any::<(u64, u64)>())),
@@ -358,7 +361,7 @@ pub fn service() -> BoxedStrategy<Service> {
     )
         .prop_map(
             |(id, meta, spec, previous, spec_version, update_status, rest)| {
-                let (history, job, endpoint, hold, canary) = rest;
+                let (history, (job, schedule_status), endpoint, hold, canary) = rest;
                 let spec = Arc::new(spec);
                 let previous_spec = previous.map(Arc::new);
                 let share = |(mut revision, share): (Revision, u8)| {
@@ -379,6 +382,7 @@ pub fn service() -> BoxedStrategy<Service> {
                     update_status,
                     job,
                     endpoint,
+                    schedule_status,
                     hold: hold.map(|meanwhile| Hold { meanwhile }),
                     canary: canary.map(|(stable, (stable_version, since))| Canary {
                         stable,
