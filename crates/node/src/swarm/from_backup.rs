@@ -23,10 +23,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use wire::log::formats;
 
-/// How long one of the backup's managers has to accept a connection.
+/// How long one of the backup's managers has to accept a connection, and then to show whose it is.
 const LOOK_FOR_MANAGERS: Duration = Duration::from_secs(2);
-/// How long it then has to show whose it is, which takes up to three handshakes.
-const HANDSHAKES: Duration = Duration::from_secs(10);
+/// How often a silent port is asked, so that a short stall of a stranger's host does not prevent a recovery.
+const LOOK_ATTEMPTS: usize = 3;
 
 /// The options of `swarm restore`.
 pub struct Restore {
@@ -236,9 +236,13 @@ async fn none_runs(
         if is_bound_here && listen.port() == peer.port() && manager::is_local(peer.ip()) {
             return None;
         }
+        for _ in 0..LOOK_ATTEMPTS {
+            if let Ok(answer) = timeout(LOOK_FOR_MANAGERS, enter::reach(identity, addr)).await {
+                return answer.is_ok().then_some(addr);
+            }
+        }
         // A port that accepts and then stays silent may belong to an overloaded manager.
-        let answer = timeout(HANDSHAKES, enter::reach(identity, addr)).await;
-        (!matches!(answer, Ok(Err(_)))).then_some(addr)
+        Some(addr)
     };
     let asked: Vec<_> = managers.iter().map(|it| runs(it.addr.as_str())).collect();
     let answers = futures_util::future::join_all(asked).await;
