@@ -1,7 +1,6 @@
 //! `node`: manages swarm nodes.
 
 mod drain;
-pub(crate) mod last_copies;
 mod pretty;
 
 use api_types::Filters;
@@ -15,6 +14,7 @@ use commands::inspect::{InspectFormat, Pretty, inspect_pretty};
 use commands::listing::{Format, Layout, Row, natural_order, row};
 use commands::parse::lists::label;
 use commands::plan::PlanFlags;
+use commands::service::last_copies;
 use commands::session::{Session, filter_query, filters, object};
 use commands::table::capitalized;
 use commands::tasks::{self, PsFlags, node_id};
@@ -182,7 +182,9 @@ pub async fn run(session: &mut Session, command: &NodeCommand) -> Result<()> {
             let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
             session
                 .each(&args.nodes, async |session: &mut Session, name: &str| {
-                    last_copies::warn(session, name).await;
+                    for warning in last_copies::warnings(&session.client, name).await {
+                        session.console.line_err(format!("WARNING: {warning}"));
+                    }
                     session
                         .client
                         .delete(&object("/nodes", name, "")?, query)

@@ -2,6 +2,7 @@
 
 mod create;
 mod flags;
+pub mod last_copies;
 pub mod list;
 mod list_flags;
 mod logs;

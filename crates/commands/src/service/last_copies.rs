@@ -1,25 +1,24 @@
-//! Warns before a node is removed whose images no other node holds.
+//! Warnings for the removal of a node whose images no other node holds.
 
+use api_types::swarm::Node;
 use api_types::swarm_images::SwarmImage;
-use client::Result;
-use commands::session::Session;
+use client::{Client, Result};
 
-/// Errors are ignored, because they must not prevent the removal.
-pub(crate) async fn warn(session: &mut Session, node: &str) {
-    let images: Result<Vec<SwarmImage>> = session.client.get("/swarm/images", &[]).await;
+use crate::session::object;
+
+/// The warnings for a node, given by name or ID. Errors are ignored, because they must not prevent the removal.
+pub async fn warnings(client: &Client, node: &str) -> Vec<String> {
+    let images: Result<Vec<SwarmImage>> = client.get("/swarm/images", &[]).await;
     let mut images = images.unwrap_or_default();
     images.retain(|image| image.pinned && image.nodes.len() <= 1);
-    if images.is_empty() {
-        return;
-    }
-    let Ok(found) = super::read(session, node).await else {
-        return;
+    let (false, Ok(path)) = (images.is_empty(), object("/nodes", node, "")) else {
+        return Vec::new();
     };
-    for image in images {
-        if let Some(warning) = warning(&image, &found.id, node) {
-            session.console.line_err(warning);
-        }
-    }
+    let Ok(node) = client.get::<Node>(&path, &[]).await else {
+        return Vec::new();
+    };
+    let of_node = |image: &SwarmImage| warning(image, &node.id, &node.description.hostname);
+    images.iter().filter_map(of_node).collect()
 }
 
 fn warning(image: &SwarmImage, node_id: &str, node: &str) -> Option<String> {
@@ -34,7 +33,7 @@ fn warning(image: &SwarmImage, node_id: &str, node: &str) -> Option<String> {
         false => "a rollback to it will fail",
     };
     Some(format!(
-        "WARNING: {holder} of image {} ({:.19}) of {}: {consequence}",
+        "{holder} of image {} ({:.19}) of {}: {consequence}",
         image.image,
         image.id,
         image.services.join(", ")
@@ -60,7 +59,7 @@ mod tests {
         };
         assert_eq!(
             of(&["n1"], false).unwrap(),
-            "WARNING: w1 has the last copy of image app:1 (sha256:0123456789ab) of web: a rollback to it will fail"
+            "w1 has the last copy of image app:1 (sha256:0123456789ab) of web: a rollback to it will fail"
         );
         assert!(of(&[], true).unwrap().contains("may have the last copy"));
         assert_eq!(of(&[], false), None);
