@@ -17,9 +17,10 @@ use std::time::Duration;
 /// ones were reached with a wrong clock, and an operator needs a way to get rid of them.
 const MAX_CLOCK_ERROR: Duration = Duration::from_secs(3600);
 
-/// Whether the service has a schedule and no run in progress.
+/// Whether the service has a schedule and no run that continues.
 pub(crate) fn is_between_runs(plan: &ServicePlan<'_>) -> bool {
-    plan.service.spec.schedule.is_some() && !plan.service.schedule_status.is_running()
+    let (spec, status) = (&plan.service.spec, plan.service.schedule_status);
+    spec.schedule.is_some() && (spec.stopped.is_some() || !status.is_running())
 }
 
 /// Starts no task, but lets the running ones finish. They come from before a restore, or before the job had a schedule.
@@ -60,7 +61,9 @@ pub(crate) fn advance(ctx: &Context<'_>, plan: &mut ServicePlan<'_>) {
         }
     }
     let mut starts_run = false;
-    if service.spec.stopped.is_none() {
+    // A task that this pass has created causes another pass, which sees it as part of its run.
+    let is_settled = plan.slots.values().flatten().all(|m| m.task.is_some());
+    if service.spec.stopped.is_none() && is_settled {
         if status.next.is_none_or(|next| next <= wall)
             && let Ok(calendar) = Calendar::of(schedule)
         {

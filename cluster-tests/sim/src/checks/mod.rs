@@ -9,6 +9,7 @@ mod canaries;
 mod claims;
 mod deadlines;
 mod failures;
+mod images;
 mod jobs;
 mod pace;
 mod placement;
@@ -53,6 +54,7 @@ struct RuleState {
     turns: turns::GradualDrains,
     deadlines: deadlines::Deadlines,
     schedules: schedules::Schedules,
+    claim_released_at: u64,
     balance: balance::Balance,
 }
 
@@ -90,7 +92,7 @@ impl Step<'_> {
 fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     transitions::check(step)?;
     placement::check(step)?;
-    claims::check(step)?;
+    claims::check(step, &mut memory.claim_released_at)?;
     memory.updates.note(step);
     slots::check(step, &memory.updates)?;
     memory.updates.check(step)?;

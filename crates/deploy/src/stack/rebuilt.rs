@@ -31,10 +31,10 @@ pub(super) async fn notice(
             .is_some_and(|it| !it.contains('@'))
             && !(args.follows_tags() && only_here.contains(&image.name))
         {
-            users
-                .entry(&image.name)
-                .or_default()
-                .extend(found.services.iter().find(|it| it.spec.name == *service));
+            // The next run of a scheduled job uses the new image without an update.
+            let user = found.services.iter().find(|it| it.spec.name == *service);
+            let user = user.filter(|it| it.spec.schedule().is_none());
+            users.entry(&image.name).or_default().extend(user);
         }
     }
     if users.is_empty() {
