@@ -9,6 +9,22 @@ use test_support::{DEADLINE, not_checked};
 
 const SSHD: &str = "/usr/sbin/sshd";
 const PREPARE: &str = include_str!("machines/host.sh");
+const SHOP: &str = "
+services:
+  web:
+    build: .
+    init: true
+    command: sleep 1000000
+    deploy: {mode: global, update_config: {monitor: 200ms}}
+  db:
+    build: .
+    init: true
+    command: sleep 1000000
+    volumes: [data:/data]
+    deploy: {placement: {constraints: [node.hostname == m2]}, update_config: {monitor: 200ms}}
+volumes:
+  data:
+";
 
 /// The operator's shell.
 struct Operator<'a>(&'a Cluster);
@@ -98,7 +114,7 @@ fn prepare(cluster: &Cluster) -> Result<Vec<Background>> {
 }
 
 #[test]
-fn three_bare_hosts_become_a_swarm() -> Result<()> {
+fn three_bare_hosts_run_an_application() -> Result<()> {
     if !Path::new(SSHD).exists() || !Path::new("/usr/bin/sudo").exists() {
         not_checked("machines need sshd and sudo: apt-get install openssh-server sudo");
         return Ok(());
@@ -112,6 +128,7 @@ fn three_bare_hosts_become_a_swarm() -> Result<()> {
     let _servers = story.step("bare hosts", || prepare(&cluster))?;
     let operator = &Operator(&cluster);
     story.step("create", || create(operator))?;
+    story.step("stack deploy --build", || deploy(operator))?;
     story.step("clients", || clients(operator))?;
     story.step("upgrade", || upgrade(operator))?;
     story.step("rm", || remove(operator))?;
@@ -119,7 +136,7 @@ fn three_bare_hosts_become_a_swarm() -> Result<()> {
 }
 
 fn create(operator: &Operator<'_>) -> Result<()> {
-    let denied = operator.create("m1", "--generic-ssh-user nobody");
+    let denied = operator.create("m1", "--generic-ssh-user stranger");
     operator.ends(3, &denied, &["pre-create check", "Permission denied"])?;
     let first = operator.create("m1", "--swarm-init --engine-label rack=7");
     operator.says(
@@ -131,8 +148,9 @@ fn create(operator: &Operator<'_>) -> Result<()> {
         "m2",
         "--generic-ssh-user ops --swarm-join m1 --role manager",
     );
-    let killed =
-        format!("mkfifo said; {second} >said & grep -q Uploading said; kill -9 $! || true; wait");
+    let killed = format!(
+        "mkfifo said; setsid {second} >said & grep -q Uploading said; kill -9 -$! || true; wait"
+    );
     operator.says(&killed, &[])?;
     operator.says(&second, &["up and running"])?;
     operator.says(
@@ -141,6 +159,22 @@ fn create(operator: &Operator<'_>) -> Result<()> {
     )?;
     let nodes = "starling --context m3 node ls --format '{{.Hostname}} {{.Status}}'";
     operator.soon(nodes, &["m1 Ready", "m2 Ready", "m3 Ready"])?;
+    Ok(())
+}
+
+fn deploy(operator: &Operator<'_>) -> Result<()> {
+    let shop = operator.0.dir().join("shop");
+    fs::write(shop.join("Dockerfile"), "FROM scratch\nADD root.tar /\n")?;
+    fs::write(shop.join("compose.yaml"), SHOP)?;
+    operator.says(
+        "cd shop; starling --context m1 stack deploy --build shop",
+        &[],
+    )?;
+    let tasks = "starling --context m1 stack ps shop -f desired-state=running --format '{{.Node}} {{.CurrentState}}' | sort";
+    operator.soon(
+        tasks,
+        &["m1 Running", "m2 Running", "m2 Running", "m3 Running"],
+    )?;
     Ok(())
 }
 
@@ -202,12 +236,24 @@ fn remove(operator: &Operator<'_>) -> Result<()> {
     operator.ends(
         1,
         "echo n | starling machine rm m2",
-        &["About to remove m2", "Nothing was removed"],
+        &[
+            "volume shop_data of service shop_db",
+            "About to remove m2",
+            "Nothing was removed",
+        ],
     )?;
     operator.says(
         "starling machine rm -y m2",
         &["drained", "demoted", "Leaving", "Successfully removed m2"],
     )?;
+    eventually("m2 has no containers", DEADLINE, || {
+        let left = on(
+            operator.0.host("m2"),
+            "starling -H /run/starling.sock ps -q",
+        )?;
+        ensure!(left.is_empty(), "{left}");
+        Ok(())
+    })?;
     let rest =
         "echo $(starling --context m1 node ls --format {{.Hostname}}) / $(starling context ls -q)";
     operator.soon(rest, &["m1 m3 / default m1 m3\n"])?;

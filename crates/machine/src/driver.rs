@@ -126,13 +126,28 @@ pub(crate) struct DriverFlags {
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct TlsFlags {
     /// CA of the daemon, for 'create --driver none'
-    #[arg(long = "tls-ca-cert", global = true, value_name = "FILE")]
+    #[arg(
+        long = "tls-ca-cert",
+        global = true,
+        display_order = 100,
+        value_name = "FILE"
+    )]
     authority: Option<PathBuf>,
     /// Client certificate, for 'create --driver none'
-    #[arg(long = "tls-client-cert", global = true, value_name = "FILE")]
+    #[arg(
+        long = "tls-client-cert",
+        global = true,
+        display_order = 100,
+        value_name = "FILE"
+    )]
     certificate: Option<PathBuf>,
     /// Client key, for 'create --driver none'
-    #[arg(long = "tls-client-key", global = true, value_name = "FILE")]
+    #[arg(
+        long = "tls-client-key",
+        global = true,
+        display_order = 100,
+        value_name = "FILE"
+    )]
     key: Option<PathBuf>,
 }
 

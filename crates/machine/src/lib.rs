@@ -8,6 +8,7 @@ mod create;
 mod daemon;
 mod driver;
 mod env;
+mod images;
 mod inspect;
 mod install;
 mod list;
@@ -49,6 +50,7 @@ pub struct MachineArgs {
         short,
         long,
         global = true,
+        display_order = 100,
         value_name = "DIR",
         env = "MACHINE_STORAGE_PATH",
         hide_env_values = true

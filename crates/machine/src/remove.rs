@@ -3,7 +3,7 @@
 use crate::daemon::{Daemon, manager_of};
 use crate::progress::{Patience, Progress, in_time};
 use crate::store::{Machine, Store};
-use crate::{Contexts, failed};
+use crate::{Contexts, failed, images};
 use api_types::Filters;
 use api_types::swarm::{Node, NodeSpec};
 use api_types::task::Task;
@@ -207,9 +207,10 @@ async fn survey(
             None if knows_claims => return Err(failed("the swarm has no leader")),
             None => Vec::new(),
         };
-        Ok((manager.node(&machine.node).await?, claims))
+        let images = images::last_copies(&manager, &machine.node).await?;
+        Ok((manager.node(&machine.node).await?, claims, images))
     };
-    let (node, claims) = progress
+    let (node, claims, last_copies) = progress
         .until("the swarm reports what is on it", read)
         .await?;
     for claim in claims.iter().filter(|claim| claim.node_id == node.id) {
@@ -217,6 +218,9 @@ async fn survey(
         progress.warn(&format!(
             "volume {volume} of service {service} is on it: the data stays there, and the tasks wait until you run 'volume release {volume}'"
         ));
+    }
+    for image in last_copies.iter().filter(|_| others.is_none()) {
+        progress.warn(&images::warning(image));
     }
     Ok((node.spec.role == "manager", others.unwrap_or_default()))
 }
@@ -254,6 +258,7 @@ async fn take_out(
         // The tasks of a silent node never report their end.
         if own.as_deref().is_some_and(Daemon::is_member) && node.status.state != "down" {
             check_no_tasks(&manager, id).await?;
+            images::check_copied(&manager, id).await?;
         }
         Ok(node.spec.role == "manager" || node.manager_status.is_some())
     };

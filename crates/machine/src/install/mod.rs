@@ -95,16 +95,15 @@ impl Binary {
         login: &Login,
         facts: &Facts,
     ) -> Result<bool> {
-        if facts.has("digest")
-            && facts
-                .get("digest")
-                .starts_with(&self.digest().map_err(self.unreadable())?)
-        {
-            progress.step("The host has this binary already.")?;
-            return Ok(false);
-        }
         let file = File::open(self.path()).map_err(self.unreadable())?;
         let bytes = file.metadata().map_err(self.unreadable())?.len();
+        if facts.get("bytes") == bytes.to_string() {
+            let installed = login.run("sha256sum </usr/bin/starling").await?;
+            if installed.contains(&self.digest().map_err(self.unreadable())?) {
+                progress.step("The host has this binary already.")?;
+                return Ok(false);
+            }
+        }
         progress.step(&format!(
             "Uploading Starling ({})...",
             notation::units::human_size(bytes.cast_signed(), 3)

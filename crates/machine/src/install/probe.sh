@@ -10,5 +10,5 @@ if [ -d /run/systemd/system ]; then echo systemd=yes; fi
 if [ -e /usr/bin/dockerd ] || [ -e /usr/sbin/dockerd ]; then echo dockerd=yes; fi
 if [ -x /usr/bin/starling ]; then
     echo "version=$(/usr/bin/starling --version)"
-    echo "digest=$(sha256sum </usr/bin/starling)"
+    echo "bytes=$(wc -c </usr/bin/starling)"
 fi
