@@ -382,6 +382,20 @@ impl Host {
         self.harness.switch.set_apart(&self.name, false)
     }
 
+    /// Limits what the host receives to so many Mbit/s, with a queue of 10 s in the switch.
+    pub fn slow_down(&self, mbit: u32) -> Result<()> {
+        let settings = format!("tbf rate {mbit}mbit burst 32k latency 10s");
+        let switch = &self.harness.switch;
+        switch.qdisc(&self.name, "add", &settings).map(drop)
+    }
+
+    /// The bytes in the queue of [`Host::slow_down`].
+    pub fn queued(&self) -> Result<u64> {
+        let shown = self.harness.switch.qdisc(&self.name, "show", "")?;
+        let shown: serde_json::Value = serde_json::from_slice(&shown)?;
+        shown[0]["backlog"].as_u64().context("tc shows no backlog")
+    }
+
     /// All processes of the host: its first one, the daemon, the supervisor, and those of containers.
     pub fn processes(&self) -> Vec<Process> {
         Process::under(&self.cgroup())

@@ -147,6 +147,19 @@ impl Switch {
         .with_context(|| format!("cannot take host {host} to another bridge"))
     }
 
+    /// Runs `tc -s -j qdisc VERB` on the host's port, and returns its output.
+    pub(super) fn qdisc(&self, host: &str, verb: &str, settings: &str) -> Result<Vec<u8>> {
+        in_network(&self.namespace, || {
+            let mut tc = std::process::Command::new("tc");
+            tc.args(["-s", "-j", "qdisc", verb, "dev", &port(host), "root"]);
+            let output = tc.args(settings.split_whitespace()).output();
+            let output = output.context("cannot run tc: apt-get install iproute2")?;
+            let error = String::from_utf8_lossy(&output.stderr);
+            anyhow::ensure!(output.status.success(), "tc: {error}");
+            Ok(output.stdout)
+        })
+    }
+
     /// Removes a host's port, if it has one.
     pub(super) fn unplug(&self, host: &str) -> Result<()> {
         in_network(&self.namespace, || {

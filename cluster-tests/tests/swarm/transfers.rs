@@ -1,5 +1,7 @@
 //! The channel on which images travel between real nodes. Needs root.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::service::{Service, settled};
@@ -7,8 +9,13 @@ use cluster_tests::hosts::{Cluster, Story, eventually, rootfs_tar};
 use serde_json::json;
 use test_support::DEADLINE;
 
+/// The speed of the worker's link, at which the image takes 5 s.
+const MBIT: u32 = 8;
+/// A session is lost if a packet is not acknowledged within this time.
+const MAX_DELAY: Duration = Duration::from_millis(800);
+
 #[test]
-fn an_image_reaches_a_node_that_cannot_listen() -> Result<()> {
+fn an_image_reaches_a_node_with_a_slow_link_and_no_port() -> Result<()> {
     let story = Story::begin("transfers");
     let cluster = story.step("a worker starts although its port is taken", || {
         // The daemon binds the port of its metrics first.
@@ -17,21 +24,34 @@ fn an_image_reaches_a_node_that_cannot_listen() -> Result<()> {
         builder.host_args("w1", &taken).start()
     })?;
     let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
-    story.step("info reports it", || {
-        eventually("the warning", DEADLINE, || {
-            let warnings = worker.api().get("/info")?.to_string();
-            let text = "cannot listen on TCP port 2378";
-            ensure!(warnings.contains(text), "{warnings}");
+    story.step("info and the doctor report it", || {
+        eventually("the warnings", DEADLINE, || {
+            let info = worker.api().get("/info")?.to_string();
+            let doctor = manager.try_cli(&["swarm", "doctor"])?.stdout;
+            for said in [info, String::from_utf8(doctor)?] {
+                ensure!(said.contains("cannot listen on TCP port 2378"), "{said}");
+            }
             Ok(())
         })
     })?;
-    story.step("it fetches an image from the manager", || {
+    story.step("a transfer leaves room for heartbeats", || {
         std::fs::write(manager.dir().join("root.tar"), rootfs_tar()?)?;
-        sh(manager, "docker import - built:1 <root.tar")?;
+        let import = "head -c 3000000 /dev/urandom >random; tar -rf root.tar random
+                      docker import - built:1 <root.tar";
+        let image = format!("/images/{}/json", sh(manager, import)?);
+        worker.slow_down(MBIT)?;
         Service::named("web")
             .with("/TaskTemplate/ContainerSpec/Image", json!("built:1"))
             .constraint("node.role==worker")
             .create(&manager.api())?;
+        let mut longest = 0;
+        eventually("the worker has the image", DEADLINE, || {
+            longest = longest.max(worker.queued()?);
+            worker.api().get(&image)
+        })?;
+        let delay = Duration::from_micros(longest * 8 / u64::from(MBIT));
+        eprintln!("the longest queue was {delay:?}");
+        ensure!(delay < MAX_DELAY, "packets waited for {delay:?}");
         settled(&manager.api(), "web", 1, DEADLINE).map(drop)
     })?;
     cluster.take_down()

@@ -147,7 +147,7 @@ async fn two_copies_leave_the_origin_for_ten_nodes() {
         fetches.push((node, fetch));
     }
     relay.release();
-    for (node, fetch) in fetches {
+    for (node, fetch) in &mut fetches {
         in_time("the fetch", fetch).await.unwrap().unwrap();
         node.has(&id, "x");
     }
