@@ -66,9 +66,21 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         let mut wanted = plan.slots[slot].iter().filter(|m| m.is_wanted());
         !wanted.any(|m| m.placement == PlacementState::Leaving)
     });
-    let busy = slots::replace(ctx, plan, &config, &due);
     if has_canaries {
-        canary::report(plan, nothing_outdated);
+        let is_new = |slot: &mut SlotKey| {
+            let mut wanted = plan.slots[&*slot].iter().filter(|m| m.is_wanted());
+            !plan.is_stable(slot) && !wanted.any(|m| m.current && m.is_marked())
+        };
+        let first: Vec<SlotKey> = due.extract_if(.., is_new).collect();
+        // Stable tasks that keep failing must not delay the canaries, which may be their fix.
+        let counts = |plan: &ServicePlan<'_>, slot: &SlotKey| {
+            !plan.is_stable(slot) || plan.slots[slot].iter().any(|m| m.dirty || m.is_marked())
+        };
+        slots::replace(ctx, plan, &config, &first, counts);
+    }
+    let busy = slots::replace(ctx, plan, &config, &due, |_, _| true);
+    if has_canaries {
+        canary::report(plan);
     } else if let Some(status) = under_way.filter(|_| nothing_outdated && busy == 0) {
         complete(ctx, plan, &config, status);
     }

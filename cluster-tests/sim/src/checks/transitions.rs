@@ -141,7 +141,12 @@ fn versions(step: &Step<'_>, change: &Change) -> CheckResult {
             ..
         } => {
             let present = step.view.service(id).map(|s| s.spec_version);
-            if present == Some(*if_spec_version) {
+            // An update may begin and be rolled back in one proposal.
+            let is_rolled_back = step.events.iter().any(|event| {
+                matches!(event, Event::Service(Changed { id: other, old: Some(old), .. })
+                    if other == id && old.spec_version == *if_spec_version)
+            });
+            if present == Some(*if_spec_version) || is_rolled_back {
                 Ok(())
             } else {
                 wrong("an update's progress")

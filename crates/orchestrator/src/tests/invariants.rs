@@ -213,16 +213,16 @@ impl After {
             out: 0,
         };
         for (slot, tasks) in store.slots_of_service(service) {
-            let created = changes.iter().any(|change| match change {
-                Change::CreateTask(new) => {
-                    new.service == *service
-                        && match &slot {
-                            SlotKey::Replica(number) => new.slot == *number,
-                            SlotKey::Node(node) => new.node.as_ref() == Some(node),
-                        }
-                }
-                _ => false,
-            });
+            let is_here = |new: &model::NewTask| {
+                new.service == *service
+                    && match &slot {
+                        SlotKey::Replica(number) => new.slot == *number,
+                        SlotKey::Node(node) => new.node.as_ref() == Some(node),
+                    }
+            };
+            let created = changes
+                .iter()
+                .any(|change| matches!(change, Change::CreateTask(new) if is_here(new)));
             let wanted_after = |t: &&Arc<Task>| {
                 is_live(t)
                     && desired
@@ -243,7 +243,13 @@ impl After {
                 .iter()
                 .filter(wanted_after)
                 .all(|t| Some(t.spec_version) != version);
-            if created || !outdated {
+            // Beside canaries, a slot that gets the stable spec again is as outdated as before.
+            let is_stable = changes.iter().any(|change| {
+                matches!(change, Change::CreateTask(new)
+                    if is_here(new) && Some(new.spec_version) != version)
+            });
+            let has_canaries = store.service(service).is_some_and(|s| s.canary.is_some());
+            if (created && (ran || !(has_canaries && is_stable))) || !outdated {
                 after.out += 1;
             }
             after.taken_out += usize::from(ran);

@@ -3,12 +3,12 @@
 //! Nothing records the choice. A slot that has a task of the new spec is preferred, so it stays chosen, also by a new
 //! leader. All other slots follow the stable spec.
 
-use super::{initial_status, is_paused};
+use super::{initial_status, is_paused, outdated_slots};
 use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{restart, slot};
 use model::service::{UpdateState, UpdateStatus};
-use model::{SlotKey, Task, Timestamp};
+use model::{DesiredState, SlotKey, Task, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -64,14 +64,24 @@ pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
     candidates.sort_unstable();
     let chosen = candidates.into_iter().take(wanted).map(|(_, slot)| slot);
     let chosen: BTreeSet<SlotKey> = chosen.collect();
+    let mut unplaced = Vec::new();
     for (slot, members) in &mut plan.slots {
         let is_chosen = chosen.contains(slot);
-        for member in members {
+        for (index, member) in members.iter_mut().enumerate() {
+            let waits = member.is_wanted() && member.placement == PlacementState::None;
+            let differs = |task: &Arc<Task>| task.spec != canary.stable.task;
+            if !is_chosen && waits && member.task.as_ref().is_some_and(differs) {
+                unplaced.push((slot.clone(), index));
+            }
             member.dirty = match is_chosen {
                 true => !member.current,
                 false => was_canary(member, canary.since),
             };
         }
+    }
+    // A task of a third spec may never find a node. Its slot gets a stable task, even while the update is paused.
+    for (slot, index) in unplaced {
+        plan.set_desired(&slot, index, DesiredState::Shutdown);
     }
     if plan.status().is_none() {
         plan.set_status(UpdateStatus {
@@ -139,13 +149,13 @@ fn all_run_since(plan: &ServicePlan<'_>) -> Option<Timestamp> {
 }
 
 /// Lets the update await promotion while all canaries have run for the monitoring time, and no longer.
-pub(super) fn report(plan: &mut ServicePlan<'_>, nothing_outdated: bool) {
+pub(super) fn report(plan: &mut ServicePlan<'_>) {
     let Some(mut status) = plan.status().filter(|_| !is_paused(plan)).cloned() else {
         return;
     };
     let count = slots(plan).count();
     let monitor = plan.service.spec.update_config().monitor();
-    let since = all_run_since(plan).filter(|_| nothing_outdated);
+    let since = all_run_since(plan).filter(|_| outdated_slots(plan).is_empty());
     let due = since.map(|at| if count == 0 { plan.now } else { at + monitor });
     status.total_slots = status.total_slots.max(count as u64);
     if due.is_some_and(|due| due <= plan.now) {

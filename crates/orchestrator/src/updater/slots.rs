@@ -104,18 +104,20 @@ fn is_of_paused_update(members: &[Member]) -> bool {
     wanted().any(|m| m.dirty) && !wanted().any(moves)
 }
 
-/// Replaces tasks in the `due` slots while fewer than `parallelism` slots are busy. Returns the number of busy slots.
+/// Replaces tasks in the `due` slots while fewer than `parallelism` slots are busy, among those that `counts`
+/// accepts. Returns the number of busy slots.
 pub(super) fn replace(
     ctx: &mut Context<'_>,
     plan: &mut ServicePlan<'_>,
     config: &UpdateConfig,
     due: &[SlotKey],
+    counts: fn(&ServicePlan<'_>, &SlotKey) -> bool,
 ) -> u64 {
     let mut busy = 0;
     // The busy slots that are out of service: no old task runs in them any more.
     let mut out = 0;
     let mut wake = None;
-    for (slot, members) in &plan.slots {
+    for (slot, members) in plan.slots.iter().filter(|(slot, _)| counts(plan, slot)) {
         match occupation(plan, slot, config, ctx.now) {
             Occupation::Idle => continue,
             Occupation::Busy => out += u64::from(!has_running(members)),
@@ -188,10 +190,6 @@ fn occupation(
     now: Timestamp,
 ) -> Occupation {
     let members = &plan.slots[slot];
-    // A stable task that keeps failing must not delay the canaries, which may be its fix.
-    if plan.is_stable(slot) && !members.iter().any(|m| m.dirty || m.is_marked()) {
-        return Occupation::Idle;
-    }
     let Some(new) = members.iter().rfind(|m| m.is_wanted() && !m.dirty) else {
         return Occupation::Idle;
     };
