@@ -74,6 +74,8 @@ struct Fetch {
     incoming: Option<Incoming>,
     /// By node ID.
     failures: BTreeMap<String, Failure>,
+    /// Whether a holder has been busy. The nodes that it serves are then about to become sources.
+    was_turned_away: bool,
     started: Instant,
     /// Since when no holder has been busy or has delivered a layer.
     idle_since: Instant,
@@ -90,6 +92,7 @@ pub(crate) async fn run(
         stage,
         incoming: None,
         failures: BTreeMap::new(),
+        was_turned_away: false,
         started: Instant::now(),
         idle_since: Instant::now(),
     };
@@ -158,22 +161,28 @@ impl Fetch {
             self.stage.send_modify(|stage| stage.id = Some(id.clone()));
         }
         let is_patient = self.started.elapsed() < self.peers.limits.wait;
-        let (mut sources, spared) = in_order(sources, is_patient);
+        let has_copies = sources.iter().filter(|it| !it.partial).count() > 1;
+        let spares_origin = is_patient && (has_copies || self.was_turned_away);
+        let (mut sources, spared) = in_order(sources, spares_origin);
         sources.retain(|it| !self.failures.get(&it.node).is_some_and(|it| it.is_final));
         sources.sort_by_key(|source| self.failures.contains_key(&source.node));
-        let mut is_busy = false;
+        // A busy source that is only fetching does not show that any node can deliver.
+        let (mut is_busy, mut is_any_busy) = (false, false);
         for source in sources {
             if self.has(id) {
                 break;
             }
-            if is_busy && spared.as_ref() == Some(&source.node) {
+            if is_any_busy && spared.as_ref() == Some(&source.node) {
+                is_busy = true;
                 continue;
             }
             let (why, is_final) = match self.attempt(id, &source).await {
                 Ok(()) => return Ok(true),
                 Err(Setback::Local(why)) => return Err(why),
                 Err(Setback::Busy) => {
+                    is_any_busy = true;
                     is_busy |= !source.partial;
+                    self.was_turned_away |= !source.partial;
                     continue;
                 }
                 Err(Setback::Slow) => {
@@ -320,11 +329,10 @@ fn unreachable(addr: &str, error: &io::Error) -> Setback {
 
 /// Orders the sources, which the leader lists with the complete ones first, and the latest of each kind first.
 ///
-/// Nodes that are still fetching are tried earliest first, which keeps the tree shallow. Once another node has the
-/// image, the origin is spared, unless this node has waited long enough: it comes last, and its ID is returned.
-fn in_order(sources: Vec<Source>, is_patient: bool) -> (Vec<Source>, Option<String>) {
+/// Nodes that are still fetching are tried earliest first, which keeps the tree shallow. An origin that is spared,
+/// so that few copies leave it, comes last, and its ID is returned.
+fn in_order(sources: Vec<Source>, spares_origin: bool) -> (Vec<Source>, Option<String>) {
     let (partial, mut ordered): (Vec<_>, Vec<_>) = sources.into_iter().partition(|it| it.partial);
-    let spares_origin = is_patient && ordered.len() > 1;
     let origin = ordered.pop_if(|_| spares_origin);
     let spared = origin.as_ref().map(|origin| origin.node.clone());
     ordered.extend(partial.into_iter().rev().chain(origin));
@@ -336,19 +344,19 @@ mod tests {
     use super::*;
 
     /// Capital letters are complete sources.
-    fn order(listed: &str, is_patient: bool) -> String {
+    fn order(listed: &str, spares_origin: bool) -> String {
         let source = |name: char| Source {
             node: name.into(),
             partial: name.is_lowercase(),
             ..Source::default()
         };
-        let (sources, _) = in_order(listed.chars().map(source).collect(), is_patient);
+        let (sources, _) = in_order(listed.chars().map(source).collect(), spares_origin);
         sources.into_iter().map(|source| source.node).collect()
     }
 
     #[test]
-    fn the_origin_is_spared_once_another_node_has_the_image() {
-        assert_eq!(order("Acb", true), "Abc");
+    fn holders_come_first_except_for_a_spared_origin() {
+        assert_eq!(order("Acb", true), "bcA");
         assert_eq!(order("BAdc", true), "BcdA");
         assert_eq!(order("BAdc", false), "BAcd");
         assert_eq!(order("", true), "");
