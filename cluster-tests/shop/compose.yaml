@@ -11,7 +11,7 @@ services:
 
   # Stands for a migration: each version runs it once, before its first page is served.
   prepare:
-    image: shop
+    image: localhost/shop
     command: wget -q -O /dev/null http://stock/hostname
     healthcheck:
       disable: true
@@ -23,7 +23,7 @@ services:
     build:
       args:
         BASE: ${BASE:-busybox}
-    image: shop
+    image: localhost/shop
     init: true
     ports:
       - 8090:8000

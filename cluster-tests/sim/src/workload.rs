@@ -83,7 +83,7 @@ impl World {
         match self.rng.below(20) {
             0..=4 => task.force_update += 1,
             5 | 6 => spec.mode = self.resized(&spec.mode),
-            7 | 8 => task.container.image = self.image(&spec.mode),
+            7 | 8 => set_image(&mut task, self.image(&spec.mode)),
             9 => {
                 let value = self.rng.below(3).to_string();
                 spec.labels.insert("team".into(), value);
@@ -102,7 +102,7 @@ impl World {
                 spec.update = Some(self.update_config());
                 spec.rollback = Some(self.update_config());
                 spec.progress_deadline = self.deadline();
-                task.container.image = self.image(&spec.mode);
+                set_image(&mut task, self.image(&spec.mode));
                 spec.mode = self.resized(&spec.mode);
             }
         }
@@ -328,7 +328,7 @@ impl World {
         let name = (*self.rng.pick(&NAMES)).to_owned();
         let mode = self.mode();
         let mut task = TaskSpec::default();
-        task.container.image = self.image(&mode);
+        set_image(&mut task, self.image(&mode));
         task.restart = self.restart_policy();
         task.placement = self.placement();
         task.resources = self.resources();
@@ -536,6 +536,15 @@ fn connect(spec: &mut ServiceSpec) {
             ..EndpointSpec::default()
         });
     }
+}
+
+/// Images with a tag count as built on a manager.
+fn set_image(task: &mut TaskSpec, image: String) {
+    task.image_pin = image.contains(':').then(|| model::image::ImagePin {
+        id: format!("id of {image}"),
+        ..Default::default()
+    });
+    task.container.image = image;
 }
 
 fn fit_to_mode(spec: &mut ServiceSpec) {

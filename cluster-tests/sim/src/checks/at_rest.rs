@@ -45,6 +45,7 @@ impl World {
             self.requests_are_answered()?;
             self.services_match_their_specs()?;
             self.hosts_run_what_they_should()?;
+            super::images::spread(&self.checker.reference)?;
             self.hosts_know_their_networks()
         });
         if let Err(what) = outcome {

@@ -163,7 +163,9 @@ pub async fn is_only_here(session: &Session, image: &Reference) -> bool {
     let Ok(path) = object("/images", &image.to_string(), "/json") else {
         return false;
     };
-    let Ok(local) = session.client.get::<Image>(&path, &[]).await else {
+    // These requests need no registry credentials.
+    let client = session.client.under("");
+    let Ok(local) = client.get::<Image>(&path, &[]).await else {
         return false;
     };
     let mut digests = local.repo_digests.iter();
@@ -171,7 +173,7 @@ pub async fn is_only_here(session: &Session, image: &Reference) -> bool {
         return false;
     }
     // This fails with Docker, and while an older manager remains.
-    let shared: Result<Vec<SwarmImage>> = session.client.get("/swarm/images", &[]).await;
+    let shared: Result<Vec<SwarmImage>> = client.get("/swarm/images", &[]).await;
     image.digest.is_none() && shared.is_ok()
 }
 
