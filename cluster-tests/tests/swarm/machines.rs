@@ -258,5 +258,15 @@ fn remove(operator: &Operator<'_>) -> Result<()> {
         "echo $(starling --context m1 node ls --format {{.Hostname}}) / $(starling context ls -q)";
     operator.soon(rest, &["m1 m3 / default m1 m3\n"])?;
     operator.ends(1, "starling machine rm -y m1", &["still has the node m3"])?;
+    on(operator.0.host("m3"), "kill -9 $(cat /run/starling.pid)")?;
+    operator.ends(
+        1,
+        "starling machine upgrade m1 m3",
+        &["Nothing was upgraded, because m3 is not healthy"],
+    )?;
+    operator.says(
+        "starling machine rm -f m3",
+        &["its node is removed", "Successfully removed m3"],
+    )?;
     Ok(())
 }

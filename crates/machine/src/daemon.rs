@@ -2,7 +2,7 @@
 
 use crate::failed;
 use crate::progress::{Progress, in_time};
-use crate::ssh::SOCKET;
+use crate::ssh::{Failure, SOCKET};
 use crate::store::{Machine, Store};
 use api_types::swarm::Node;
 use api_types::system::Info;
@@ -23,12 +23,18 @@ impl Daemon {
             machine.driver.login(),
         ) {
             (Ok(info), _) => Ok(Daemon { client, info }),
-            (Err(err @ Error::Transport(_)), Some(login)) => {
-                // A closed connection has no reason. The same call from a shell has one.
-                login
+            // A closed connection has no reason. The same call from a shell has one.
+            (Err(Error::Transport(lost)), Some(login)) => {
+                match login
                     .run(&format!("starling -H unix://{SOCKET} version"))
-                    .await?;
-                Err(err)
+                    .await
+                {
+                    Err(Failure::Command(why)) => {
+                        Err(failed(format!("its daemon does not respond: {why}")))
+                    }
+                    Err(failure) => Err(failure.into()),
+                    Ok(_) => Err(Error::Transport(lost)),
+                }
             }
             (Err(err), _) => Err(err),
         }

@@ -54,7 +54,7 @@ impl<'a> Progress<'a> {
         mut check: impl AsyncFnMut() -> Result<T>,
     ) -> Result<T> {
         self.step(&format!("Waiting until {what}..."))?;
-        let (begun, mut explained) = (Instant::now(), String::new());
+        let (begun, mut explained) = (Instant::now(), Vec::new());
         loop {
             let why = match in_time(check()).await {
                 Ok(found) => return Ok(found),
@@ -63,9 +63,9 @@ impl<'a> Progress<'a> {
             if begun.elapsed() >= self.limit {
                 return Err(failed(format!("timed out waiting until {what}: {why}")));
             }
-            if begun.elapsed() >= EXPLAIN_AFTER && why != explained {
+            if begun.elapsed() >= EXPLAIN_AFTER && !explained.contains(&why) {
                 self.step(&format!("Still waiting: {why}"))?;
-                explained = why;
+                explained.push(why);
             }
             tokio::time::sleep(POLL).await;
         }

@@ -1,7 +1,7 @@
 //! `machine rm`: drains and demotes a node, takes it out of its swarm, and forgets the machine.
 
 use crate::daemon::{Daemon, manager_of};
-use crate::progress::{Patience, Progress, in_time};
+use crate::progress::{Patience, Progress};
 use crate::store::{Machine, Store};
 use crate::{Contexts, failed, images};
 use api_types::Filters;
@@ -38,15 +38,13 @@ pub(crate) struct RmArgs {
 enum Membership {
     /// It is in no swarm.
     Outside,
-    /// It is the only node of its swarm.
-    Last(Daemon),
     /// It has a node that another machine manages. `own` is absent if its daemon does not respond.
     Managed {
         own: Option<Box<Daemon>>,
         manager: Daemon,
     },
-    /// It is a manager, and no other machine is one. The nodes are the others of the swarm.
-    OnlyManager(Daemon, Vec<Node>),
+    /// It is a manager, and no other machine is one.
+    OnlyManager(Daemon),
 }
 
 pub(crate) async fn run(
@@ -71,25 +69,35 @@ pub(crate) async fn run(
         .map(|machine| store.lock(&machine.name))
         .collect::<Result<Vec<_>>>()?;
     let leaves = |machine: &Machine| !args.forget && machine.driver.login().is_some();
-    let (mut managers, mut removed) = (Vec::new(), Vec::new());
-    let mut only_managers = Vec::new();
+    let mut managers = Vec::new();
+    let mut swarms = Vec::new();
     for machine in machines.iter_mut().filter(|machine| leaves(machine)) {
         let progress = &mut Progress::new(&mut session.console, &machine.name, args.patience);
         match survey(progress, store, machine, args.force).await {
-            Ok((is_manager, others)) => {
-                managers.extend(is_manager.then(|| machine.name.clone()));
-                only_managers.extend(others.into_iter().map(|node| (machine.name.clone(), node)));
+            Ok(nodes)
+                if nodes
+                    .iter()
+                    .any(|node| node.id == machine.node && is_manager(node)) =>
+            {
+                managers.push(machine.name.clone());
+                swarms.push(nodes);
             }
+            Ok(_) => {}
             Err(err) if args.force => progress.warn(&err.to_string()),
             Err(err) => return Err(refusal(&machine.name, &err)),
         }
-        removed.push(machine.node.clone());
     }
-    if let Some((name, node)) = only_managers
+    let removed: Vec<&str> = machines
         .iter()
-        .find(|(_, node)| !args.force && !removed.contains(&node.id))
-    {
-        return Err(refusal(name, &only_manager(node)));
+        .map(|machine| machine.node.as_str())
+        .collect();
+    for (name, nodes) in managers.iter().zip(&swarms) {
+        match ends_swarm(nodes, &removed) {
+            Ok(true) => Progress::new(&mut session.console, name, args.patience)
+                .warn("no manager remains: the swarm's services, secrets and configs are erased"),
+            Err(err) if !args.force => return Err(refusal(name, &err)),
+            Ok(false) | Err(_) => {}
+        }
     }
     let question = format!("About to remove {}", args.names.join(", "));
     if !args.yes && !args.force && !confirmed(session, &question)? {
@@ -125,6 +133,22 @@ fn refusal(name: &str, err: &Error) -> Error {
     ))
 }
 
+fn is_manager(node: &Node) -> bool {
+    node.spec.role == "manager" || node.manager_status.is_some()
+}
+
+/// Returns whether no node remains. Fails if only workers would.
+fn ends_swarm(nodes: &[Node], removed: &[&str]) -> Result<bool> {
+    let mut remaining = nodes
+        .iter()
+        .filter(|node| !removed.contains(&node.id.as_str()));
+    match remaining.clone().next() {
+        None => Ok(true),
+        Some(_) if remaining.any(is_manager) => Ok(false),
+        Some(worker) => Err(only_manager(worker)),
+    }
+}
+
 fn only_manager(other: &Node) -> Error {
     failed(format!(
         "no other machine is a manager of its swarm, which still has the node {}: promote another machine, or remove the other nodes first",
@@ -133,7 +157,12 @@ fn only_manager(other: &Node) -> Error {
 }
 
 /// Finds the machine's node, and records its ID, which the host forgets when it leaves.
-async fn membership(store: &Store, machine: &mut Machine, force: bool) -> Result<Membership> {
+async fn membership(
+    progress: &mut Progress<'_>,
+    store: &Store,
+    machine: &mut Machine,
+    force: bool,
+) -> Result<Membership> {
     let own = Daemon::connect(machine).await;
     let own = match own.and_then(|own| own.check_state(&machine.name).map(|()| own)) {
         Ok(own) => Some(own),
@@ -149,22 +178,19 @@ async fn membership(store: &Store, machine: &mut Machine, force: bool) -> Result
     if machine.node.is_empty() {
         return Ok(Membership::Outside);
     }
-    let manager = manager_of(store, machine, &machine.node).await?;
+    let find = async || manager_of(store, machine, &machine.node).await;
+    let manager = match find().await {
+        // The removal of the previous machine may have caused an election.
+        Err(_) if !force => progress.until("its managers respond", find).await?,
+        found => found?,
+    };
     match (own, manager) {
         (own, Some(manager)) => Ok(Membership::Managed {
             own: own.map(Box::new),
             manager,
         }),
         (Some(own), None) if !own.is_member() => Ok(Membership::Outside),
-        (Some(own), None) if own.is_manager() => {
-            let mut others = in_time(own.nodes()).await?;
-            others.retain(|node| node.id != machine.node);
-            Ok(if others.is_empty() {
-                Membership::Last(own)
-            } else {
-                Membership::OnlyManager(own, others)
-            })
-        }
+        (Some(own), None) if own.is_manager() => Ok(Membership::OnlyManager(own)),
         _ => Err(failed(
             "no machine is a manager of its swarm: add one with 'machine create --driver none'",
         )),
@@ -179,24 +205,17 @@ async fn is_bare(machine: &Machine) -> bool {
     }
 }
 
-/// Warns of what the swarm loses with this machine. Returns whether it is a manager, and the nodes that only it manages.
+/// Warns of what the swarm loses with this machine, and returns all nodes of that swarm.
 async fn survey(
     progress: &mut Progress<'_>,
     store: &Store,
     machine: &mut Machine,
     force: bool,
-) -> Result<(bool, Vec<Node>)> {
-    let (manager, others) = match membership(store, machine, force).await? {
-        Membership::Outside => return Ok((false, Vec::new())),
-        Membership::Managed { manager, .. } => (manager, None),
-        Membership::Last(own) => (own, Some(Vec::new())),
-        Membership::OnlyManager(own, others) => (own, Some(others)),
+) -> Result<Vec<Node>> {
+    let manager = match membership(progress, store, machine, force).await? {
+        Membership::Outside => return Ok(Vec::new()),
+        Membership::Managed { manager, .. } | Membership::OnlyManager(manager) => manager,
     };
-    if others.is_some() {
-        progress.warn(
-            "it is the last manager: the swarm's services, secrets and configs are erased with it",
-        );
-    }
     let read = async || {
         let volumes: VolumeList = manager.client.get("/volumes", &[("claims", "1")]).await?;
         let knows_claims = !["0.1.", "0.2."]
@@ -208,21 +227,21 @@ async fn survey(
             None => Vec::new(),
         };
         let images = images::last_copies(&manager, &machine.node).await?;
-        Ok((manager.node(&machine.node).await?, claims, images))
+        Ok((manager.nodes().await?, claims, images))
     };
-    let (node, claims, last_copies) = progress
+    let (nodes, claims, last_copies) = progress
         .until("the swarm reports what is on it", read)
         .await?;
-    for claim in claims.iter().filter(|claim| claim.node_id == node.id) {
+    for claim in claims.iter().filter(|claim| claim.node_id == machine.node) {
         let (volume, service) = (&claim.volume, &claim.service);
         progress.warn(&format!(
             "volume {volume} of service {service} is on it: the data stays there, and the tasks wait until you run 'volume release {volume}'"
         ));
     }
-    for image in last_copies.iter().filter(|_| others.is_none()) {
+    for image in last_copies.iter().filter(|_| nodes.len() > 1) {
         progress.warn(&images::warning(image));
     }
-    Ok((node.spec.role == "manager", others.unwrap_or_default()))
+    Ok(nodes)
 }
 
 async fn take_out(
@@ -231,24 +250,16 @@ async fn take_out(
     machine: &mut Machine,
     force: bool,
 ) -> Result<()> {
-    // The removal of the previous machine may have caused an election.
-    let found = match membership(store, machine, force).await {
-        Err(_) if !force => {
-            progress
-                .until("its swarm responds", async || {
-                    membership(store, machine, force).await
-                })
-                .await
-        }
-        found => found,
-    };
-    let (own, manager) = match found? {
+    let (own, manager) = match membership(progress, store, machine, force).await? {
         Membership::Outside => return Ok(()),
-        Membership::Last(own) => return leave(progress, &own).await,
-        Membership::OnlyManager(_, others) => {
-            return others
-                .first()
-                .map_or(Ok(()), |node| Err(only_manager(node)));
+        Membership::OnlyManager(own) => {
+            let nodes = progress
+                .until("its swarm responds", async || own.nodes().await)
+                .await?;
+            return match nodes.iter().find(|node| node.id != machine.node) {
+                Some(other) => Err(only_manager(other)),
+                None => leave(progress, &own).await,
+            };
         }
         Membership::Managed { own, manager } => (own, manager),
     };
@@ -260,7 +271,7 @@ async fn take_out(
             check_no_tasks(&manager, id).await?;
             images::check_copied(&manager, id).await?;
         }
-        Ok(node.spec.role == "manager" || node.manager_status.is_some())
+        Ok(is_manager(&node))
     };
     if progress.until("it is drained", drain).await? {
         let demote = async || match change(&manager, id, |spec| spec.role = "worker".into())
@@ -323,5 +334,22 @@ async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
     {
         0 => Ok(()),
         count => Err(failed(format!("tasks left: {count}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_managers_go_only_with_all_workers() {
+        let nodes = [("m1", "manager"), ("m2", "manager"), ("w1", "worker")].map(|(id, role)| {
+            let mut node = Node::default();
+            (node.id, node.spec.role) = (id.into(), role.into());
+            node
+        });
+        assert!(!ends_swarm(&nodes, &["m1", "w1"]).unwrap());
+        assert!(ends_swarm(&nodes, &["m1", "m2"]).is_err());
+        assert!(ends_swarm(&nodes, &["m1", "m2", "w1"]).unwrap());
     }
 }
