@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, serving, summary};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::{Value, json};
@@ -50,7 +51,7 @@ fn crash(host: &Host, task: &Value) -> Result<()> {
 fn an_update_holds_until_it_is_promoted_or_its_canary_fails() -> Result<()> {
     const AWAITS: &str = "paused: revision 2 awaits promotion";
     let story = Story::begin("canary");
-    let cluster = Cluster::builder().start()?;
+    let cluster = Cluster::builder().daemon_args(&scrape::FLAGS).start()?;
     let host = cluster.host("m1");
     let file = cluster.dir().join("stack.yaml");
     let deploy = |version: &str, flags: &str| {
@@ -84,6 +85,15 @@ fn an_update_holds_until_it_is_promoted_or_its_canary_fails() -> Result<()> {
         ensure!(again.contains("is up to date"), "{again}");
         Ok(())
     })?;
+    story.step("metrics and events tell it from a failed update", || {
+        eventually("the canary is reported", DEADLINE, || {
+            let state = r#"state="awaiting_promotion""#;
+            Scrape::of(host)?.has(&[("starling_service_update_state", state, 1)])?;
+            let events = host.docker_words("events --since 1 --until 0s -f type=service", &[])?;
+            ensure!(events.contains("canary.new=healthy"), "{events}");
+            Ok(())
+        })
+    })?;
     story.step("old tasks come back, and scaling adds more", || {
         crash(host, &runs(host, "1 1 2", AWAITS)?[0])?;
         host.docker_words("service scale -d shop_web=4", &[])?;
@@ -105,6 +115,15 @@ fn an_update_holds_until_it_is_promoted_or_its_canary_fails() -> Result<()> {
         let output = host.cli_words("service update --container-label-add version=3", &[WEB])?;
         ensure!(output.contains("awaits promotion"), "{output}");
         crash(host, &runs(host, "2 2 2 3", "paused: revision 3")?[3])?;
+        runs(host, "2 2 2 2", "rollback_completed")
+    })?;
+    story.step("Docker's client reports the pause and rolls back", || {
+        let update = "service update -q --no-resolve-image --container-label-add version=4";
+        let said = host.docker_refuses(update, &[WEB]);
+        // The client may return before the update has begun.
+        ensure!(said.iter().all(|it| it.contains("paused")), "{said:?}");
+        runs(host, "2 2 2 4", "paused: revision 5")?;
+        host.docker_words("service rollback -d", &[WEB])?;
         runs(host, "2 2 2 2", "rollback_completed")
     })?;
     cluster.take_down()

@@ -178,6 +178,10 @@ fn second_stack(ci: &Deployer<'_>) -> Result<()> {
     ci.ok("starling -c ci service restart -d blog_web")?;
     ci.ok("starling -c ci service rollback -d blog_web")?;
     ci.sees("starling -c ci service history blog_web", "rollback")?;
+    ci.ok("starling -c ci service update -d -f --update-canary 1 --update-monitor 100ms blog_web")?;
+    eventually("the deployer promotes its canary", DEADLINE, || {
+        ci.ok("starling -c ci service promote -d blog_web")
+    })?;
     ci.ok("starling -c ci stack rm blog").map(drop)
 }
 
