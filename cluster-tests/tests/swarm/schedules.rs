@@ -67,6 +67,7 @@ fn a_job_runs_on_its_schedule_and_not_when_it_is_deployed() -> Result<()> {
         deploy("true")?;
         deploy("sleep 600")?;
         host.docker_words("service update -q --env-add A=1 jobs_rare", &[])?;
+        host.docker_words("service rollback -q jobs_rare", &[])?;
         eventually("the list shows the runs", DEADLINE, || {
             let list = host.cli_words("service ls", &[])?;
             let words = ["LAST RUN", "NEXT RUN", "never", " in "];

@@ -43,8 +43,8 @@ pub(crate) fn service(
                 .collect(),
             virtual_ips: virtual_addresses(service),
         },
-        update_status: (service.update_status.as_ref().map(update_status))
-            .or_else(|| schedule::update_status(service)),
+        update_status: schedule::update_status(service)
+            .or_else(|| service.update_status.as_ref().map(update_status)),
         service_status: counts.map(|c| json::ServiceStatus {
             running_tasks: c.running,
             desired_tasks: c.desired,
