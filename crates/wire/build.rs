@@ -64,7 +64,12 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 3] = ["log.proto", "objects.proto", "cluster.proto"];
+const FILES: [&str; 4] = [
+    "log.proto",
+    "objects.proto",
+    "cluster.proto",
+    "job_runs.proto",
+];
 /// The messages at which a search for new fields starts.
 const ROOTS: [(&str, &str); 6] = [
     ("PROPOSAL", "log.Proposal"),
