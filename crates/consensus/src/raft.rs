@@ -293,7 +293,7 @@ impl Raft {
         self.handle.inner.members()
     }
 
-    /// Signals each change of [`Raft::members`]. The state machine is no substitute: it may learn of a change first.
+    /// Signals each change of [`Raft::members`]. The state machine may learn of one before that value changes.
     #[must_use]
     pub fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
         self.handle.inner.known_members.subscribe()
