@@ -5,6 +5,7 @@ use agent::ProgressFn;
 use engine::Engine;
 use futures_util::future::BoxFuture;
 use images::{Auth, ImageId, Images, Progress, PullError, Reference};
+use model::image::SHARE_LABEL;
 use model::{ServiceId, TaskSpec};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -60,6 +61,15 @@ pub(crate) enum ImageError {
         id: String,
         fetch: String,
     },
+    /// As `Pinned`, on a node that has its own image of that name, which versions up to 0.2.0 would run.
+    #[error(
+        "cannot get image {image} ({id}) from other nodes: {fetch}; this node has another image of that name: to run each node's own, give the service the label {SHARE_LABEL}=false"
+    )]
+    Differs {
+        image: String,
+        id: String,
+        fetch: String,
+    },
     /// The image does not exist locally and has no registry.
     #[error(transparent)]
     Lookup(#[from] images::LookupError),
@@ -82,6 +92,8 @@ pub(crate) struct Pulls(Mutex<BTreeMap<(String, ServiceId), LastPull>>);
 struct LastPull {
     at: Instant,
     spec: Arc<TaskSpec>,
+    /// The image of a digest. If it came from other nodes, it has no name by which the store could find it.
+    id: Option<ImageId>,
 }
 
 impl Pulls {
@@ -93,7 +105,12 @@ impl Pulls {
             .is_some_and(|last| last.at.elapsed() < PULL_INTERVAL && last.spec == *spec)
     }
 
-    fn record_pull(&self, request: &ImageRequest<'_>) {
+    fn last_id(&self, request: &ImageRequest<'_>) -> Option<ImageId> {
+        let pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pulls.get(&request.key())?.id.clone()
+    }
+
+    fn record_pull(&self, request: &ImageRequest<'_>, id: Option<&ImageId>) {
         let mut pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if pulls.len() >= REMEMBERED {
             pulls.retain(|_, last| last.at.elapsed() < PULL_INTERVAL);
@@ -101,6 +118,7 @@ impl Pulls {
         let now = LastPull {
             at: Instant::now(),
             spec: Arc::clone(request.requester.1),
+            id: id.filter(|_| !is_tag(request.reference)).cloned(),
         };
         pulls.insert(request.key(), now);
     }
@@ -129,8 +147,13 @@ impl Pulls {
             return pinned(images, &request, &pin.id, say).await;
         }
         let Ok(local) = images.inspect(reference) else {
+            if let Some(id) = self.last_id(&request)
+                && images.inspect(id.as_str()).is_ok()
+            {
+                return Ok(id);
+            }
             let found = absent(images, &request, say).await;
-            self.record_pull(&request);
+            self.record_pull(&request, found.as_ref().ok());
             return found;
         };
         if engine.config().prefer_offline_images
@@ -142,7 +165,7 @@ impl Pulls {
         if let Err(error) = pull_unless_silent(images, &request, say).await {
             tracing::warn!(reference, %error, "pull failed; using the local image");
         }
-        self.record_pull(&request);
+        self.record_pull(&request, None);
         Ok(images.inspect(reference)?.id.clone())
     }
 }
@@ -166,10 +189,12 @@ async fn pinned(
     if let Err(error) = pull_unless_silent(images, request, say).await {
         tracing::debug!(reference = request.reference, %error, "a pinned image cannot be pulled");
     }
-    local().map_err(|_| ImageError::Pinned {
-        image: request.reference.into(),
-        id: id.into(),
-        fetch,
+    local().map_err(|_| {
+        let (image, id) = (request.reference.to_owned(), id.to_owned());
+        match images.inspect(&image) {
+            Ok(_) => ImageError::Differs { image, id, fetch },
+            Err(_) => ImageError::Pinned { image, id, fetch },
+        }
     })
 }
 

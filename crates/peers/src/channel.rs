@@ -25,6 +25,8 @@ const BACKLOG: u32 = 1024;
 const MAX_MESSAGE: u32 = 64 << 10;
 /// The most bytes of bulk data that are handled at once: few wake-ups, and still within a core's cache.
 pub const PIECE: usize = 256 << 10;
+/// The time for a whole piece, in stall limits, so that a trickle does not count as progress. By default, 35 kbit/s pass.
+const STALLS_PER_PIECE: u32 = 6;
 /// The send buffer holds what the link has recently carried in this time, and the kernel doubles it. A transfer thus
 /// adds about 0.1 s to the queues of routers, far below the 0.8 s after which a session counts as lost.
 const BUFFERED: Duration = Duration::from_millis(50);
@@ -175,7 +177,12 @@ impl Connection {
         let size = left.min(PIECE as u64);
         let mut piece = BytesMut::with_capacity(size as usize);
         let mut rest = (&mut self.tls).take(size);
+        let started = Instant::now();
         while rest.limit() > 0 {
+            if started.elapsed() > self.stall * STALLS_PER_PIECE {
+                let text = "the data arrives too slowly";
+                return Err(io::Error::new(io::ErrorKind::TimedOut, text));
+            }
             if within(self.stall, rest.read_buf(&mut piece)).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

@@ -5,6 +5,7 @@ use crate::channel::Connection;
 use crate::flights::Stage;
 use images::{ImageId, Incoming, LayerSize, ReceiveError};
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -16,7 +17,7 @@ use wire::pb::peers::{Offer, Reply, Request};
 
 /// The first pause before the sources are tried again. It doubles, so that waiting nodes do not load the leader.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// The longest such pause.
+/// The longest such pause, before jitter.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The number of failed sources that an error names.
 const NAMED_SOURCES: usize = 3;
@@ -64,8 +65,9 @@ fn damaged(why: &str) -> Setback {
 struct Failure {
     text: String,
     is_final: bool,
-    /// The source was only fetching the image itself, so its failure says little.
+    /// The source was only slow, or fetching the image itself, so its failure says little.
     is_secondary: bool,
+    at: Instant,
 }
 
 struct Fetch {
@@ -124,6 +126,8 @@ impl Fetch {
                     // After the first attempt there may have been an election, and nodes have yet to report.
                     Code::NotFound if pause == FIRST_PAUSE => return Ok(None),
                     Code::NotFound => Some(self.explain()),
+                    // A reference is shared only once its service has run it, which waiting does not bring about.
+                    Code::PermissionDenied if requested.is_none() => return Ok(None),
                     Code::PermissionDenied => Some(status.message().to_owned()),
                     _ if answered.elapsed() >= limits.wait => {
                         return Err(format!("cannot ask the leader: {}", status.message()));
@@ -139,7 +143,7 @@ impl Fetch {
                     self.idle_since = Instant::now();
                 }
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(with_jitter(pause)).await;
             pause = LONGEST_PAUSE.min(2 * pause);
         }
     }
@@ -152,7 +156,11 @@ impl Fetch {
         self.stage.send_modify(|stage| stage.text = text);
     }
 
-    /// Tries each source once. Returns whether this node now has the image.
+    fn note_source(&self, node: Option<String>) {
+        self.stage.send_modify(|stage| stage.source = node);
+    }
+
+    /// Tries each source once, and the one that failed last at the end. Returns whether this node now has the image.
     async fn round(&mut self, id: &ImageId, sources: Vec<Source>) -> Result<bool, String> {
         if self.stage.borrow().id.as_ref() != Some(id) {
             // A reference may come to mean another image.
@@ -165,7 +173,7 @@ impl Fetch {
         let spares_origin = is_patient && (has_copies || self.was_turned_away);
         let (mut sources, spared) = in_order(sources, spares_origin);
         sources.retain(|it| !self.failures.get(&it.node).is_some_and(|it| it.is_final));
-        sources.sort_by_key(|source| self.failures.contains_key(&source.node));
+        sources.sort_by_key(|source| self.failures.get(&source.node).map(|it| it.at));
         // A busy source that is only fetching does not show that any node can deliver.
         let (mut is_busy, mut is_any_busy) = (false, false);
         for source in sources {
@@ -176,7 +184,10 @@ impl Fetch {
                 is_busy = true;
                 continue;
             }
-            let (why, is_final) = match self.attempt(id, &source).await {
+            self.note_source(Some(source.node.clone()));
+            let attempted = self.attempt(id, &source).await;
+            self.note_source(None);
+            let (why, is_final) = match attempted {
                 Ok(()) => return Ok(true),
                 Err(Setback::Local(why)) => return Err(why),
                 Err(Setback::Busy) => {
@@ -186,6 +197,13 @@ impl Fetch {
                     continue;
                 }
                 Err(Setback::Slow) => {
+                    let failure = Failure {
+                        text: format!("{}: it is too slow", source.hostname),
+                        is_final: false,
+                        is_secondary: true,
+                        at: Instant::now(),
+                    };
+                    self.failures.insert(source.node, failure);
                     // The list of sources is outdated by now.
                     is_busy = true;
                     break;
@@ -198,6 +216,7 @@ impl Fetch {
                 text,
                 is_final,
                 is_secondary: source.partial && !is_final,
+                at: Instant::now(),
             };
             if self.failures.insert(source.node, failure).is_none() {
                 tracing::warn!(image = %id, source = source.hostname, why, "cannot fetch an image from a node");
@@ -311,6 +330,12 @@ impl Fetch {
         }
         texts.join("; ")
     }
+}
+
+/// Up to twice `pause`, so that nodes that began together do not ask together.
+fn with_jitter(pause: Duration) -> Duration {
+    let random = RandomState::new().hash_one(());
+    pause.mul_f64(1.0 + random as f64 / u64::MAX as f64)
 }
 
 fn unexpected() -> Setback {

@@ -19,6 +19,8 @@ type Work = BoxFuture<'static, Result<Option<ImageId>, String>>;
 pub(crate) struct Stage {
     /// The image, once the leader has named it.
     pub(crate) id: Option<ImageId>,
+    /// The ID of the node that is being asked for it.
+    pub(crate) source: Option<String>,
     /// What the fetch is doing, for the user.
     pub(crate) text: String,
 }
@@ -39,6 +41,14 @@ impl Flights {
         flights
     }
 
+    /// Whether this node is asking `node` for the image.
+    pub(crate) fn is_asking(&self, node: &str, id: &ImageId) -> bool {
+        self.running().values().any(|flight| {
+            let stage = flight.stage.borrow();
+            stage.id.as_ref() == Some(id) && stage.source.as_deref() == Some(node)
+        })
+    }
+
     /// Completes when this node's present fetch of the image has ended, in whichever way.
     pub(crate) async fn ended(&self, id: &ImageId) {
         let is_it = |flight: &&Flight| flight.stage.borrow().id.as_ref() == Some(id);
@@ -51,7 +61,7 @@ impl Flights {
 
 impl Peers {
     /// Gets an image from other nodes, unless this node has it. `image` is an ID, or a reference as a service has it.
-    /// Returns `None` if the leader knows of no such image, or is of a version without transfers.
+    /// Returns `None` if the leader knows of no such image, does not share the reference, or is too old.
     ///
     /// # Errors
     /// Fails if no node can send the image. The message names the nodes and says what to do.

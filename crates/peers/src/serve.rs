@@ -43,6 +43,13 @@ impl Default for Uploads {
 }
 
 impl Uploads {
+    fn is_full(&self, id: &ImageId) -> bool {
+        let by_image = self.by_image.lock().unwrap_or_else(PoisonError::into_inner);
+        by_image
+            .get(id)
+            .is_some_and(|it| it.available_permits() == 0)
+    }
+
     fn admit(&self, id: &ImageId) -> Option<OwnedSemaphorePermit> {
         let mut by_image = self.by_image.lock().unwrap_or_else(PoisonError::into_inner);
         by_image.retain(|_, receivers| Arc::strong_count(receivers) > 1);
@@ -119,11 +126,15 @@ impl Peers {
         sent
     }
 
-    /// Waits until the image can be sent. Only a node that the leader names learns whether this one has it.
+    /// Waits until the image can be sent. A node that the leader does not name learns at most that this one is busy.
     async fn admit(&self, node: &model::NodeId, id: &str) -> Result<Upload<'_>, Answer> {
         let id: ImageId = id
             .parse()
             .map_err(|_| refused("it expects an image's ID"))?;
+        // Waiting nodes ask often, which must not load the leader. Two nodes must not wait for each other.
+        if self.uploads.is_full(&id) || self.flights.is_asking(node.as_str(), &id) {
+            return Err(Answer::Busy(Signal {}));
+        }
         match self.ask(self.directory.may_fetch(node, id.as_str())).await {
             Ok(true) => {}
             Ok(false) => return Err(refused("the leader does not grant the image to this node")),

@@ -179,6 +179,7 @@ async fn a_pinned_image_is_local_or_from_nodes_and_never_another_of_its_name() {
     let error = nodes.prepare(&host, &pinned("t2", &other)).await;
     let error = error.unwrap_err();
     assert!(error.contains("w1 is unreachable"), "{error}");
+    assert!(error.contains("starling.image.share=false"), "{error}");
     assert_eq!(nodes.asked(), [other]);
     assert!(!received.lock().unwrap().is_empty(), "the registry is last");
 }
@@ -198,7 +199,9 @@ async fn nodes_replace_a_registry_that_is_out_but_not_one_that_refuses() {
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let name = format!("{}/web:1@{digest}", closed.local_addr().unwrap());
-    let made = nodes.prepare(&host, &task("t2", &name, "true")).await;
-    assert_eq!(made, Ok((name.clone(), id.to_string())));
-    assert_eq!(nodes.asked(), [name]);
+    for task_id in ["t2", "t3"] {
+        let made = nodes.prepare(&host, &task(task_id, &name, "true")).await;
+        assert_eq!(made, Ok((name.clone(), id.to_string())));
+    }
+    assert_eq!(nodes.asked(), [name], "the second task uses the copy");
 }

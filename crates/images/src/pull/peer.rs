@@ -24,6 +24,13 @@ use crate::record::ImageId;
 use crate::store::{MAX_DOCUMENT, Store};
 use crate::tee::{Tee, TeeError};
 
+/// The bytes that a transfer leaves free, because Raft's log and containers may share the file system.
+const RESERVE: u64 = 512 << 20;
+/// On a small file system, the reserve is its size divided by this.
+const RESERVE_DIVISOR: u64 = 20;
+/// A blob may exceed its tar by a tenth and this many bytes. Compression adds far less, even with an index.
+const BLOB_OVERHEAD: u64 = 1 << 20;
+
 /// The sizes of a layer on the sending host, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LayerSize {
@@ -70,12 +77,12 @@ pub enum ReceiveError {
     Invalid(String),
     /// The layer does not fit, according to the sender's sizes.
     #[error(
-        "a layer needs {needed} bytes, but this host has only {free}; make room, for example with 'starling system prune'"
+        "a layer needs {needed} bytes, but this host can spare only {free}; make room, for example with 'starling system prune'"
     )]
     NoRoom {
         /// The bytes of the blob and the files.
         needed: u64,
-        /// The free bytes.
+        /// The free bytes, without the reserve.
         free: u64,
     },
     /// An operation on this host failed.
@@ -240,7 +247,9 @@ fn unpack(
     let room = rustix::fs::statvfs(store.root());
     let room = room.map_err(|error| StoreError::at("measure", store.root())(error.into()))?;
     let needed = size.blob.saturating_add(size.tar);
-    let free = room.f_bfree.saturating_mul(room.f_frsize);
+    let bytes = |blocks: u64| blocks.saturating_mul(room.f_frsize);
+    let reserve = RESERVE.min(bytes(room.f_blocks) / RESERVE_DIVISOR);
+    let free = bytes(room.f_bavail).saturating_sub(reserve);
     if needed > free {
         return Err(ReceiveError::NoRoom { needed, free });
     }
@@ -260,6 +269,14 @@ fn unpack(
     if unpacked.0.diff_id != plan.diff_id {
         let (want, got) = (plan.diff_id.clone(), unpacked.0.diff_id);
         return Err(of_layer(LayerError::Digest { want, got }));
+    }
+    // Padding does not change the diff ID, and would be stored and passed on.
+    let tar = unpacked.0.tar_size;
+    if size.blob > tar + tar / 10 + BLOB_OVERHEAD {
+        let layer = plan.diff_id.short();
+        return Err(invalid(format!(
+            "layer {layer} is much larger than its content"
+        )));
     }
     let blob = tee.drain().map_err(of_tee)?.finish()?;
     let hold = inner.holds.take([Held::Blob(blob.digest.clone())]);

@@ -1,10 +1,11 @@
 //! Who can connect, and what a connection reaches.
 
-use crate::support::{LIMITS, Node, Swarm, identity, tar};
+use crate::support::{LAYER, LIMITS, Node, Relay, Swarm, Then, identity, tar};
 use images::Digest;
 use peers::channel::Connection;
 use pki::{CertificateAuthority, Credentials};
 use std::io;
+use test_support::eventually;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use wire::pb::peers::reply::Kind as Answer;
@@ -71,6 +72,48 @@ async fn a_node_gets_only_the_image_that_it_was_granted() {
     swarm.leader().is_down = true;
     let why = refusal(&b, image(granted.as_str())).await;
     assert!(why.contains("cannot ask the leader"), "{why}");
+}
+
+#[tokio::test]
+async fn a_busy_node_does_not_ask_the_leader() {
+    let swarm = Swarm::new();
+    let [a, b] = ["a", "b"].map(|name| swarm.node(name));
+    let id = a.build("x");
+    swarm.grant(&b, &id);
+    let mut open = Vec::new();
+    for is_busy in [false, false, true] {
+        let mut connection = connect(&b.credentials, &a).await.unwrap();
+        let answer = ask(&mut connection, Asked::Image(id.to_string())).await;
+        assert_eq!(matches!(answer.unwrap(), Answer::Busy(_)), is_busy);
+        open.push(connection);
+    }
+    assert_eq!(swarm.leader().asked.len(), 2);
+}
+
+#[tokio::test]
+async fn two_nodes_do_not_wait_for_each_other() {
+    let swarm = Swarm::new();
+    let [a, b] = ["a", "b"].map(|name| swarm.node(name));
+    let id = a.build("x");
+    swarm.grant(&a, &id);
+    let relay = Relay::new(&a, LAYER / 2, Then::Hold).await;
+    let sources = [&relay.source];
+    let in_return = async {
+        eventually("b asks a", || !swarm.leader().asked.is_empty()).await;
+        let mut connection = connect(&a.credentials, &b).await.unwrap();
+        let answer = ask(&mut connection, Asked::Image(id.to_string())).await;
+        assert!(matches!(answer, Ok(Answer::Busy(_))), "{answer:?}");
+        relay.release();
+    };
+    let (fetched, ()) = tokio::join!(swarm.fetch(&b, &id, &sources), in_return);
+    fetched.unwrap();
+}
+
+#[tokio::test]
+async fn a_reference_that_is_not_shared_is_unknown() {
+    let swarm = Swarm::new();
+    let (node, image) = (swarm.node("a"), format!("web@{}", Digest::of(b"web")));
+    assert_eq!(node.peers.fetch(&image, &|_| {}).await, Ok(None));
 }
 
 #[tokio::test]

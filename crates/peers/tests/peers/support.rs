@@ -43,6 +43,9 @@ struct AskedBy(String, Arc<Mutex<Leader>>);
 #[async_trait]
 impl Directory for AskedBy {
     async fn find(&self, image: &str) -> Result<Sources, Status> {
+        if image.contains('@') {
+            return Err(Status::permission_denied("no service has run it"));
+        }
         let sources = self.1.lock().unwrap().sources.clone();
         let id = image.to_owned();
         Ok(Sources { id, sources })

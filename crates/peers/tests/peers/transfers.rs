@@ -5,10 +5,12 @@ use bytes::Bytes;
 use futures_util::stream;
 use images::{Commit, Config, Digest, Images, LayerSize, ReceiveError};
 use peers::Limits;
+use peers::channel::{Connection, listen};
 use std::io::Write;
 use std::time::Duration;
 use test_support::{eventually, in_time};
 use wire::pb::image_directory::Source;
+use wire::pb::peers::{Reply, Signal, reply};
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -68,6 +70,37 @@ async fn after_a_cut_or_a_stall_another_source_sends_the_rest() {
 }
 
 #[tokio::test]
+async fn a_source_that_only_says_wait_is_passed_over() {
+    let swarm = Swarm::new();
+    let [a, slow] = ["a", "slow"].map(|name| swarm.node(name));
+    let id = a.build("x");
+    let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+    let source = Source {
+        addr: listener.local_addr().unwrap().to_string(),
+        ..slow.source.clone()
+    };
+    tokio::spawn(async move {
+        let kind = Some(reply::Kind::Wait(Signal {}));
+        let wait = Reply { kind };
+        while let Ok((tcp, _)) = listener.accept().await {
+            let accepted = Connection::accept(&slow.credentials, tcp, LIMITS.stall).await;
+            let mut connection = accepted.unwrap();
+            while connection.send(&wait).await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
+    });
+    let limits = Limits {
+        wait: Duration::from_millis(100),
+        retry: LIMITS.wait,
+        ..LIMITS
+    };
+    let b = swarm.node_with("b", limits);
+    swarm.fetch(&b, &id, &[&source, &a.source]).await.unwrap();
+    b.has(&id, "x");
+}
+
+#[tokio::test]
 async fn a_damaged_copy_is_rejected_and_another_is_used() {
     let swarm = Swarm::new();
     let [a, b, c] = ["a", "b", "c"].map(|name| swarm.node(name));
@@ -105,7 +138,11 @@ async fn a_sender_cannot_change_the_image_or_exceed_its_sizes() {
         let pieces = stream::iter([Ok(Bytes::from(bytes))]);
         incoming.add(LayerSize { blob, tar }, pieces).await
     };
+    let empty = flate2::GzBuilder::new().extra(vec![0; 60_000]);
+    let empty = empty.write(Vec::new(), flate2::Compression::fast());
+    let padding = empty.finish().unwrap().repeat(30);
     for (bytes, tar) in [
+        ([gzip(&tar('x')), padding].concat(), size),
         (tar('y'), size),
         ([tar('x'), vec![0]].concat(), size),
         (gzip(&tar('x')), size / 2),
