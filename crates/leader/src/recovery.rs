@@ -97,7 +97,7 @@ pub fn adopt(
     }
     let service = view.service(&has.service).map(AsRef::as_ref);
     let mut task = task_of(view, node, has, status, now);
-    let is_current = service.is_some_and(|service| take_spec_of(service, has, &mut task));
+    let is_current = service.is_some_and(|service| take_spec_of(view, service, has, &mut task));
     if !is_current {
         number_spec(view, &mut task, epoch);
     }
@@ -197,20 +197,33 @@ fn task_of(
     }
 }
 
-/// Gives `task` as much of its service's spec as the node's task matches. Returns whether that is all of it.
-fn take_spec_of(service: &Service, has: &AssignedTask, task: &mut Task) -> bool {
-    task.service_name = service.spec.name.as_str().into();
-    task.service_labels = Arc::new(service.spec.labels.clone());
-    let reported = std::mem::replace(&mut task.endpoint, service.spec.endpoint.clone());
+/// The spec and spec version that the slot of `task` follows. Beside canaries, a task of the other spec means that the
+/// update was promoted or rolled back after the backup.
+fn spec_of_slot<'s>(view: &Store, service: &'s Service, task: &Task) -> (&'s ServiceSpec, u64) {
+    let last = view.tasks_in_slot(&service.id, &task.slot_key()).last();
+    match &service.canary {
+        Some(canary) if last.is_none_or(|last| last.spec_version < canary.since) => {
+            (&canary.stable, canary.stable_version)
+        }
+        _ => (&service.spec, service.spec_version),
+    }
+}
+
+/// Gives `task` as much of its slot's spec as the node's task matches. Returns whether that is all of it.
+fn take_spec_of(view: &Store, service: &Service, has: &AssignedTask, task: &mut Task) -> bool {
+    let (spec, version) = spec_of_slot(view, service, task);
+    task.service_name = spec.name.as_str().into();
+    task.service_labels = Arc::new(spec.labels.clone());
+    let reported = std::mem::replace(&mut task.endpoint, spec.endpoint.clone());
     if !has.ports.is_empty() && !task.own_ports().eq(has.ports.iter().cloned()) {
         task.endpoint = reported;
         return false;
     }
-    if has.spec != service.spec.task {
+    if has.spec != spec.task {
         return false;
     }
-    task.spec = Arc::clone(&service.spec.task);
-    task.spec_version = service.spec_version;
+    task.spec = Arc::clone(&spec.task);
+    task.spec_version = version;
     true
 }
 

@@ -94,6 +94,9 @@ impl Service {
         let status = self.update_status.as_ref();
         let says = status.map_or("the update is starting", |status| &status.message);
         Some(match self.canary_state() {
+            Some(CanaryState::Healthy) if status.is_some_and(|it| it.total_slots == 0) => format!(
+                "service {name} runs no canaries: start it, scale it up or make a node available, or continue without them with 'starling service update --update-canary 0 {name}'"
+            ),
             Some(CanaryState::Healthy) => return None,
             Some(CanaryState::Starting) => format!(
                 "the canaries of service {name} are not healthy yet ({says}): wait for them, or continue without them with 'starling service update --update-canary 0 {name}'"

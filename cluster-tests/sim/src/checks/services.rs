@@ -120,8 +120,9 @@ fn status(old: &Service, new: &Service) -> CheckResult {
     let late = text.starts_with("no progress");
     // A canary that is not restarted ends the update, whatever the action.
     let may_be_final = old.spec.task.restart.is_some() && old.spec.update_canary > 0;
+    let has_no_node = new.canary.is_some() && text.contains("no node suits the canaries");
     ensure(
-        !pauses || late || may_be_final || action != FailureAction::Continue,
+        !pauses || late || may_be_final || has_no_node || action != FailureAction::Continue,
         &new.id,
         "an update with the failure action continue was paused",
     )?;

@@ -118,6 +118,39 @@ fn newer_tasks_run_on_and_changed_services_are_frozen_until_updated() {
 }
 
 #[test]
+fn a_decision_on_canaries_after_the_backup_is_not_undone() {
+    let mut h = Harness::new(&["a", "b"]);
+    let services = ["restarted", "promoted", "rejected"].map(|name| {
+        let mut spec = replicated(name, 3);
+        spec.update_canary = 1;
+        let id = h.create(spec.clone());
+        h.settle();
+        let newer = changed(&spec, |task| task.force_update += 1);
+        h.update(&id, newer).unwrap();
+        id
+    });
+    let [restarted, promoted, rejected] = services.clone();
+    h.advance(Duration::from_secs(60));
+    let backup = h.store.snapshot();
+    let tasks = h.running(&restarted).into_iter().collect();
+    h.execute(Write::RestartTasks(tasks)).unwrap();
+    let (version, id) = (h.service(&promoted).meta.version, promoted);
+    h.execute(Write::PromoteService { id, version }).unwrap();
+    let stable = ServiceSpec::clone(h.service(&rejected).serving_spec());
+    h.update(&rejected, stable).unwrap();
+    h.advance(Duration::from_secs(60));
+    let before = services.each_ref().map(|id| h.running(id));
+
+    let lost = h.restore(backup);
+    h.come_back(&lost, "a");
+    h.come_back(&lost, "b");
+    h.advance(Duration::from_secs(60));
+    assert_eq!(services.each_ref().map(|id| h.running(id)), before);
+    let frozen = services.each_ref().map(|id| h.store.is_frozen(id));
+    assert_eq!(frozen, [false, true, true]);
+}
+
+#[test]
 fn the_tasks_of_a_missing_node_are_replaced_only_after_the_wait() {
     let mut h = Harness::new(&["a", "b"]);
     let web = h.create(replicated("web", 2));

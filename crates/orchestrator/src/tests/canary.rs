@@ -200,10 +200,75 @@ fn scaling_keeps_the_canaries_and_the_rollback_target() {
     world.advance(LONG);
     assert_eq!(images(&world), "good good");
     assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
-    // Rollbacks have no canaries, not even one that undoes a rollback.
+}
+
+#[test]
+fn a_rejected_canary_is_never_the_rollback_target() {
+    let rejections: [fn(&mut World); 3] = [
+        |world| world.end(1, TaskState::Failed),
+        |world| world.roll_back(),
+        |world| world.update(|s| image(s, "good")),
+    ];
+    for reject in rejections {
+        let mut world = held(|s| s.update = config(|c| c.failure_action = FailureAction::Rollback));
+        reject(&mut world);
+        world.advance(LONG);
+        assert_eq!(images(&world), "good good good");
+        world.roll_back();
+        world.advance(LONG);
+        assert_eq!(images(&world), "good good good");
+    }
+}
+
+#[test]
+fn a_rollback_inherits_the_deadline_of_the_canaries_but_not_their_number() {
+    let mut world = World::new();
+    world.create(3, |s| image(s, "hung"));
+    world.update(|s| {
+        image(s, "v2");
+        s.update_canary = 1;
+        s.progress_deadline = Some(30 * SECOND);
+    });
+    assert_awaits(&mut world, "v2");
     world.roll_back();
     world.advance(LONG);
-    assert_eq!(images(&world), "v2 v2");
+    assert_eq!(world.update_state(), Some(UpdateState::RollbackPaused));
+    assert_eq!(world.service().spec.update_canary, 0);
+}
+
+#[test]
+fn an_update_fails_if_no_node_suits_its_canaries() {
+    let mut world = World::new();
+    world.create_as("s", Mode::Global, |s| s.update_canary = 1);
+    let old = world.ids();
+    world.update(|s| constraints(s, &["node.labels.tpyo==x"]));
+    world.advance(LONG);
+    assert_eq!(world.service().canary_state(), Some(CanaryState::Failed));
+    assert!(refusal(&world, promotion(&world)).contains("no node suits"));
+    assert_eq!(world.ids(), old);
+}
+
+#[test]
+fn an_update_cannot_be_promoted_without_canaries() {
+    let mut world = held(|_| {});
+    world.end(1, TaskState::Failed);
+    scale(&mut world, 0);
+    assert_awaits(&mut world, "");
+    assert!(refusal(&world, promotion(&world)).contains("runs no canaries"));
+
+    let mut world = World::new();
+    world.create_as("s", Mode::Global, |s| s.update_canary = 1);
+    world.update(|s| {
+        image(s, "v2");
+        constraints(s, &["node.id==n1"]);
+    });
+    world.node_state("n1", NodeState::Down);
+    assert_awaits(&mut world, "good good");
+    assert!(refusal(&world, promotion(&world)).contains("runs no canaries"));
+    world.node_state("n1", NodeState::Ready);
+    assert_awaits(&mut world, "v2 good good");
+    promote(&mut world);
+    assert_eq!(images(&world), "v2");
 }
 
 #[test]

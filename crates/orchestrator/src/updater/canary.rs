@@ -154,9 +154,12 @@ pub(super) fn report(plan: &mut ServicePlan<'_>) {
         return;
     };
     let count = slots(plan).count();
+    if count == 0 {
+        return report_none(plan, status);
+    }
     let monitor = plan.service.spec.update_config().monitor();
     let since = all_run_since(plan).filter(|_| outdated_slots(plan).is_empty());
-    let due = since.map(|at| if count == 0 { plan.now } else { at + monitor });
+    let due = since.map(|at| at + monitor);
     status.total_slots = status.total_slots.max(count as u64);
     if due.is_some_and(|due| due <= plan.now) {
         let name = &plan.service.spec.name;
@@ -177,6 +180,23 @@ pub(super) fn report(plan: &mut ServicePlan<'_>) {
     }
     if let Some(due) = due.filter(|due| *due > plan.now) {
         plan.wake_at(due);
+    }
+    plan.set_status(status);
+}
+
+/// Without a slot for a canary, the update stops, so that clients do not wait. It cannot be promoted with zero slots.
+fn report_none(plan: &mut ServicePlan<'_>, mut status: UpdateStatus) {
+    let spec = &plan.service.spec;
+    let is_first_pass = plan.service.update_status.is_none();
+    status.total_slots = 0;
+    if is_first_pass && spec.mode.is_global() && spec.stopped.is_none() {
+        status.state = UpdateState::Paused;
+        status.message =
+            "update paused: no node suits the canaries: check the constraints and the nodes".into();
+        status.completed_at = Some(plan.now);
+    } else {
+        status.state = UpdateState::AwaitingPromotion;
+        status.message = "the update cannot be promoted until the service runs canaries".into();
     }
     plan.set_status(status);
 }

@@ -171,9 +171,7 @@ impl Run<'_> {
         }
         let mut new = Service::clone(old);
         let serving = old.serving_spec();
-        let skips_canary = old.canary.is_some()
-            && cause == RevisionCause::Update
-            && spec.replaces_tasks_of(serving);
+        let skips_canary = old.canary.is_some();
         // A spec that was held and never ran is not a rollback target, and neither is one that only canaries ran.
         let counts_from = skips_canary
             .then_some(spec)
@@ -184,6 +182,11 @@ impl Run<'_> {
                 // The held credentials may be for another registry. Older managers keep them, and all must agree.
                 if self.format >= FORMAT_WITH_USERS {
                     previous.registry_auth.clone_from(&serving.registry_auth);
+                }
+                if skips_canary && cause != RevisionCause::Update {
+                    // A rollback inherits the deadline of the update that it undoes from the previous spec.
+                    let deadline = &mut previous.progress_deadline;
+                    *deadline = deadline.or(old.spec.progress_deadline);
                 }
                 Arc::new(previous)
             }
