@@ -249,7 +249,7 @@ impl Leader {
         let loops = [self.due.values().min().copied(), self.rebalance.due()];
         let loops = loops.into_iter().flatten().min();
         let loops = recovery::wait_until(step.view).or(loops);
-        let loops = loops.filter(|_| self.deciding.is_empty());
+        let loops = loops.filter(|_| !self.awaits_outcome());
         let due = [
             loops,
             self.liveness.due(),

@@ -101,9 +101,15 @@ impl Leader {
         }
     }
 
+    /// Whether the loops must wait for a proposal in flight. The store would accept an assignment that follows a claim
+    /// which has just been released, and the task would then start without a claim.
+    pub(super) fn awaits_outcome(&self) -> bool {
+        !self.deciding.is_empty() || self.requests.releases_claim()
+    }
+
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
-        if !self.deciding.is_empty() || self.awaits_nodes(step) {
+        if self.awaits_outcome() || self.awaits_nodes(step) {
             return;
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);

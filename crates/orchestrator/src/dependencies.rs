@@ -2,7 +2,7 @@
 //! that makes progress or `paused` if an operator must act. Either way, the service proceeds once it is met.
 
 use crate::plan::{Member, PlacementState, ServicePlan};
-use crate::{Decision, global, jobs, slot};
+use crate::{Decision, global, jobs, schedule, slot};
 use model::canary::BEHIND_PROMOTION;
 use model::dependency::{Condition, Dependency};
 use model::service::{UpdateState, UpdateStatus};
@@ -67,7 +67,8 @@ pub(crate) fn admit<'a>(
 /// The update status of a service that must wait. A stuck dependency is reported before a pending one.
 fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
     let all = needs(view, &service.spec).into_iter();
-    let unmet = all.filter_map(|on| Some((on, check(now, view, on).err()?)));
+    let is_scheduled = service.spec.schedule.is_some();
+    let unmet = all.filter_map(|on| Some((on, check(now, view, on, is_scheduled).err()?)));
     // Requests that create a cycle are refused, but a rollback or two concurrent requests can still create one. Its
     // members would copy each other's status forever.
     let (on, why) = match cycle_through(view, &service.spec, |other| other.hold.is_some()) {
@@ -120,7 +121,8 @@ fn needs<'a>(view: &'a Store, spec: &'a ServiceSpec) -> Vec<&'a Dependency> {
     all
 }
 
-fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
+/// `is_scheduled` is whether the waiting service has a schedule.
+fn check(now: Timestamp, view: &Store, on: &Dependency, is_scheduled: bool) -> Result<(), Unmet> {
     let stuck = |why: &str| Err(Unmet::Stuck(why.into()));
     let Some(other) = view.service_by_name(&on.service) else {
         return stuck("there is no such service; create it, or update with --depends-on ''");
@@ -131,7 +133,18 @@ fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
         Some(UpdateState::Paused | UpdateState::RollbackPaused)
     );
     let is_behind = |status: &UpdateStatus| status.message.ends_with(BEHIND_PROMOTION);
-    if state == Some(UpdateState::AwaitingPromotion) || other.update_status.iter().any(is_behind) {
+    let is_behind = other.update_status.iter().any(is_behind);
+    // The plan is only used to read the slots; its decision is discarded.
+    let (mut decision, mut moves, mut capacity) = Default::default();
+    let plan = ServicePlan::new(now, view, other, &mut decision, &mut moves, &mut capacity);
+    // A promotion may take days, and a scheduled run is due now.
+    if is_scheduled
+        && (other.canary.is_some() || is_behind)
+        && check_tasks(&plan, on.condition, |_| true).is_ok()
+    {
+        return Ok(());
+    }
+    if state == Some(UpdateState::AwaitingPromotion) || is_behind {
         return stuck(BEHIND_PROMOTION);
     }
     match (&other.hold, paused) {
@@ -142,19 +155,28 @@ fn check(now: Timestamp, view: &Store, on: &Dependency) -> Result<(), Unmet> {
         (None, false) if other.canary.is_some() => return Err(Unmet::NotYet),
         (None, _) => {}
     }
-    // The plan is only used to read the slots; its decision is discarded.
-    let (mut decision, mut moves, mut capacity) = Default::default();
-    let plan = ServicePlan::new(now, view, other, &mut decision, &mut moves, &mut capacity);
+    // The next run of a scheduled job may be months away.
+    let rests = schedule::is_between_runs(&plan);
+    if rests && on.condition != Condition::Completed {
+        return Ok(());
+    }
     let watched =
         on.condition == Condition::Healthy && state.is_some_and(UpdateState::is_under_way);
-    match check_tasks(&plan, on.condition) {
+    match check_tasks(&plan, on.condition, |m| !m.dirty) {
+        Err(Unmet::NotYet) if rests => {
+            stuck("it runs on a schedule; 'service restart' runs it now")
+        }
         Err(Unmet::NotYet) if paused => stuck("its update is paused"),
         Ok(()) if watched => Err(Unmet::NotYet),
         verdict => verdict,
     }
 }
 
-fn check_tasks(plan: &ServicePlan<'_>, condition: Condition) -> Result<(), Unmet> {
+fn check_tasks(
+    plan: &ServicePlan<'_>,
+    condition: Condition,
+    counts: fn(&Member) -> bool,
+) -> Result<(), Unmet> {
     let spec = &plan.service.spec;
     let (slots, needed) = if spec.mode.is_global() {
         let slots = global::wanted_slots(plan);
@@ -164,7 +186,7 @@ fn check_tasks(plan: &ServicePlan<'_>, condition: Condition) -> Result<(), Unmet
         let completions = spec.completions().map(|(_, total)| total);
         (plan.keys(), completions.unwrap_or(spec.replicas()))
     };
-    let current = |m: &&Member| !m.dirty && jobs::is_of_this_run(plan, m);
+    let current = |m: &&Member| counts(m) && jobs::is_of_this_run(plan, m);
     let mut reached = 0;
     for members in slots.iter().filter_map(|slot| plan.slots.get(slot)) {
         let is_done = slot::is_done(members);

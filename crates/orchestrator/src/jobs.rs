@@ -166,10 +166,14 @@ fn start(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
 }
 
 /// Stops a task that is marked for replacement and starts its slot again. A task on a gradually drained node waits for
-/// its turn.
+/// its turn. An update of a scheduled job starts no new run, so its outdated tasks that wait for a node or for their
+/// start are replaced too: they might block the schedule forever.
 fn replace_marked(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, slot: &SlotKey) {
+    let is_scheduled = plan.service.spec.schedule.is_some();
     let marked = |m: &Member| {
-        m.is_wanted() && !m.is_over() && m.is_marked() && m.placement != PlacementState::Leaving
+        let waits = m.placement == PlacementState::None || m.desired == DesiredState::Ready;
+        let must_go = m.is_marked() || (is_scheduled && m.dirty && waits);
+        m.is_wanted() && !m.is_over() && must_go && m.placement != PlacementState::Leaving
     };
     if plan.slots[slot].iter().any(marked) {
         plan.dismiss(slot, DesiredState::Shutdown, None);

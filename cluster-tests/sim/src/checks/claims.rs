@@ -5,8 +5,7 @@ use model::service::HostWait;
 use model::{Change, DesiredState, Mode, NodeId, NodeState, Task, TaskState};
 use store::{Changed, Event, Store};
 
-/// `released_at` is the index of the last entry that released a claim.
-pub(super) fn check(step: &Step<'_>, released_at: &mut u64) -> CheckResult {
+pub(super) fn check(step: &Step<'_>) -> CheckResult {
     let by_operator = |change: &Change| {
         matches!(
             change,
@@ -21,9 +20,6 @@ pub(super) fn check(step: &Step<'_>, released_at: &mut u64) -> CheckResult {
                 new,
                 ..
             }) => {
-                if new.is_none() {
-                    *released_at = step.index;
-                }
                 let stays = new.as_ref().is_some_and(|new| new.node == old.node);
                 if !stays && !step.changes.iter().any(by_operator) {
                     return Err(format!("volume {id} lost its claim on {}", old.node));
@@ -35,7 +31,7 @@ pub(super) fn check(step: &Step<'_>, released_at: &mut u64) -> CheckResult {
                 ..
             }) => {
                 if old.placed_on().is_none() && new.status.state == TaskState::Assigned {
-                    check_assigned_to_claim(step, new, *released_at)?;
+                    check_assigned_to_claim(step, new)?;
                 }
                 if old.is_wanted() && new.desired == DesiredState::Shutdown {
                     check_waits_for_down_node(step, old)?;
@@ -67,7 +63,7 @@ pub(super) fn claimed_node<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeI
     Some(&view.claim(&volume(task)?)?.node)
 }
 
-fn check_assigned_to_claim(step: &Step<'_>, task: &Task, released_at: u64) -> CheckResult {
+fn check_assigned_to_claim(step: &Step<'_>, task: &Task) -> CheckResult {
     let (view, id) = (step.view, &task.id);
     let (Some(name), Some(service), Some(cluster)) =
         (volume(task), view.service(&task.service), view.cluster())
@@ -85,8 +81,6 @@ fn check_assigned_to_claim(step: &Step<'_>, task: &Task, released_at: u64) -> Ch
             "task {id} was put on {:?}, and its volume {name} is on {}",
             task.node, claim.node
         )),
-        // The scheduler may still have seen the claim. The task claims the volume again once it runs.
-        None if step.is_fresh(released_at) => Ok(()),
         None if cluster.spec.volume_claims && needs_claim && was_known => {
             Err(format!("task {id} was placed without a claim of {name}"))
         }

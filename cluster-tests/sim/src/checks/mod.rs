@@ -54,7 +54,6 @@ struct RuleState {
     turns: turns::GradualDrains,
     deadlines: deadlines::Deadlines,
     schedules: schedules::Schedules,
-    claim_released_at: u64,
     balance: balance::Balance,
 }
 
@@ -92,7 +91,7 @@ impl Step<'_> {
 fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     transitions::check(step)?;
     placement::check(step)?;
-    claims::check(step, &mut memory.claim_released_at)?;
+    claims::check(step)?;
     memory.updates.note(step);
     slots::check(step, &memory.updates)?;
     memory.updates.check(step)?;

@@ -32,6 +32,7 @@ struct Waiting {
     again: Option<WriteRequest>,
     /// How many times the request was decided.
     decisions: u32,
+    releases_claim: bool,
 }
 
 /// The requests whose proposals are in flight.
@@ -41,6 +42,10 @@ pub(super) struct Pending {
 }
 
 impl Pending {
+    pub(super) fn releases_claim(&self) -> bool {
+        self.waiting.values().any(|waiting| waiting.releases_claim)
+    }
+
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             let text = "node lost leader status: the request may or may not have been applied";
@@ -152,6 +157,7 @@ impl Leader {
             ids: step.ids,
         };
         let again = names_no_version(&asked.write).then(|| asked.clone());
+        let releases_claim = matches!(asked.write, Write::ReleaseClaim(_));
         let record = audit::record(&context, &asked);
         match decide(&mut context, asked.write) {
             Err(Rejected(error)) => reply(step, token, Err(error)),
@@ -169,6 +175,7 @@ impl Leader {
                     written,
                     again,
                     decisions,
+                    releases_claim,
                 };
                 self.requests.waiting.insert(proposed, waiting);
             }

@@ -376,3 +376,25 @@ fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
     let after = harness.running(&id);
     assert!(after.len() == 1 && after != before, "{after:?}");
 }
+
+#[test]
+fn a_task_that_is_placed_during_a_release_gets_a_new_claim() {
+    let (mut harness, id) = harness_with_db();
+    harness.set_availability("a", Availability::Drain);
+    let node = harness.store.node(&"a".into()).unwrap().clone();
+    harness.send(Write::UpdateNode {
+        id: node.id.clone(),
+        version: node.meta.version,
+        spec: NodeSpec::default(),
+    });
+    harness.send(Write::ReleaseClaim("data".into()));
+    // The node accepts tasks again while the release is in flight.
+    let release = harness.queue.pop().unwrap();
+    harness.commit();
+    harness.queue.insert(0, release);
+    while harness.commit() {}
+    let task = harness.store.tasks_of_service(&id).find(|t| t.is_wanted());
+    let claim = harness.store.claim("data").expect("a claim");
+    assert_eq!(claim.state, ClaimState::New);
+    assert_eq!(task.unwrap().placed_on(), Some(&claim.node));
+}

@@ -5,6 +5,7 @@ use super::world::{constraints, image};
 use super::{SECOND, World, force, restart};
 use model::dependency::{Condition, Dependency};
 use model::schedule::{JobSchedule, Overlap, RunState, ScheduleStatus, SkipReason};
+use model::service::UpdateState;
 use model::task::RestartCondition;
 use model::{Change, Mode, NodeState, Proposal, ServiceSpec, TaskState, Timestamp};
 use std::time::Duration;
@@ -276,4 +277,70 @@ fn the_store_refuses_to_start_a_time_twice() {
     };
     let applied = world.store.apply(world.store.index() + 1, &[again]);
     assert!(applied.outcomes[0].is_err());
+}
+
+fn after(spec: &mut ServiceSpec, service: &str, condition: Condition) {
+    let service = service.into();
+    spec.depends_on.push(Dependency { service, condition });
+}
+
+#[test]
+fn an_update_replaces_a_task_that_waits_for_a_node() {
+    let mut world = world(ONCE, |s| {
+        image(s, "short");
+        constraints(s, &["node.labels.disk==sdd"]);
+    });
+    world.advance(11 * MINUTE);
+    assert_eq!(world.run_state(), RunState::Running);
+    world.update(|s| constraints(s, &[]));
+    assert_eq!((world.runs(), world.run_state()), (2, RunState::Succeeded));
+}
+
+#[test]
+fn an_update_replaces_a_retry_that_waits_for_its_start() {
+    let mut world = world(ONCE, |_| {});
+    world.advance(10 * MINUTE);
+    world.end(1, TaskState::Failed);
+    assert_eq!(world.running(), 0);
+    world.update(|s| image(s, "v2"));
+    assert_eq!(world.live(1).spec.container.image, "v2");
+}
+
+#[test]
+fn only_a_dependency_on_completion_waits_for_the_next_run() {
+    let mut world = world(ONCE, |s| image(s, "short"));
+    for condition in [Condition::Started, Condition::Healthy, Condition::Completed] {
+        world.create_as(condition.name(), Mode::default(), |s| {
+            after(s, "s", condition)
+        });
+    }
+    assert_eq!(world.show_as("started"), "1:running");
+    assert_eq!(world.show_as("healthy"), "1:running");
+    let status = world.service_as("completed").update_status.clone().unwrap();
+    assert_eq!(status.state, UpdateState::Paused);
+    assert!(status.message.contains("on a schedule"), "{status:?}");
+    world.advance(10 * MINUTE);
+    assert_eq!(world.show_as("completed"), "1:running");
+}
+
+#[test]
+fn a_run_does_not_wait_for_the_promotion_of_a_dependency() {
+    let mut world = world(ONCE, |s| {
+        image(s, "short");
+        after(s, "db", Condition::Healthy);
+        after(s, "web", Condition::Healthy);
+    });
+    world.create_as("db", Mode::Replicated { replicas: Some(3) }, |s| {
+        s.update_canary = 1
+    });
+    world.create_as("web", Mode::default(), |s| {
+        after(s, "db", Condition::Healthy)
+    });
+    world.update_as("db", |s| image(s, "v2"));
+    world.update_as("web", |s| image(s, "v2"));
+    world.advance(10 * MINUTE);
+    let status = world.service_as("db").update_status.clone().unwrap();
+    assert_eq!(status.state, UpdateState::AwaitingPromotion);
+    assert!(world.service_as("web").hold.is_some());
+    assert_eq!(world.run_state(), RunState::Succeeded);
 }
