@@ -177,6 +177,15 @@ impl Shop<'_> {
         let id = self.build("four")?;
         host.docker_words("service create -d --name idle --replicas 0", &[APP])?;
         self.holders(&id, 3)?;
+        // Without a lookup, only `--image` moves the pin.
+        let id = self.build("five")?;
+        let update = host.try_cli(&["service", "update", "-d", "--env-add", "A=b", "idle"])?;
+        let printed = String::from_utf8(update.stderr)?;
+        ensure!(printed.contains("keeps its image, although"), "{printed}");
+        eventually("the update meets no other write", DEADLINE, || {
+            host.cli_words("service update -d --no-resolve-image idle --image", &[APP])
+        })?;
+        self.holders(&id, 3)?;
         // Drained nodes make no new copies.
         host.cli_words("node drain m1 w1", &[])?;
         eventually("only w2 holds the image", DEADLINE, || {

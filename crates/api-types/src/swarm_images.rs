@@ -6,6 +6,8 @@ use crate::macros::go_json;
 pub const RESOLVE_IMAGE: &str = "resolveImage";
 /// The path of the difference with which a dry run reports another pinned image.
 pub const IMAGE_ID: &str = "ImageID";
+/// The start of a note which says that the manager has another image of the name than the service runs.
+pub const KEEPS_IMAGE: &str = "the service keeps its image";
 
 go_json! {
     /// An image that services name. `GET /swarm/images` returns a list of them.

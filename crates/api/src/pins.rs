@@ -2,7 +2,7 @@
 
 use crate::{Api, ApiError, scope};
 use api_types::starling::Difference;
-use api_types::swarm_images::IMAGE_ID;
+use api_types::swarm_images::{IMAGE_ID, KEEPS_IMAGE};
 use images::{ImageRecord, Reference};
 use model::control::{ControlError, Query};
 use model::image::{ImagePin, SHARE_LABEL};
@@ -84,22 +84,46 @@ struct Current<'a> {
     is_asked: bool,
 }
 
-/// The pin after a request, and whether this host's image was passed over because it is older.
-fn decide(current: Option<&Current<'_>>, local: Option<Local>) -> (Option<ImagePin>, bool) {
+/// Why a service keeps a pin that differs from this host's image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PassedOver {
+    Older,
+    NotAsked,
+}
+
+/// The pin after a request.
+fn decide(
+    current: Option<&Current<'_>>,
+    local: Option<Local>,
+) -> (Option<ImagePin>, Option<PassedOver>) {
     let Some(current) = current else {
-        return (local.and_then(|it| it.pin), false);
+        return (local.and_then(|it| it.pin), None);
     };
     let kept = current.pin.cloned();
-    match local.filter(|_| current.is_asked || current.is_forced) {
-        None => (kept, false),
-        Some(local) if local.tagged_at > current.chosen_at => (local.pin, false),
-        Some(local) if kept.is_none() && current.is_forced => (local.pin, false),
-        // Another manager may have built a later image. A service without a pin already runs this one.
-        Some(local) => {
-            let is_older = kept.is_some() && local.pin != kept;
-            (kept, is_older)
-        }
-    }
+    let Some(local) = local else {
+        return (kept, None);
+    };
+    let is_newer = local.tagged_at > current.chosen_at;
+    let why = match (current.is_asked || current.is_forced, is_newer) {
+        (true, true) => return (local.pin, None),
+        // Another manager may have built a later image, or the workers may have loaded one.
+        (true, false) => Some(PassedOver::Older),
+        (false, true) => Some(PassedOver::NotAsked),
+        (false, false) => None,
+    };
+    let differs = kept.is_some() && local.pin != kept;
+    (kept, why.filter(|_| differs))
+}
+
+fn new_pin_note(name: &str, pin: &ImagePin) -> String {
+    let nodes = match pin.platform.architecture.as_str() {
+        "" => "the nodes".to_owned(),
+        architecture => format!("only {architecture} nodes run it, and they"),
+    };
+    format!(
+        "image {name} was built or loaded on this manager: {nodes} get {:.19} from one another (with the label {SHARE_LABEL}=false, each node uses its own image)",
+        pin.id
+    )
 }
 
 /// Sets the pin of `spec`, which creates a service or updates `service`. With `resolves`, the client asks what the
@@ -133,27 +157,31 @@ pub(crate) async fn settle(
     // This host's images belong to admins.
     let local = api.images.inspect(&tag.to_string()).ok();
     let local = local.filter(|_| !scope::is_deployer(&api.actor));
-    let (mut pin, is_older) = decide(current.as_ref(), local.map(|it| Local::of(&it, &tag)));
-    let mut note = is_older.then(|| {
-        format!(
-            "image {name} on this manager is older than the one that the service runs, which stays: build or tag it again to use it"
-        )
-    });
+    let (mut pin, passed_over) = decide(current.as_ref(), local.map(|it| Local::of(&it, &tag)));
+    let is_announced = is_asked || current.is_some();
+    let mut note = None;
     if let Some(new) = pin
         .clone()
         .filter(|it| current.and_then(|it| it.pin) != Some(it))
     {
         match api.swarm.query(Query::Images(Some(new.id.clone()))).await {
-            Ok(_) => note = is_asked.then(|| {
-                format!("image {name} was built or loaded on this manager: the nodes get {:.19} from one another", new.id)
-            }),
+            Ok(_) => note = is_announced.then(|| new_pin_note(&name, &new)),
             // An older manager remains, so each node uses its own image of that name.
             Err(ControlError::FailedPrecondition(_)) => pin = None,
             Err(error) => return Err(error.into()),
         }
     }
     Arc::make_mut(&mut spec.task).image_pin = pin;
-    Ok(note)
+    let replaces_tasks = service.is_some_and(|it| it.spec.task != spec.task);
+    Ok(match passed_over {
+        Some(PassedOver::Older) => Some(format!(
+            "{KEEPS_IMAGE}, because {name} on this manager is older: build or tag it again to use it"
+        )),
+        Some(PassedOver::NotAsked) if replaces_tasks => Some(format!(
+            "{KEEPS_IMAGE}, although {name} on this manager is newer: run `service update --force` to use it"
+        )),
+        _ => note,
+    })
 }
 
 /// The change of a pin, which the JSON of specs does not show.
@@ -181,21 +209,25 @@ mod tests {
             })
         };
         // An empty ID is a service without a pin, or a local image that a registry has.
-        for (had, request, local, expected, is_older) in [
-            ("a", "scale", Some(("b", AFTER)), "a", false),
-            ("", "scale", Some(("b", AFTER)), "", false),
-            ("a", "deploy", Some(("b", AFTER)), "b", false),
-            ("a", "force", Some(("b", AFTER)), "b", false),
-            ("a", "deploy", Some(("a", BEFORE)), "a", false),
-            ("a", "deploy", Some(("b", BEFORE)), "a", true),
-            ("a", "force", Some(("b", BEFORE)), "a", true),
-            ("a", "deploy", None, "a", false),
-            ("a", "deploy", Some(("", AFTER)), "", false),
-            ("", "deploy", Some(("b", BEFORE)), "", false),
-            ("", "deploy", Some(("b", AFTER)), "b", false),
-            ("", "force", Some(("b", BEFORE)), "b", false),
-            ("", "create", Some(("b", BEFORE)), "b", false),
-            ("", "create", None, "", false),
+        let (older, not_asked) = (Some(PassedOver::Older), Some(PassedOver::NotAsked));
+        for (had, request, local, expected, passed_over) in [
+            ("a", "scale", Some(("b", AFTER)), "a", not_asked),
+            ("a", "scale", Some(("a", AFTER)), "a", None),
+            ("a", "scale", Some(("b", BEFORE)), "a", None),
+            ("", "scale", Some(("b", AFTER)), "", None),
+            ("a", "deploy", Some(("b", AFTER)), "b", None),
+            ("a", "force", Some(("b", AFTER)), "b", None),
+            ("a", "deploy", Some(("a", BEFORE)), "a", None),
+            ("a", "deploy", Some(("b", BEFORE)), "a", older),
+            ("a", "force", Some(("b", BEFORE)), "a", older),
+            ("a", "deploy", None, "a", None),
+            ("a", "deploy", Some(("", AFTER)), "", None),
+            ("", "deploy", Some(("b", BEFORE)), "", None),
+            ("", "deploy", Some(("b", AFTER)), "b", None),
+            ("", "force", Some(("b", BEFORE)), "", None),
+            ("", "force", Some(("b", AFTER)), "b", None),
+            ("", "create", Some(("b", BEFORE)), "b", None),
+            ("", "create", None, "", None),
         ] {
             let kept = pin(had);
             let current = (request != "create").then_some(Current {
@@ -210,7 +242,7 @@ mod tests {
             });
             assert_eq!(
                 decide(current.as_ref(), here),
-                (pin(expected), is_older),
+                (pin(expected), passed_over),
                 "{had:?} {request} {local:?}"
             );
         }

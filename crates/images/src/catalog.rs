@@ -46,7 +46,8 @@ pub(crate) struct Inner {
     /// Set when something needs layers that cannot be identified.
     has_unknown_users: AtomicBool,
     changes: tokio::sync::watch::Sender<()>,
-    pinned: Mutex<BTreeSet<ImageId>>,
+    /// `None` if its file could not be read.
+    pinned: Mutex<Option<BTreeSet<ImageId>>>,
     pub(crate) puller: Puller,
 }
 
@@ -66,7 +67,7 @@ impl Images {
             uses: Mutex::default(),
             has_unknown_users: AtomicBool::new(false),
             changes: Default::default(),
-            pinned: Mutex::default(),
+            pinned: Mutex::new(needed::read_pinned(dir)),
             puller,
         };
         Ok(Self {

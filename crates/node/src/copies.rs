@@ -1,21 +1,26 @@
 //! This node's part in the directory of images: it reports what it holds, and makes the copies that the leader orders.
 
+mod pull;
+
 use crate::transfers::Fetcher;
 use agent::{AgentStatus, ProgressFn};
 use executor::OtherNodes;
-use images::{Auth, Images, Progress};
+use images::{Auth, Images};
 use manager::Connector;
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 use wire::pb::image_directory::{CopyOrder, Holdings, Orders};
 
-/// The pause before the leader is called again after an error, and if it is too old to have a directory.
+/// The first and the longest pause before the leader is called again after an error.
 const CALL_AGAIN: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+/// The pause if the leader is too old to have a directory.
 const CALL_OLDER_AGAIN: Duration = Duration::from_secs(10);
 /// How long a failed copy is reported, which makes the leader choose another node. It doubles with each failure, so
 /// that a closed port or a registry's rate limit is not tried all the time.
@@ -46,6 +51,13 @@ struct Work {
     rests: watch::Sender<BTreeMap<String, Duration>>,
 }
 
+/// Sleeps for a random part of `pause`, at least half, and doubles it. All nodes lose a busy leader at once.
+async fn back_off(pause: &mut Duration) {
+    let percent = 50 + RandomState::new().hash_one(0_u8) % 51;
+    sleep(*pause * u32::try_from(percent).unwrap_or(100) / 100).await;
+    *pause = LONGEST_PAUSE.min(*pause * 2);
+}
+
 impl Copies {
     pub(crate) fn new(images: Images, managers: Connector, fetcher: Fetcher) -> Copies {
         Copies {
@@ -67,8 +79,16 @@ impl Copies {
             let mut leaders = self.leader.subscribe();
             let leader = leaders.borrow_and_update().clone();
             let Some(leader) = leader else { return };
+            let calls = async {
+                let mut pause = CALL_AGAIN;
+                while let Err(status) = self.managers.await_copies(&leader, id).await
+                    && status.code() != Code::Unimplemented
+                {
+                    back_off(&mut pause).await;
+                }
+            };
             tokio::select! {
-                _ = timeout(COPIES_LIMIT, self.managers.await_copies(&leader, id)) => {}
+                _ = timeout(COPIES_LIMIT, calls) => {}
                 _ = leaders.changed() => {}
             }
         };
@@ -95,16 +115,17 @@ impl Copies {
                 let Some(leader) = &leader else {
                     return std::future::pending::<()>().await;
                 };
+                let mut pause = CALL_AGAIN;
                 loop {
+                    let began = Instant::now();
                     let ended = self.call(leader, port, &mut orders, &mut work).await;
                     tracing::debug!(?ended, "the leader does not hear of this node's images");
-                    let is_older = ended.is_err_and(|it| it.code() == Code::Unimplemented);
-                    sleep(if is_older {
-                        CALL_OLDER_AGAIN
-                    } else {
-                        CALL_AGAIN
-                    })
-                    .await;
+                    if ended.is_err_and(|it| it.code() == Code::Unimplemented) {
+                        pause = CALL_OLDER_AGAIN;
+                    } else if began.elapsed() > LONGEST_PAUSE {
+                        pause = CALL_AGAIN;
+                    }
+                    back_off(&mut pause).await;
                 }
             };
             let changed = async { agent.wait_for(|it| it.leader != leader).await.is_ok() };
@@ -141,7 +162,7 @@ impl Copies {
                 next = incoming.message() => {
                     let Some(next) = next? else { return Ok(()) };
                     *orders = next;
-                    self.remember(orders);
+                    self.remember(orders).await;
                 }
                 _ = changes.changed() => {}
                 _ = failures.changed() => {}
@@ -154,9 +175,10 @@ impl Copies {
         }
     }
 
-    fn remember(&self, orders: &Orders) {
+    async fn remember(&self, orders: &Orders) {
         let ids = orders.report.iter().filter_map(|it| it.parse().ok());
-        self.images.set_pinned(ids.collect());
+        let (images, ids) = (self.images.clone(), ids.collect());
+        drop(tokio::task::spawn_blocking(move || images.set_pinned(ids)).await);
         let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
         awaited.retain(|id, _| orders.report.contains(id));
     }
@@ -202,8 +224,9 @@ impl Work {
 
 async fn copy(images: &Images, fetcher: &Fetcher, order: &CopyOrder) -> Result<(), String> {
     if !order.image.contains('@') {
-        let fetched = fetcher.fetch(&order.image, &|_: String| ()).await?;
+        let fetched = fetcher.fetch(&order.image, &|_: String| ()).await;
         return fetched
+            .map_err(|error| error.text)?
             .map(drop)
             .ok_or_else(|| "the leader does not know it".into());
     }
@@ -212,8 +235,5 @@ async fn copy(images: &Images, fetcher: &Fetcher, order: &CopyOrder) -> Result<(
         Some(header) => Auth::from_header(header).map_err(|error| error.to_string())?,
         None => None,
     };
-    let pulled = images
-        .pull(&order.image, auth, None, Progress::none())
-        .await;
-    pulled.map(drop).map_err(|error| error.to_string())
+    pull::if_it_fits(images, &order.image, auth).await
 }

@@ -115,6 +115,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         plan.diff
             .extend(pins::difference(Some(&*service.spec), &new));
         plan.notes.extend(warning);
+        plan.notes.extend(note);
         return Ok(json(&plan));
     }
     // The write has parts of the copy that was read, such as its credentials. The service may have reached the named

@@ -11,6 +11,7 @@ use crate::parse::words;
 use crate::session::{Session, object};
 use api_types::service::{Service, ServiceMode, ServiceSpec, ServiceUpdateResponse};
 use api_types::starling::{Change, DryRunPlan};
+use api_types::swarm_images::RESOLVE_IMAGE;
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
 
@@ -181,9 +182,13 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
     } else {
         &[("registryAuthFrom", "spec")]
     };
+    // Without a lookup, the manager cannot tell `--image` with a rebuilt tag from an update that leaves the image alone.
+    let skips_lookup = args.image.is_some() && args.shared.no_resolve_image;
+    let resolves = skips_lookup.then_some((RESOLVE_IMAGE, "1"));
+    let query: &[(&str, &str)] = &[keep, resolves.as_slice()].concat();
     let plan = &args.shared.own.plan;
     if plan.dry_run {
-        let answer = post(session, &service, &[keep, &[DRY_RUN]].concat()).await?;
+        let answer = post(session, &service, &[query, &[DRY_RUN]].concat()).await?;
         let apply = |plan: &DryRunPlan| {
             format!(
                 "To apply this only if the service has not changed since, run the same command with --if-version {} instead of --dry-run. Task placement also depends on nodes and other services, which may change.",
@@ -193,7 +198,7 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
         let of = format!("an update of {}", args.service);
         return plan.write(session, &answer, &of, apply).await;
     }
-    write(session, &service, keep).await?;
+    write(session, &service, query).await?;
     session.console.line(&args.service)?;
     if args.shared.detach == Some(true) {
         return Ok(());

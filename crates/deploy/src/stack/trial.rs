@@ -4,7 +4,7 @@ use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeMap;
 
 use api_types::starling::DryRunPlan as Outcome;
-use api_types::swarm_images::IMAGE_ID;
+use api_types::swarm_images::{IMAGE_ID, KEEPS_IMAGE};
 use compose::stack::{Action, DeployPlan, Step};
 
 use super::deploy::send;
@@ -59,7 +59,14 @@ pub(super) async fn try_all(
             .diff
             .retain(|it| it.path == IMAGE_ID || (it.path == CREDENTIALS && counts_credentials));
         match action {
-            Action::Keep if outcome.diff.is_empty() => continue,
+            Action::Keep if outcome.diff.is_empty() => {
+                // No update follows that could warn of this.
+                if let Some(note) = outcome.notes.iter().find(|it| it.starts_with(KEEPS_IMAGE)) {
+                    let warning = format!("WARNING: {}: {note}", spec.name);
+                    session.console.line_err(warning);
+                }
+                continue;
+            }
             Action::Update(differences) => outcome.diff.extend(differences.clone()),
             _ => {}
         }

@@ -35,13 +35,11 @@ impl Orders {
     }
 }
 
-/// Whether a task of the service has run this image.
-pub(super) fn has_run(view: &Store, service: &ServiceId, image: &str) -> bool {
-    let mut tasks = view.tasks_of_service(service);
-    tasks.any(|task| {
-        let has_started = task.running_at.is_some() || task.status.container.is_some();
-        has_started && task.spec.exact_image() == Some(image)
-    })
+/// The images that the service's remaining tasks have run.
+fn run_by_tasks<'a>(view: &'a Store, service: &'a ServiceId) -> impl Iterator<Item = &'a str> {
+    view.tasks_of_service(service)
+        .filter(|task| task.running_at.is_some() || task.status.container.is_some())
+        .filter_map(|task| task.spec.exact_image())
 }
 
 /// Of the `suitable` nodes, those that must get an image so that `wanted` of them have it.
@@ -77,6 +75,28 @@ fn is_drained(node: &Node) -> bool {
 }
 
 impl Directory {
+    /// Remembers the images that each service has run, for as long as it names them, because tasks get removed.
+    pub fn note_runs(&mut self, view: &Store) {
+        let mut before = std::mem::take(&mut self.has_run);
+        for service in view.services() {
+            let mut images = before.remove(&service.id).unwrap_or_default();
+            let run: BTreeSet<&str> = run_by_tasks(view, &service.id).collect();
+            images.extend(run.into_iter().map(str::to_owned));
+            images.retain(|image| {
+                let mut specs = service.specs_with_history();
+                specs.any(|spec| spec.task.exact_image() == Some(image.as_str()))
+            });
+            self.has_run.insert(service.id.clone(), images);
+        }
+    }
+
+    /// Whether a task of the service has run this image.
+    pub(super) fn has_run(&self, view: &Store, service: &ServiceId, image: &str) -> bool {
+        let noted = self.has_run.get(service);
+        noted.is_some_and(|it| it.contains(image))
+            || run_by_tasks(view, service).any(|it| it == image)
+    }
+
     /// The orders for the current state. The image of a service's previous spec is copied too, for a rollback.
     pub fn orders(&self, view: &Store) -> Orders {
         let mut orders = Orders::default();
@@ -93,7 +113,7 @@ impl Directory {
                 let is_wanted = is_pinned
                     || (service.spec.shares_image()
                         && service.spec.task.exact_image() == Some(image)
-                        && has_run(view, &service.id, image));
+                        && self.has_run(view, &service.id, image));
                 if !is_wanted || !copied.insert(image) {
                     continue;
                 }
@@ -142,7 +162,7 @@ impl Directory {
             specs.any(|spec| spec.task.pinned_id() == Some(id))
         });
         let users: Vec<_> = users.collect();
-        if users.is_empty() || users.iter().any(|it| has_run(view, &it.id, id)) {
+        if users.is_empty() || users.iter().any(|it| self.has_run(view, &it.id, id)) {
             return true;
         }
         // Until this report has arrived, the directory may know no holder at all.

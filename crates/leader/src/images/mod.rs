@@ -8,7 +8,7 @@ mod copies;
 pub use copies::{COPIES, Orders};
 
 use model::image::HeldImage;
-use model::{Node, NodeId, NodeState, Role, TaskSpec};
+use model::{Node, NodeId, NodeState, Role, ServiceId, TaskSpec};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
@@ -55,6 +55,8 @@ pub enum NoSources {
 #[derive(Debug, Default)]
 pub struct Directory {
     nodes: BTreeMap<NodeId, Reporter>,
+    /// See [`Directory::note_runs`].
+    has_run: BTreeMap<ServiceId, BTreeSet<String>>,
     /// Counts reports and requests, to remember their order.
     turn: u64,
 }
@@ -120,7 +122,7 @@ impl Directory {
             }
             // Otherwise a service could get another one's private image without credentials, just by naming it.
             let service = view.service(&task.service)?;
-            (service.spec.shares_image() && copies::has_run(view, &service.id, image))
+            (service.spec.shares_image() && self.has_run(view, &service.id, image))
                 .then(|| (image, self.id_of(view, image, node)))
         });
         let ordered = orders.of(node).map(|(image, _)| image);

@@ -242,6 +242,22 @@ fn only_managers_pull_copies_and_tell_the_id_of_a_reference() {
 }
 
 #[test]
+fn a_service_keeps_its_right_to_an_image_when_its_tasks_are_gone() {
+    let mut case = Case::new();
+    let mut spec = on("w1", "web", pulled);
+    let web = case.assign(spec.clone());
+    case.harness.settle();
+    case.directory.note_runs(&case.harness.store);
+    spec.mode = replicated("web", 0).mode;
+    case.harness.update(&web, spec).unwrap();
+    case.harness.settle();
+    case.harness.advance(Duration::from_secs(5));
+    assert_eq!(case.harness.store.tasks_of_service(&web).count(), 0);
+    case.directory.note_runs(&case.harness.store);
+    assert_eq!(case.ordered(PULLED), ["m1", "m2"]);
+}
+
+#[test]
 fn a_pin_keeps_tasks_off_other_platforms() {
     let mut harness = Harness::new(&["a"]);
     let for_arm = |task: &mut TaskSpec| {

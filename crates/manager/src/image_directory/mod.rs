@@ -90,7 +90,10 @@ impl ImageDirectory {
                 continue;
             }
             events = events.resubscribe();
-            let orders = self.with(|directory, view, _| directory.orders(view));
+            let orders = self.with(|directory, view, _| {
+                directory.note_runs(view);
+                directory.orders(view)
+            });
             self.orders.send_replace(Arc::new(orders));
             tokio::time::sleep(ORDERS_PAUSE).await;
         }
