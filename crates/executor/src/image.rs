@@ -33,7 +33,16 @@ pub trait OtherNodes: Send + Sync {
         &'a self,
         image: &'a str,
         say: &'a ProgressFn,
-    ) -> BoxFuture<'a, Result<Option<ImageId>, String>>;
+    ) -> BoxFuture<'a, Result<Option<ImageId>, NotSent>>;
+}
+
+/// No node sent the image.
+#[derive(Clone, Debug)]
+pub struct NotSent {
+    /// Why, for the user.
+    pub text: String,
+    /// Whether the nodes that have it are up, but accept no connections.
+    pub is_port_closed: bool,
 }
 
 /// A container's image is not available.
@@ -180,20 +189,27 @@ async fn pinned(
     if let Ok(id) = local() {
         return Ok(id);
     }
-    let fetch = match request.nodes.fetch(id, say).await {
+    let (fetch, is_port_closed) = match request.nodes.fetch(id, say).await {
         Ok(Some(id)) => return Ok(id),
-        Ok(None) => "the leader knows of no node that has it".to_owned(),
-        Err(why) => why,
+        Ok(None) => ("the leader knows of no node that has it".to_owned(), false),
+        Err(error) => (error.text, error.is_port_closed),
     };
-    // The image may have been pushed. Whatever else the registry has under its name is not run.
+    // The pull may give the name to another image, which is not run.
+    let own = images.inspect(request.reference).map(|it| it.id.clone());
+    // The image may have been pushed.
     if let Err(error) = pull_unless_silent(images, request, say).await {
         tracing::debug!(reference = request.reference, %error, "a pinned image cannot be pulled");
     }
-    local().map_err(|_| {
+    local().or_else(|_| {
         let (image, id) = (request.reference.to_owned(), id.to_owned());
-        match images.inspect(&image) {
-            Ok(_) => ImageError::Differs { image, id, fetch },
-            Err(_) => ImageError::Pinned { image, id, fetch },
+        match own {
+            // Swarms of 0.2.0 have this port closed, and load or build their images on each node.
+            Ok(own) if is_port_closed => {
+                tracing::warn!(image, pinned = id, %own, fetch, "running this node's own image instead of the pinned one");
+                Ok(own)
+            }
+            Ok(_) => Err(ImageError::Differs { image, id, fetch }),
+            Err(_) => Err(ImageError::Pinned { image, id, fetch }),
         }
     })
 }
@@ -232,7 +248,11 @@ async fn absent(
         (Ok(id), _, _) | (_, Ok(Some(id)), _) => Ok(id),
         (_, _, Ok(loaded_meanwhile)) => Ok(loaded_meanwhile.id.clone()),
         (Err(pull), Ok(None), _) => Err(ImageError::Pull { image, pull }),
-        (Err(pull), Err(fetch), _) => Err(ImageError::Outage { image, pull, fetch }),
+        (Err(pull), Err(fetch), _) => Err(ImageError::Outage {
+            image,
+            pull,
+            fetch: fetch.text,
+        }),
     }
 }
 

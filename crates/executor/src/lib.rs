@@ -16,7 +16,7 @@ mod template;
 
 pub use agent::worker::SecretsAndConfigs;
 pub use convert::{NodeContext, container_config};
-pub use image::OtherNodes;
+pub use image::{NotSent, OtherNodes};
 pub use tasks::{TaskContainer, Tasks};
 
 /// The label that every task container has, with an empty value.

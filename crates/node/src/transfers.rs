@@ -4,7 +4,8 @@ use crate::Swarm;
 use crate::membership::Parts;
 use agent::{AgentStatus, ProgressFn};
 use async_trait::async_trait;
-use executor::OtherNodes;
+use executor::{NotSent, OtherNodes};
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use images::ImageId;
 use manager::Connector;
@@ -51,8 +52,11 @@ impl OtherNodes for Fetcher {
         &'a self,
         image: &'a str,
         say: &'a ProgressFn,
-    ) -> BoxFuture<'a, Result<Option<ImageId>, String>> {
-        Box::pin(self.0.fetch(image, say))
+    ) -> BoxFuture<'a, Result<Option<ImageId>, NotSent>> {
+        Box::pin(self.0.fetch(image, say).map_err(|error| NotSent {
+            text: error.text,
+            is_port_closed: error.is_port_closed,
+        }))
     }
 }
 

@@ -24,6 +24,25 @@ const NAMED_SOURCES: usize = 3;
 /// The most characters of a source's reason that are passed on to a task's status.
 const MAX_REASON: usize = 300;
 
+/// No node sent the image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchError {
+    /// Names the nodes, and says what to do.
+    pub text: String,
+    /// Whether nodes with a session have the image, and none of them accepts connections.
+    pub is_port_closed: bool,
+}
+
+impl From<String> for FetchError {
+    fn from(text: String) -> FetchError {
+        let is_port_closed = false;
+        FetchError {
+            text,
+            is_port_closed,
+        }
+    }
+}
+
 /// Why a source did not deliver.
 enum Setback {
     /// It serves other nodes.
@@ -32,6 +51,8 @@ enum Setback {
     Slow,
     /// It may work later.
     Failed(String),
+    /// It accepts no connection.
+    Closed(String),
     /// Another attempt would transfer the same data again, and fail again.
     Useless(String),
     /// This host cannot store the image, whichever source sends it.
@@ -65,6 +86,7 @@ fn damaged(why: &str) -> Setback {
 struct Failure {
     text: String,
     is_final: bool,
+    is_closed: bool,
     /// The source was only slow, or fetching the image itself, so its failure says little.
     is_secondary: bool,
     at: Instant,
@@ -88,7 +110,7 @@ pub(crate) async fn run(
     peers: Peers,
     image: String,
     stage: watch::Sender<Stage>,
-) -> Result<Option<ImageId>, String> {
+) -> Result<Option<ImageId>, FetchError> {
     let fetch = Fetch {
         peers,
         stage,
@@ -102,7 +124,7 @@ pub(crate) async fn run(
 }
 
 impl Fetch {
-    async fn run(mut self, image: &str) -> Result<Option<ImageId>, String> {
+    async fn run(mut self, image: &str) -> Result<Option<ImageId>, FetchError> {
         let limits = self.peers.limits;
         let requested = image.parse::<ImageId>().ok();
         let (mut pause, mut answered) = (FIRST_PAUSE, Instant::now());
@@ -111,13 +133,18 @@ impl Fetch {
                 return Ok(requested);
             }
             let found = self.peers.ask(self.peers.directory.find(image)).await;
+            let mut is_port_closed = false;
             let obstacle = match found {
                 Ok(Sources { id, sources }) => {
                     let id = requested.clone().or(id.parse().ok());
-                    let id = id.ok_or("the leader sent an invalid image ID")?;
+                    let id = id.ok_or_else(|| "the leader sent an invalid image ID".to_owned())?;
+                    let holders = sources.iter().filter(|it| !it.partial);
+                    let holders: Vec<String> = holders.map(|it| it.node.clone()).collect();
                     if self.round(&id, sources).await? {
                         return Ok(Some(id));
                     }
+                    let is_closed = |node| self.failures.get(node).is_some_and(|it| it.is_closed);
+                    is_port_closed = !holders.is_empty() && holders.iter().all(is_closed);
                     answered = Instant::now();
                     Some(self.explain())
                 }
@@ -130,13 +157,18 @@ impl Fetch {
                     Code::PermissionDenied if requested.is_none() => return Ok(None),
                     Code::PermissionDenied => Some(status.message().to_owned()),
                     _ if answered.elapsed() >= limits.wait => {
-                        return Err(format!("cannot ask the leader: {}", status.message()));
+                        return Err(format!("cannot ask the leader: {}", status.message()).into());
                     }
                     _ => None,
                 },
             };
             match obstacle {
-                Some(why) if self.idle_since.elapsed() >= limits.retry => return Err(why),
+                Some(text) if self.idle_since.elapsed() >= limits.retry => {
+                    return Err(FetchError {
+                        text,
+                        is_port_closed,
+                    });
+                }
                 Some(_) => {}
                 None => {
                     self.say("waiting for a leader to locate the image".into());
@@ -187,6 +219,7 @@ impl Fetch {
             self.note_source(Some(source.node.clone()));
             let attempted = self.attempt(id, &source).await;
             self.note_source(None);
+            let is_closed = matches!(attempted, Err(Setback::Closed(_)));
             let (why, is_final) = match attempted {
                 Ok(()) => return Ok(true),
                 Err(Setback::Local(why)) => return Err(why),
@@ -200,6 +233,7 @@ impl Fetch {
                     let failure = Failure {
                         text: format!("{}: it is too slow", source.hostname),
                         is_final: false,
+                        is_closed,
                         is_secondary: true,
                         at: Instant::now(),
                     };
@@ -208,13 +242,14 @@ impl Fetch {
                     is_busy = true;
                     break;
                 }
-                Err(Setback::Failed(why)) => (why, false),
+                Err(Setback::Failed(why) | Setback::Closed(why)) => (why, false),
                 Err(Setback::Useless(why)) => (why, true),
             };
             let text = format!("{}: {why}", source.hostname);
             let failure = Failure {
                 text,
                 is_final,
+                is_closed,
                 is_secondary: source.partial && !is_final,
                 at: Instant::now(),
             };
@@ -344,12 +379,14 @@ fn unexpected() -> Setback {
 
 fn unreachable(addr: &str, error: &io::Error) -> Setback {
     let port = addr.rsplit(':').next().unwrap_or_default();
-    let remedy = match error.kind() {
+    let text = format!("cannot connect to {addr} ({error})");
+    match error.kind() {
         // This is how TLS fails.
-        io::ErrorKind::InvalidData => "run 'starling swarm doctor'".to_owned(),
-        _ => format!("open TCP port {port} between all nodes"),
-    };
-    Setback::Failed(format!("cannot connect to {addr} ({error}): {remedy}"))
+        io::ErrorKind::InvalidData => {
+            Setback::Failed(format!("{text}: run 'starling swarm doctor'"))
+        }
+        _ => Setback::Closed(format!("{text}: open TCP port {port} between all nodes")),
+    }
 }
 
 /// Orders the sources, which the leader lists with the complete ones first, and the latest of each kind first.

@@ -1,6 +1,6 @@
 //! Lets concurrent requests for an image share one fetch, which stops when the last of them is dropped.
 
-use crate::Peers;
+use crate::{FetchError, Peers};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use images::ImageId;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 /// A fetch that takes longer is reported to the user. A shorter one is not worth a report to the manager.
 const REPORT_AFTER: Duration = Duration::from_millis(500);
 
-type Work = BoxFuture<'static, Result<Option<ImageId>, String>>;
+type Work = BoxFuture<'static, Result<Option<ImageId>, FetchError>>;
 
 /// The state of a fetch. Its channel closes when the fetch ends.
 #[derive(Default)]
@@ -64,12 +64,12 @@ impl Peers {
     /// Returns `None` if the leader knows of no such image, does not share the reference, or is too old.
     ///
     /// # Errors
-    /// Fails if no node can send the image. The message names the nodes and says what to do.
+    /// Fails if no node can send the image.
     pub async fn fetch(
         &self,
         image: &str,
         say: &(dyn Fn(String) + Send + Sync),
-    ) -> Result<Option<ImageId>, String> {
+    ) -> Result<Option<ImageId>, FetchError> {
         let (mut work, mut stage) = self.join(image);
         let report = async {
             tokio::time::sleep(REPORT_AFTER).await;

@@ -10,6 +10,8 @@ mod fetch;
 mod flights;
 mod serve;
 
+pub use fetch::FetchError;
+
 use async_trait::async_trait;
 use images::Images;
 use model::NodeId;

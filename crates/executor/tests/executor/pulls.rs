@@ -15,7 +15,7 @@ use test_support::in_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-type Fetched = Result<Option<ImageId>, String>;
+type Fetched = Result<Option<ImageId>, executor::NotSent>;
 
 /// Other nodes that record each request, and always give the same answer.
 pub(crate) struct Nodes {
@@ -150,7 +150,7 @@ async fn a_tag_is_pulled_once_per_spec() {
 }
 
 #[tokio::test]
-async fn a_pinned_image_is_local_or_from_nodes_and_never_another_of_its_name() {
+async fn another_image_of_its_name_replaces_a_pinned_one_only_behind_a_closed_port() {
     let host = online().await;
     let (addr, received) = registry().await;
     let name = format!("{addr}/built:1");
@@ -162,7 +162,13 @@ async fn a_pinned_image_is_local_or_from_nodes_and_never_another_of_its_name() {
         });
         task
     };
-    let nodes = Nodes::answering(Err("w1 is unreachable".into()));
+    let failing = |is_port_closed| {
+        Nodes::answering(Err(executor::NotSent {
+            text: "w1 is unreachable".into(),
+            is_port_closed,
+        }))
+    };
+    let nodes = failing(false);
     let local = host
         .engine()
         .images()
@@ -171,7 +177,7 @@ async fn a_pinned_image_is_local_or_from_nodes_and_never_another_of_its_name() {
         .id
         .to_string();
     let made = nodes.prepare(&host, &pinned("t1", &local)).await;
-    assert_eq!(made, Ok((name.clone(), local)));
+    assert_eq!(made, Ok((name.clone(), local.clone())));
     assert!(nodes.asked().is_empty() && received.lock().unwrap().is_empty());
 
     host.engine().images().tag(IMAGE, &name).unwrap();
@@ -180,8 +186,11 @@ async fn a_pinned_image_is_local_or_from_nodes_and_never_another_of_its_name() {
     let error = error.unwrap_err();
     assert!(error.contains("w1 is unreachable"), "{error}");
     assert!(error.contains("starling.image.share=false"), "{error}");
-    assert_eq!(nodes.asked(), [other]);
+    assert_eq!(nodes.asked(), [other.as_str()]);
     assert!(!received.lock().unwrap().is_empty(), "the registry is last");
+
+    let made = failing(true).prepare(&host, &pinned("t3", &other)).await;
+    assert_eq!(made, Ok((name.clone(), local)));
 }
 
 #[tokio::test]

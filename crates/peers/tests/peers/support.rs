@@ -133,7 +133,12 @@ impl Swarm {
     ) -> Result<(), String> {
         self.grant(node, id);
         self.leader().sources = sources.iter().copied().cloned().collect();
-        let fetched = in_time("the fetch", node.peers.fetch(id.as_str(), &|_| {})).await?;
+        let fetched = in_time("the fetch", node.peers.fetch(id.as_str(), &|_| {})).await;
+        let fetched = fetched.map_err(|error| {
+            let names_port = error.text.contains("open TCP port");
+            assert!(names_port || !error.is_port_closed, "{error:?}");
+            error.text
+        })?;
         assert_eq!(fetched.as_ref(), Some(id));
         Ok(())
     }

@@ -211,4 +211,6 @@ async fn errors_say_what_to_do() {
     let remedy = format!("open TCP port {} between all nodes", addr.port());
     assert!(error.starts_with("a: cannot connect"), "{error}");
     assert!(error.ends_with(&remedy), "{error}");
+    let error = b.peers.fetch(id.as_str(), &|_| {}).await.unwrap_err();
+    assert!(error.is_port_closed, "{error:?}");
 }
