@@ -18,6 +18,11 @@ run_tests() {
 
 # The programs that tests drive, and Docker's clients that Debian does not have.
 install_test_tools() {
+    # The package enables its service for the next boot. Tests start their own sshd, with their own keys and users.
+    if ! have sshd && is_root && have apt-get; then
+        run mkdir -p /etc/ssh
+        run touch /etc/ssh/sshd_not_to_be_run
+    fi
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser iptables sshd sudo
     need prometheus promtool

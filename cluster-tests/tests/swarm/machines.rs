@@ -32,7 +32,8 @@ struct Operator<'a>(&'a Cluster);
 impl Operator<'_> {
     fn script(&self, script: &str) -> String {
         let dir = self.0.dir().display();
-        let clean = "unset DOCKER_HOST DOCKER_CONFIG DOCKER_CONTEXT SSH_AUTH_SOCK";
+        let clean = "unset DOCKER_HOST DOCKER_CONFIG DOCKER_CONTEXT SSH_AUTH_SOCK \
+                     STARLING_HOST STARLING_CONTEXT MACHINE_STORAGE_PATH MACHINE_DRIVER";
         format!(
             "exec 2>&1; {clean}; export HOME=/run/users/root SHELL=/bin/sh PATH={dir}/bin:$PATH; cd {dir}; {script}"
         )
@@ -143,6 +144,9 @@ fn create(operator: &Operator<'_>) -> Result<()> {
         &first,
         &["Uploading", "no systemd", "Initializing", "up and running"],
     )?;
+
+    let moved = operator.create("m1", "--swarm-init --engine-opt data-root=/var/lib/other");
+    operator.ends(1, &moved, &["would lose its data root"])?;
 
     let second = operator.create(
         "m2",

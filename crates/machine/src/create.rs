@@ -1,6 +1,6 @@
 //! `machine create`.
 
-use crate::daemon::{Daemon, await_health};
+use crate::daemon::{Daemon, await_health, await_other_managers};
 use crate::driver::{Driver, DriverFlags, Files, TlsFlags};
 use crate::install::{Binary, EngineOptions, Facts, PROBE, install};
 use crate::membership::{Sponsor, SwarmFlags};
@@ -223,6 +223,9 @@ async fn provision(
             "Added an Include line for the machines' keys to {}.",
             file.display()
         ))?;
+    }
+    if facts.has("version") {
+        await_other_managers(progress, machine).await?;
     }
     // A host that has Starling may be known by its name, for example in constraints.
     let renames = !args.keep_hostname && !facts.has("version");

@@ -8,6 +8,10 @@ use api_types::swarm::Node;
 use api_types::system::Info;
 use client::{Client, Error, Result};
 use commands::session::object;
+use std::time::{Duration, Instant};
+
+/// A daemon that cannot list the nodes for this long is taken to be in no quorum. An election is over sooner.
+const SILENCE: Duration = Duration::from_secs(15);
 
 /// A daemon that has responded.
 pub(crate) struct Daemon {
@@ -106,11 +110,7 @@ pub(crate) fn check_node(node: &Node) -> Result<()> {
     if state != "ready" {
         return Err(failed(format!("node {host} is {state}")));
     }
-    let is_reachable = node
-        .manager_status
-        .as_ref()
-        .is_some_and(|it| it.reachability == "reachable");
-    if node.spec.role == "manager" && !is_reachable {
+    if node.spec.role == "manager" && !is_reachable(node) {
         return Err(failed(format!("manager {host} is not reachable")));
     }
     Ok(())
@@ -141,6 +141,41 @@ pub(crate) async fn await_health(
     progress
         .until("it is healthy", async || healthy(store, machine).await)
         .await
+}
+
+/// Waits, if the machine is a manager, until all other managers are healthy, since the quorum may depend on them while it
+/// restarts. Its own health does not count, because the restart may be the repair.
+pub(crate) async fn await_other_managers(
+    progress: &mut Progress<'_>,
+    machine: &Machine,
+) -> Result<()> {
+    let mut answered = Instant::now();
+    let check = async || {
+        if answered.elapsed() >= SILENCE {
+            return Ok(());
+        }
+        let daemon = Daemon::connect(machine).await?;
+        if !daemon.is_manager() {
+            return Ok(());
+        }
+        let nodes = daemon.nodes().await?;
+        answered = Instant::now();
+        other_managers(&nodes, &daemon.info.swarm.node_id).try_for_each(check_node)
+    };
+    progress.until("it can be restarted safely", check).await
+}
+
+/// Returns the members of the Raft group other than this node.
+pub(crate) fn other_managers<'a>(nodes: &'a [Node], id: &str) -> impl Iterator<Item = &'a Node> {
+    nodes
+        .iter()
+        .filter(move |node| node.manager_status.is_some() && node.id != id)
+}
+
+pub(crate) fn is_reachable(node: &Node) -> bool {
+    node.manager_status
+        .as_ref()
+        .is_some_and(|it| it.reachability == "reachable")
 }
 
 #[cfg(test)]

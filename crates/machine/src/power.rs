@@ -1,6 +1,6 @@
 //! `machine start`, `stop` and `restart`.
 
-use crate::daemon::await_health;
+use crate::daemon::{await_health, await_other_managers};
 use crate::driver::Driver;
 use crate::install::start_daemon;
 use crate::progress::{Patience, Progress};
@@ -63,6 +63,7 @@ async fn reboot(progress: &mut Progress<'_>, store: &Store, machine: &Machine) -
     let boot =
         async || -> Result<_> { Ok(login.run(BOOT_ID).await?.lines().last().map(str::to_owned)) };
     let before = boot().await?;
+    await_other_managers(progress, machine).await?;
     // The shutdown may close the connection before the command has ended.
     if let Err(refused @ Failure::Command(_)) = login.run_as_root("reboot").await {
         return Err(refused.into());

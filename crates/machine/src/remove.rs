@@ -1,6 +1,6 @@
 //! `machine rm`: drains and demotes a node, takes it out of its swarm, and forgets the machine.
 
-use crate::daemon::{Daemon, manager_of};
+use crate::daemon::{Daemon, is_reachable, manager_of, other_managers};
 use crate::progress::{Patience, Progress};
 use crate::store::{Machine, Store};
 use crate::{Contexts, failed, images};
@@ -103,8 +103,14 @@ pub(crate) async fn run(
     if !args.yes && !args.force && !confirmed(session, &question)? {
         return Err(failed("Nothing was removed."));
     }
-    // Workers need a manager to be drained.
-    machines.sort_by_key(|machine| managers.contains(&machine.name));
+    // Workers need a manager to be drained, and the quorum needs the reachable managers until the others are gone.
+    machines.sort_by_key(|machine| {
+        let mut nodes = swarms.iter().flatten();
+        (
+            managers.contains(&machine.name),
+            nodes.any(|node| node.id == machine.node && is_reachable(node)),
+        )
+    });
     for machine in &mut machines {
         if leaves(machine) {
             let progress = &mut Progress::new(&mut session.console, &machine.name, args.patience);
@@ -146,6 +152,22 @@ fn ends_swarm(nodes: &[Node], removed: &[&str]) -> Result<bool> {
         None => Ok(true),
         Some(_) if remaining.any(is_manager) => Ok(false),
         Some(worker) => Err(only_manager(worker)),
+    }
+}
+
+/// Fails if the node is a manager whose demotion would be refused.
+fn check_quorum(nodes: &[Node], id: &str) -> Result<()> {
+    let votes = nodes
+        .iter()
+        .any(|node| node.id == id && node.manager_status.is_some());
+    let (reachable, silent): (Vec<_>, Vec<_>) =
+        other_managers(nodes, id).partition(|node| is_reachable(node));
+    match silent.first() {
+        Some(node) if votes && reachable.len() <= silent.len() => Err(failed(format!(
+            "manager {} is not reachable: repair or remove it first",
+            node.description.hostname
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -264,6 +286,9 @@ async fn take_out(
         Membership::Managed { own, manager } => (own, manager),
     };
     let id = &machine.node;
+    // A drain stops tasks, so it starts only if the demotion can follow.
+    let spare = async || check_quorum(&manager.nodes().await?, id);
+    progress.until("the quorum holds without it", spare).await?;
     let drain = async || {
         let node = change(&manager, id, |spec| spec.availability = "drain".into()).await?;
         // The tasks of a silent node never report their end.
@@ -340,6 +365,24 @@ async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_manager_goes_only_if_the_others_have_a_quorum() {
+        let nodes = [
+            ("m1", "reachable"),
+            ("m2", "reachable"),
+            ("m3", "unreachable"),
+        ]
+        .map(|(id, state)| {
+            let node = json!({"ID": id, "ManagerStatus": {"Reachability": state}});
+            serde_json::from_value::<Node>(node).unwrap()
+        });
+        assert!(check_quorum(&nodes, "m2").is_err());
+        check_quorum(&nodes, "m3").unwrap();
+        check_quorum(&nodes, "w1").unwrap();
+        check_quorum(&nodes[..2], "m2").unwrap();
+    }
 
     #[test]
     fn the_last_managers_go_only_with_all_workers() {

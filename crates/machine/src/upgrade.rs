@@ -1,6 +1,6 @@
 //! `machine upgrade`: one host at a time, managers first, and no further than the first host that is not healthy.
 
-use crate::daemon::{Daemon, await_health, check_node, healthy};
+use crate::daemon::{Daemon, await_health, await_other_managers};
 use crate::install::{Binary, Facts, PROBE, install};
 use crate::progress::{Patience, Progress};
 use crate::store::{Machine, Store};
@@ -88,9 +88,10 @@ async fn upgrade(
     progress.step("Checking the host...")?;
     let facts = Facts(login.run(PROBE).await?);
     binary.check(&facts)?;
-    if !is_alone || healthy(store, machine).await.is_ok() {
-        await_safe_restart(progress, store, machine).await?;
+    if !is_alone {
+        await_health(progress, store, machine).await?;
     }
+    await_other_managers(progress, machine).await?;
     let is_restarted = install(progress, machine, &facts, binary, "").await?;
     let version = await_health(progress, store, machine)
         .await?
@@ -104,25 +105,4 @@ async fn upgrade(
             "Already at"
         }
     ))
-}
-
-/// Waits until the machine is healthy and, if it is a manager, all other managers are too, since the quorum may depend
-/// on them while this one restarts.
-async fn await_safe_restart(
-    progress: &mut Progress<'_>,
-    store: &Store,
-    machine: &Machine,
-) -> Result<()> {
-    let check = async || {
-        let daemon = healthy(store, machine).await?;
-        if !daemon.is_manager() {
-            return Ok(());
-        }
-        let nodes = daemon.nodes().await?;
-        nodes
-            .iter()
-            .filter(|node| node.manager_status.is_some())
-            .try_for_each(check_node)
-    };
-    progress.until("it can be restarted safely", check).await
 }

@@ -9,13 +9,17 @@ for top in etc usr; do
 done
 mount --bind "$1/data" /var/lib
 mount -t tmpfs tmpfs /var/log
-rm -rf /etc/starling /usr/bin/starling /usr/bin/dockerd /usr/sbin/dockerd
+rm -rf /etc/starling /usr/bin/starling /usr/bin/dockerd /usr/sbin/dockerd /usr/local/bin/dockerd
+[ ! -d /snap ] || mount -t tmpfs tmpfs /snap
 [ "$(hostname)" = w1 ] || rm -f /usr/bin/docker /usr/local/bin/docker
 hostname bare
 printf '127.0.0.1 localhost bare\n' >/etc/hosts
 
 mkdir -p /run/sshd /run/users/root/.ssh /run/users/ops /etc/sudoers.d
 sed -i 's|^root:.*|root:*:0:0::/run/users/root:/bin/sh|' /etc/passwd
+# sshd refuses a locked account even with a key.
+sed -i 's/^root:[^:]*:/root:*:/' /etc/shadow
+for file in passwd shadow group gshadow; do [ ! -e "/etc/$file" ] || sed -i '/^ops:/d' "/etc/$file"; done
 useradd -M -d /run/users/ops -s /bin/sh -p '*' ops
 echo 'ops ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ops
 echo "$3" >/run/users/keys

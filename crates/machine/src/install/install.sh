@@ -5,8 +5,32 @@ if [ -n "$upload" ]; then
     trap 'rm -f "$upload"' EXIT
     binary=$upload
 fi
+# Uploads of interrupted commands. One that is in progress has a recent time.
+find /usr/bin -maxdepth 1 -name '.starling.new.*' -mmin +60 -exec rm -f {} + || true
+
+# The launcher replaces the daemon's command line. Flags that would be lost, such as --data-root, are refused.
+advice='and pass its flags with --engine-opt, as in --engine-opt data-root=DIR, or move them to /etc/starling/daemon.json'
+if has_systemd; then
+    unit=/etc/systemd/system/starling.service
+    custom=$(grep -Hs '^ *ExecStart *=.' $unit $unit.d/*.conf |
+        grep -v -e /10-machine.conf: -e "^$unit:.*starling daemon -H fd://\$" | head -n 1)
+    [ -z "$custom" ] || fail "${custom%%:*} sets the daemon's command: remove its ExecStart, $advice"
+fi
+running=$(daemon_pid)
+if [ -n "$running" ] && [ ! -e "$launcher" ]; then
+    usual='-H|--host|(-H=?|--host=)?(fd://|unix://(/var)?/run/(starling|docker)\.sock)'
+    if tr '\0' '\n' <"/proc/$running/cmdline" | tail -n +3 | grep -Eqvx -e "$usual"; then
+        fail "the host's daemon (process $running) was started with its own flags: stop it, $advice"
+    fi
+fi
+if [ -n "$running" ] || [ -e "$launcher" ]; then
+    data_root() { sed -n "s/.*'--data-root=\([^']*\)'.*/\1/p"; }
+    old=$(cat "$launcher" 2>/dev/null | data_root)
+    [ "$old" = "$(printf '%s\n' "$flags" | data_root)" ] ||
+        fail "the daemon would lose its data root: use ${old:+--engine-opt data-root=}${old:-no --engine-opt data-root}. To change it, first stop the daemon, move the directory, and delete $launcher"
+fi
 # The binary that will run checks the options and daemon.json before anything changes.
-eval "\"\$binary\" daemon --validate $flags" >/dev/null
+eval "\"\$binary\" daemon --validate $flags $(sockets)" >/dev/null
 
 # put MODE FILE TEXT. The marker is first, so that the restart follows even if this script is killed.
 put() {
@@ -45,12 +69,15 @@ if [ -n "$upload" ]; then
     mv -f "$upload" /usr/bin/starling
 fi
 
+restarted=
 if [ -e "$outdated" ]; then
     before=$(daemon_pid)
     postinst configure >&2
     # The package's script restarts nothing without systemd, or if a policy forbids it.
     if [ -n "$before" ] && [ "$(daemon_pid)" = "$before" ]; then stop_daemon "$before"; fi
     rm "$outdated"
-    echo restarted=yes
+    restarted=yes
 fi
 start_daemon
+# Output ends the script if the connection is lost, so there is none while the daemon is stopped.
+echo "restarted=$restarted"

@@ -13,6 +13,7 @@ use crate::store::Machine;
 use clap::Args;
 use client::{Error, Result};
 use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -34,7 +35,8 @@ const UNITS: [(&str, &str); 3] = [
 const POSTINST: &str = packaged!("postinst").1;
 const START: &str = include_str!("start.sh");
 const INSTALL: &str = include_str!("install.sh");
-/// Where the binary arrives: on the file system of its final name, so that a rename installs it.
+/// Where the binary arrives: on the file system of its final name, so that a rename installs it. Each upload
+/// adds a random suffix, since an interrupted command may still be writing or installing its own.
 const UPLOAD: &str = "/usr/bin/.starling.new";
 
 /// The binary to install.
@@ -88,29 +90,30 @@ impl Binary {
             .collect())
     }
 
-    /// Uploads the binary unless the host has it, and returns whether it did.
+    /// Uploads the binary unless the host has it, and returns its path there if it did.
     async fn upload(
         &self,
         progress: &mut Progress<'_>,
         login: &Login,
         facts: &Facts,
-    ) -> Result<bool> {
+    ) -> Result<Option<String>> {
         let file = File::open(self.path()).map_err(self.unreadable())?;
         let bytes = file.metadata().map_err(self.unreadable())?.len();
         if facts.get("bytes") == bytes.to_string() {
             let installed = login.run("sha256sum </usr/bin/starling").await?;
             if installed.contains(&self.digest().map_err(self.unreadable())?) {
                 progress.step("The host has this binary already.")?;
-                return Ok(false);
+                return Ok(None);
             }
         }
         progress.step(&format!(
             "Uploading Starling ({})...",
             notation::units::human_size(bytes.cast_signed(), 3)
         ))?;
-        // An interrupted upload looks like the end of the file. It may also still be writing, so it keeps its own inode.
+        let upload = format!("{UPLOAD}.{:x}", RandomState::new().hash_one(()));
+        // An interrupted upload looks like the end of the file.
         let receive = format!(
-            "f={UPLOAD}; rm -f $f; umask 022; cat >$f && [ $(wc -c <$f) = {bytes} ] && chmod 755 $f && echo version=$($f --version)"
+            "f={upload}; umask 022; cat >$f && [ $(wc -c <$f) = {bytes} ] && chmod 755 $f && echo version=$($f --version) || {{ rm -f $f; exit 1; }}"
         );
         let checked = async {
             let uploaded = Facts(login.send(&receive, file).await?);
@@ -125,10 +128,10 @@ impl Binary {
         };
         let checked: Result<()> = checked.await;
         if checked.is_err() {
-            // If this fails too, the next upload replaces the file.
-            let _ = login.run_as_root(&format!("rm -f {UPLOAD}")).await;
+            // If this fails too, a later installation deletes the file.
+            let _ = login.run_as_root(&format!("rm -f {upload}")).await;
         }
-        checked.map(|()| true)
+        checked.map(|()| Some(upload))
     }
 }
 
@@ -142,13 +145,13 @@ pub(crate) async fn install(
     hostname: &str,
 ) -> Result<bool> {
     let login = machine.login()?;
-    let is_uploaded = binary.upload(progress, login, facts).await?;
+    let upload = binary.upload(progress, login, facts).await?;
     if !hostname.is_empty() {
         progress.step(&format!("Setting the hostname to {hostname}..."))?;
     }
     progress.step("Installing and starting the daemon...")?;
     let variables = [
-        ("upload", if is_uploaded { UPLOAD } else { "" }),
+        ("upload", upload.as_deref().unwrap_or_default()),
         ("hostname", hostname),
         ("user", &login.user),
         ("flags", &machine.engine.flags()),
@@ -156,7 +159,12 @@ pub(crate) async fn install(
     ];
     let said = Facts(login.run_as_root(&script(&variables)).await?);
     if !facts.has("systemd") {
-        progress.warn("the host has no systemd, so nothing restarts the daemon after a crash or a reboot: have its init system run 'sh /etc/starling/machine.sh -H unix:///run/starling.sock -H unix:///run/docker.sock'");
+        let docker = if facts.has("dockerd") {
+            ""
+        } else {
+            " -H unix:///run/docker.sock"
+        };
+        progress.warn(&format!("the host has no systemd, so nothing restarts the daemon after a crash or a reboot: have its init system run 'sh /etc/starling/machine.sh -H unix:///run/starling.sock{docker}'"));
     }
     Ok(said.has("restarted"))
 }

@@ -27,6 +27,17 @@ daemon_pid() {
     if [ -n "$pid" ] && is_daemon "$pid"; then echo "$pid"; fi
 }
 
+# Prints the daemon's -H flags. If Docker's daemon is installed, it owns /run/docker.sock.
+sockets() {
+    if has_systemd; then
+        echo '-H fd://'
+    elif [ -e /usr/bin/dockerd ] || [ -e /usr/sbin/dockerd ] || [ -e /usr/local/bin/dockerd ] || [ -e /snap/docker ]; then
+        echo '-H unix:///run/starling.sock'
+    else
+        echo '-H unix:///run/starling.sock -H unix:///run/docker.sock'
+    fi
+}
+
 stop_daemon() {
     if has_systemd && systemctl is-active --quiet starling.service; then
         systemctl restart starling.service || true
@@ -47,10 +58,8 @@ start_daemon() {
         return
     fi
     [ -z "$(daemon_pid)" ] || return 0
-    sockets='-H unix:///run/starling.sock'
-    [ -e /usr/bin/dockerd ] || [ -e /usr/sbin/dockerd ] || sockets="$sockets -H unix:///run/docker.sock"
     (umask 077 && : >>"$log")
-    env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin setsid sh "$launcher" $sockets >>"$log" 2>&1 9>&- &
+    env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin setsid sh "$launcher" $(sockets) >>"$log" 2>&1 9>&- &
     started=$!
     end=$(($(date +%s) + patience))
     # The supervisor keeps the socket open, so a client may wait for a daemon that has exited.
