@@ -200,18 +200,19 @@ async fn pinned(
     if let Err(error) = pull_unless_silent(images, request, say).await {
         tracing::debug!(reference = request.reference, %error, "a pinned image cannot be pulled");
     }
-    local().or_else(|_| {
-        let (image, id) = (request.reference.to_owned(), id.to_owned());
-        match own {
-            // Swarms of 0.2.0 have this port closed, and load or build their images on each node.
-            Ok(own) if is_port_closed => {
-                tracing::warn!(image, pinned = id, %own, fetch, "running this node's own image instead of the pinned one");
-                Ok(own)
-            }
-            Ok(_) => Err(ImageError::Differs { image, id, fetch }),
-            Err(_) => Err(ImageError::Pinned { image, id, fetch }),
+    if let Ok(id) = local() {
+        return Ok(id);
+    }
+    let (image, id) = (request.reference.to_owned(), id.to_owned());
+    match own {
+        // Swarms of 0.2.0 have this port closed, and load or build their images on each node.
+        Ok(own) if is_port_closed => {
+            tracing::warn!(image, pinned = id, %own, fetch, "running this node's own image instead of the pinned one");
+            Ok(own)
         }
-    })
+        Ok(_) => Err(ImageError::Differs { image, id, fetch }),
+        Err(_) => Err(ImageError::Pinned { image, id, fetch }),
+    }
 }
 
 /// Pulls an image that this node lacks. Other nodes are asked once the registry is out, but not if it refuses.
