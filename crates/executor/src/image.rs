@@ -21,6 +21,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// (`service update`, including `--force`) or another service pulls immediately, so only a restart or a replica
 /// added within this time misses a tag that has moved.
 const PULL_INTERVAL: Duration = Duration::from_secs(5);
+/// How long tasks of the same service and spec run this node's own image at once, after the holders of the pinned one
+/// accepted no connection. Finding that out takes 10 s.
+const CLOSED_PORT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The number of remembered pulls at which expired ones are dropped.
 const REMEMBERED: usize = 1024;
 /// A pull that takes longer is reported to the user. A shorter one is not worth a report to the manager.
@@ -106,12 +109,12 @@ struct LastPull {
 }
 
 impl Pulls {
-    fn pulled_recently(&self, request: &ImageRequest<'_>) -> bool {
+    fn pulled_within(&self, request: &ImageRequest<'_>, interval: Duration) -> bool {
         let pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (_, spec) = request.requester;
         pulls
             .get(&request.key())
-            .is_some_and(|last| last.at.elapsed() < PULL_INTERVAL && last.spec == *spec)
+            .is_some_and(|last| last.at.elapsed() < interval && last.spec == *spec)
     }
 
     fn last_id(&self, request: &ImageRequest<'_>) -> Option<ImageId> {
@@ -153,7 +156,19 @@ impl Pulls {
     ) -> Result<ImageId, ImageError> {
         let (images, reference) = (engine.images(), request.reference);
         if let Some(pin) = &request.requester.1.image_pin {
-            return pinned(images, &request, &pin.id, say).await;
+            if let Ok(local) = images.inspect(&pin.id) {
+                return Ok(local.id.clone());
+            }
+            if self.pulled_within(&request, CLOSED_PORT_INTERVAL)
+                && let Ok(own) = images.inspect(reference)
+            {
+                return Ok(own.id.clone());
+            }
+            let id = pinned(images, &request, &pin.id, say).await?;
+            if id.as_str() != pin.id {
+                self.record_pull(&request, None);
+            }
+            return Ok(id);
         }
         let Ok(local) = images.inspect(reference) else {
             if let Some(id) = self.last_id(&request)
@@ -167,7 +182,7 @@ impl Pulls {
         };
         if engine.config().prefer_offline_images
             || !is_tag(reference)
-            || self.pulled_recently(&request)
+            || self.pulled_within(&request, PULL_INTERVAL)
         {
             return Ok(local.id.clone());
         }
@@ -185,10 +200,6 @@ async fn pinned(
     id: &str,
     say: &ProgressFn,
 ) -> Result<ImageId, ImageError> {
-    let local = || images.inspect(id).map(|image| image.id.clone());
-    if let Ok(id) = local() {
-        return Ok(id);
-    }
     let (fetch, is_port_closed) = match request.nodes.fetch(id, say).await {
         Ok(Some(id)) => return Ok(id),
         Ok(None) => ("the leader knows of no node that has it".to_owned(), false),
@@ -200,8 +211,8 @@ async fn pinned(
     if let Err(error) = pull_unless_silent(images, request, say).await {
         tracing::debug!(reference = request.reference, %error, "a pinned image cannot be pulled");
     }
-    if let Ok(id) = local() {
-        return Ok(id);
+    if let Ok(pulled) = images.inspect(id) {
+        return Ok(pulled.id.clone());
     }
     let (image, id) = (request.reference.to_owned(), id.to_owned());
     match own {

@@ -28,6 +28,8 @@ const FIRST_REST: Duration = Duration::from_secs(30);
 const LONGEST_REST: Duration = Duration::from_secs(30 * 60);
 /// The longest wait of a task for the copies of its image, which is enough for 3 GB at 100 Mbit/s.
 const COPIES_LIMIT: Duration = Duration::from_secs(5 * 60);
+/// The failed calls after which that task starts anyway, because it may be a replacement.
+const COPIES_CALLS: usize = 3;
 /// A longer wait is shown to the user. A shorter one is not worth a report.
 const REPORT_AFTER: Duration = Duration::from_millis(500);
 
@@ -71,6 +73,10 @@ impl Copies {
 
     /// Waits until a new pinned image has its copies. Nothing that goes wrong here keeps a task from starting.
     pub(crate) async fn made(&self, id: &str, say: &ProgressFn) {
+        // Behind a closed port, the task runs another image, and the leader would wait for this node's copy.
+        if self.images.inspect(id).is_err() {
+            return;
+        }
         let once = {
             let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(awaited.entry(id.to_owned()).or_default())
@@ -81,10 +87,13 @@ impl Copies {
             let Some(leader) = leader else { return };
             let calls = async {
                 let mut pause = CALL_AGAIN;
-                while let Err(status) = self.managers.await_copies(&leader, id).await
-                    && status.code() != Code::Unimplemented
-                {
-                    back_off(&mut pause).await;
+                for _ in 0..COPIES_CALLS {
+                    match self.managers.await_copies(&leader, id).await {
+                        Err(status) if status.code() != Code::Unimplemented => {
+                            back_off(&mut pause).await
+                        }
+                        _ => break,
+                    }
                 }
             };
             tokio::select! {
@@ -191,6 +200,12 @@ impl Work {
         self.running.retain(|image, copy| {
             let is_ordered = orders.copies.iter().any(|it| it.image == *image);
             failed.contains_key(image) || (is_ordered && !copy.is_finished())
+        });
+        // A copy may have failed just before it was canceled.
+        self.failed.send_if_modified(|all| {
+            let before = all.len();
+            all.retain(|image, _| self.running.contains_key(image));
+            all.len() != before
         });
         let is_named = |image: &String, _: &mut Duration| orders.report.contains(image);
         self.rests.send_modify(|all| all.retain(is_named));

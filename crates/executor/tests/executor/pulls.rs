@@ -191,6 +191,9 @@ async fn another_image_of_its_name_replaces_a_pinned_one_only_behind_a_closed_po
 
     let made = failing(true).prepare(&host, &pinned("t3", &other)).await;
     assert_eq!(made, Ok((name.clone(), local)));
+    let not_asked = failing(true);
+    assert_eq!(not_asked.prepare(&host, &pinned("t4", &other)).await, made);
+    assert!(not_asked.asked().is_empty());
 }
 
 #[tokio::test]
