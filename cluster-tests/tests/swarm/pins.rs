@@ -111,7 +111,8 @@ impl Shop<'_> {
         let deploy = "stack deploy --build --detach=false shop -c";
         self.manager().cli_words(deploy, &[&file])?;
         let id = self.built()?;
-        // The deploy has ended, so the copy exists on the worker without a task.
+        // The worker without a task gets a copy too. A deploy does not wait for it if a session breaks meanwhile.
+        self.holders(&id, 3)?;
         self.0.host("w2").docker_words("image inspect", &[&id])?;
         self.runs(WEB, "w1", "one")?;
         let service = self.manager().api().get(&format!("/services/{WEB}"))?;
