@@ -54,7 +54,6 @@ async fn after_a_cut_or_a_stall_another_source_sends_the_rest() {
                 stall: Duration::from_secs(1),
                 retry: LIMITS.wait,
                 wait: Duration::from_secs(5),
-                ..LIMITS
             },
         };
         let c = swarm.node_with("c", limits);
