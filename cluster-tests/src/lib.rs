@@ -3,4 +3,5 @@
 
 pub mod checks;
 pub mod hosts;
+pub mod moves;
 pub mod random;

@@ -26,6 +26,12 @@ install_test_tools() {
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser iptables sshd sudo
     need prometheus promtool
+    # The package would create a database cluster, and start it at the next boot. Tests create their own.
+    if ! have postgres && is_root && have apt-get; then
+        run mkdir -p /etc/postgresql-common/createcluster.d
+        echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/starling-tests.conf
+    fi
+    need postgres mke2fs
     if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
         run python3 -m venv "$target/python"
         run "$target/python/bin/pip" install -q --disable-pip-version-check docker==7.1.0

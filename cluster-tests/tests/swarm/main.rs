@@ -25,6 +25,7 @@ mod new_addresses;
 mod nodes_in_full;
 mod one_replica;
 mod pins;
+mod postgres;
 mod recovery;
 mod registry_credentials;
 mod released;

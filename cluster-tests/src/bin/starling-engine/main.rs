@@ -7,6 +7,7 @@ mod builders;
 mod calls;
 mod containers;
 mod measure;
+mod moves;
 mod programs;
 mod projects;
 mod scrapes;
@@ -28,6 +29,10 @@ enum Command {
         /// Root file system of Debian with their packages in apt's cache, as a tar
         debian: PathBuf,
     },
+    /// PostgreSQL under load moves, with a full disk and with each daemon killed at each step
+    Moves(moves::Matrix),
+    /// Time the pause of PostgreSQL under load while its volume moves
+    MeasureMove(moves::Measure),
     /// Print a table of figures of both engines
     Measure(measure::Options),
     /// A Rust, a Python, a Node and a C project are built, run, changed and built again
@@ -44,6 +49,8 @@ fn main() {
     let done = match Command::parse() {
         Command::Soak => soak::soak(),
         Command::Programs { debian } => programs::try_all(&debian),
+        Command::Moves(options) => moves::matrix(&options),
+        Command::MeasureMove(options) => moves::measure(&options),
         Command::Measure(options) => measure::measure(&options),
         Command::Projects(options) => projects::try_all(&options),
         Command::MeasureBuilds(options) => builders::measure(&options),
