@@ -223,6 +223,13 @@ go_json! {
         local: bool = "Local",
     }
 
+    /// The response of `POST /volumes/{name}/import`.
+    pub struct VolumeImported {
+        /// The host on which the volume is now claimed; empty if it has no claim.
+        claimed_on: String = "ClaimedOn",
+        warnings: Vec<String> = "Warnings",
+    }
+
     /// A named join token; the body (without `Token`) and the response of `POST /swarm/tokens`.
     pub struct Token {
         name: String = "Name",

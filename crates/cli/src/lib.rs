@@ -17,6 +17,7 @@ pub mod system;
 mod usage;
 pub mod user;
 pub mod volume;
+mod volume_archive;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use client::{Client, Environment, Error, Host, Result};

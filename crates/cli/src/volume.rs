@@ -45,6 +45,16 @@ pub enum VolumeCommand {
     /// Remove one or more unused volumes
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
+    /// Write the content of a volume to a tar archive
+    #[command(
+        after_help = "On a manager, a claimed volume is read from its node.\n\nExamples:\n  starling volume export data -o data.tar\n  starling volume export data | gzip >data.tar.gz"
+    )]
+    Export(crate::volume_archive::ExportArgs),
+    /// Create a volume, or replace its content, from a tar archive
+    #[command(
+        after_help = "On a manager, a claimed volume is restored on its node. Any other volume is\nclaimed where it is imported, so that its service starts there.\n\nExamples:\n  starling volume import data data.tar.gz\n  starling volume import --node w1 data <data.tar"
+    )]
+    Import(crate::volume_archive::ImportArgs),
     /// Remove unused local volumes
     Prune(PruneArgs),
     /// Release volume claims; tasks may then start on another host with an empty volume
@@ -147,6 +157,8 @@ pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
                 .await?;
             session.console.line(&created.name)
         }
+        VolumeCommand::Export(args) => crate::volume_archive::export(session, args).await,
+        VolumeCommand::Import(args) => crate::volume_archive::import(session, args).await,
         VolumeCommand::Ls(args) => list(session, args).await,
         VolumeCommand::Inspect(args) => {
             inspect(session, &args.names, &args.format, inspect_one).await

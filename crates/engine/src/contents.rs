@@ -4,20 +4,23 @@ mod archive;
 mod changes;
 mod commit;
 mod extract;
+mod holes;
 pub(crate) mod layer;
 mod pack;
 #[cfg(test)]
 mod tests;
 mod view;
+mod volume;
 mod walk;
 
 pub use archive::{CopyIn, PathStat, TarStream};
 pub use changes::{Change, ChangeKind};
+pub use volume::VolumeImport;
 pub use walk::size_below;
 
 use crate::container::Container;
 use crate::engine::Engine;
-use crate::error::FindError;
+use crate::error::{FindError, VolumeError};
 use crate::volumes::Volume;
 use changes::Layers;
 use rustix::io::Errno;
@@ -40,6 +43,12 @@ pub enum FilesError {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// The volume is missing or invalid.
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    /// The state of the volume does not allow the request.
+    #[error("{0}")]
+    Conflict(String),
     /// An image could not be created from the files.
     #[error(transparent)]
     Image(#[from] images::ImportError),

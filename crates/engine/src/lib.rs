@@ -10,6 +10,7 @@
 //! <data root>/volumes/<name>/    volume.json, _data
 //! <data root>/networks/          <id>.json for each network of this host
 //! <data root>/mounts/            parts of volumes while a container is being started
+//! <data root>/imports/           archives that are being unpacked for volumes
 //! <data root>/trash/             what is being deleted
 //! ```
 //! The record is on disk before a container can start, and before the supervisor forgets its end. Nothing is deleted

@@ -105,6 +105,31 @@ impl Paths {
         std::fs::rename(self.volumes.join(name), self.trash_name("volume"))
     }
 
+    /// Where imports of volumes are unpacked. It exists only once there has been one.
+    fn imports(&self) -> PathBuf {
+        self.volumes.with_file_name("imports")
+    }
+
+    /// Creates an empty directory for an import, which only root can reach.
+    pub(crate) fn begin_import(&self) -> io::Result<PathBuf> {
+        match files::make_directory(&self.imports(), files::PRIVATE) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            other => other?,
+        }
+        let number = TRASH_NUMBER.fetch_add(1, Ordering::Relaxed);
+        let directory = self.imports().join(format!("{}.{number}", clock::now()));
+        files::make_directory(&directory, files::PRIVATE).map(|()| directory)
+    }
+
+    /// Moves what is left of one import, or of all, to the trash. On a full disk, where that can fail, it is deleted.
+    pub(crate) fn discard_import(&self, directory: Option<&Path>) {
+        let directory = directory.map_or_else(|| self.imports(), Path::to_owned);
+        let moved = unless_missing(std::fs::rename(&directory, self.trash_name("import")));
+        if let Err(error) = moved.or_else(|_| rooted::remove_tree(&directory)) {
+            tracing::warn!(path = %directory.display(), %error, "cannot delete");
+        }
+    }
+
     /// A unique name in the trash, even across daemon restarts.
     fn trash_name(&self, what: &str) -> PathBuf {
         let number = TRASH_NUMBER.fetch_add(1, Ordering::Relaxed);

@@ -78,7 +78,7 @@ pub struct VolumeRequest {
 pub struct VolumeEvent {
     /// Its name.
     pub name: String,
-    /// `create`, `mount`, `unmount`, `destroy`.
+    /// `create`, `mount`, `unmount`, `import`, `destroy`.
     pub action: &'static str,
     /// Container that it was mounted for.
     pub container: Option<String>,

@@ -49,6 +49,6 @@ fn check(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
         }
     };
     Err(ExecError::permanent(format!(
-        "the claimed volume {volume} on host {host} {problem}: restore its directory, or release it with 'starling volume release {volume}'"
+        "the claimed volume {volume} on host {host} {problem}: restore it with 'starling volume import' on a manager, or release it with 'starling volume release {volume}'"
     )))
 }

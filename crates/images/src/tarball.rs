@@ -72,6 +72,8 @@ pub struct TarReader<R> {
     /// The padding bytes in its last block.
     padding: u64,
     globals: Records,
+    /// Whether the empty blocks that end an archive were read.
+    has_ended: bool,
 }
 
 /// Opens a tar that may be compressed.
@@ -99,12 +101,27 @@ impl<R: Read> TarReader<R> {
             remaining: 0,
             padding: 0,
             globals: Records::default(),
+            has_ended: false,
         }
     }
 
     /// Returns the underlying reader, with any data after the members.
     pub(crate) fn into_inner(self) -> R {
         self.inner
+    }
+
+    /// Checks, after the last member, that the archive was not cut between two members. Reads the rest of the stream,
+    /// where a compression has its checksum.
+    ///
+    /// # Errors
+    /// Fails if the archive has no end marker, or the rest of the stream is damaged.
+    pub fn finish(mut self) -> io::Result<()> {
+        if !self.has_ended {
+            return Err(corrupt(
+                "it is empty or truncated: its end marker is missing",
+            ));
+        }
+        io::copy(&mut self.inner, &mut io::sink()).map(drop)
     }
 
     /// Returns the next member, or `None` at the end. Unread data of the previous member is skipped.
@@ -211,6 +228,7 @@ impl<R: Read> TarReader<R> {
         if self.read_block(&mut block)? && block.iter().any(|byte| *byte != 0) {
             return Err(corrupt("there is an empty block between two members"));
         }
+        self.has_ended = true;
         Ok(None)
     }
 

@@ -152,6 +152,15 @@ pub enum Write {
     },
     /// Releases the claim of the volume with this name. Answers [`Written::Done`].
     ReleaseClaim(String),
+    /// Claims a volume that was imported on a node, unless it is claimed there already. Answers [`Written::Done`].
+    ClaimVolume {
+        /// The volume's name.
+        volume: String,
+        /// The node that has it.
+        node: NodeId,
+        /// A random ID, for [`crate::Claim::task`].
+        mark: crate::TaskId,
+    },
 }
 
 /// The answer to a [`Write`] that was committed.

@@ -128,6 +128,11 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             role: role.to_wire(),
             labels: labels.clone(),
         }),
+        Write::ClaimVolume { volume, node, mark } => Kind::ClaimVolume(pb::ClaimVolume {
+            volume: volume.clone(),
+            node: node.to_string(),
+            mark: mark.to_string(),
+        }),
         Write::User(write) => Kind::User(write.as_ref().into()),
         Write::RemoveToken { name } => Kind::RemoveToken(name.clone()),
         Write::ReleaseClaim(volume) => Kind::ReleaseClaim(volume.clone()),
@@ -197,6 +202,11 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             name: create.name,
             role: Enumeration::from_wire(create.role)?,
             labels: create.labels,
+        },
+        Kind::ClaimVolume(it) => Write::ClaimVolume {
+            volume: it.volume,
+            node: it.node.into(),
+            mark: it.mark.into(),
         },
         Kind::User(write) => Write::User(Box::new(write.try_into()?)),
         Kind::RemoveToken(name) => Write::RemoveToken { name },

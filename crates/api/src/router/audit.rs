@@ -36,6 +36,8 @@ const CONTAINER_ACCESS: [&str; 6] = [
     "container.copy_out",
     "container.export",
 ];
+/// Requests that read or replace the files of a volume. Their handlers may forward them to the volume's node.
+const VOLUME_ACCESS: [&str; 2] = ["volume.export", "volume.import"];
 /// Requests that only accompany a recorded one.
 const ACCOMPANYING: [&str; 3] = ["container.resize", "exec.resize", "build.session"];
 /// The query parameters that name the object of a route without a path parameter. None of them can hold a secret.
@@ -81,7 +83,8 @@ impl Audited {
 
     /// Records a request that is about to be handled.
     pub(super) async fn admitted(&self, call: &mut Call) {
-        if self.is_forwarded {
+        let reaches_volume = VOLUME_ACCESS.contains(&self.route.name);
+        if self.is_forwarded || reaches_volume {
             let user = HeaderValue::from_str(&self.user);
             let user = user.unwrap_or(HeaderValue::from_static(MANAGER));
             call.headers.insert(USER_HEADER, user);
@@ -90,7 +93,7 @@ impl Audited {
         let reads_keys = KEY_READS.contains(&name);
         let reaches_container = CONTAINER_ACCESS.contains(&name);
         let acts = self.route.action != Action::Read && !ACCOMPANYING.contains(&name);
-        if !(acts || reads_keys || reaches_container) {
+        if !(acts || reads_keys || reaches_container || reaches_volume) {
             return;
         }
         let container = self.local_container();
@@ -98,7 +101,8 @@ impl Audited {
         self.record_here(object, false).await;
         // A request from a manager is in the cluster's log already.
         let is_task = container.as_ref().is_some_and(|(_, is_task)| *is_task);
-        if !self.is_from_manager && (reads_keys || (reaches_container && is_task)) {
+        if !self.is_from_manager && (reads_keys || reaches_volume || (reaches_container && is_task))
+        {
             // This must also work on a worker, and without a quorum.
             let recorded = record_in_cluster(&self.api, name, object);
             let _ = tokio::time::timeout(CLUSTER_WAIT, recorded).await;
@@ -190,6 +194,7 @@ mod tests {
             .iter()
             .chain(&ACCOMPANYING)
             .chain(&KEY_READS)
+            .chain(&VOLUME_ACCESS)
         {
             assert!(ROUTES.iter().any(|route| route.name == *name), "{name}");
         }

@@ -7,7 +7,7 @@ use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
     networks, node_engine, nodes, secrets_and_configs, service_actions, service_update, services,
-    swarm, swarm_images, system, tasks, volumes,
+    swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
 use crate::{body, build};
 use http::StatusCode;
@@ -120,6 +120,8 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/volumes"             "volume.list"          Read  Volume Client |call| volumes::list(call).await;
     POST   "/volumes/create"      "volume.create"        Write Volume Client |call| volumes::create(call).await;
     POST   "/volumes/prune"       "volume.prune"         Write Volume Client |call| volumes::prune(call).await;
+    GET    "/volumes/{name}/export" "volume.export" Read  Volume Tunnel |call, name| volume_archives::export(call, name).await;
+    POST   "/volumes/{name}/import" "volume.import" Write Volume Tunnel |call, name| volume_archives::import(call, name).await;
     GET    "/volumes/{name}"      "volume.inspect"       Read  Volume Client |call, name| volumes::inspect(call, name).await;
     DELETE "/volumes/{name}"      "volume.remove"        Write Volume Client |call, name| volumes::remove(call, name).await;
     DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::release(call, name).await;

@@ -72,6 +72,8 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "POST /exec/{id}/start",
             "POST /exec/{id}/resize",
             "GET /exec/{id}/json",
+            "GET /volumes/{name}/export",
+            "POST /volumes/{name}/import",
         ]
     );
 }

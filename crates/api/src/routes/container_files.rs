@@ -8,6 +8,7 @@ use api_types::Timestamp;
 use api_types::files::{FileChange, PATH_STAT_HEADER, PathStat};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use engine::VolumeError;
 use engine::contents::{self, ChangeKind, CopyIn, FilesError, TarStream};
 use futures_util::TryStreamExt;
 use http::{HeaderValue, Response, StatusCode};
@@ -51,7 +52,7 @@ pub(crate) async fn changes(call: Call, id: &str) -> Result<Response<Body>, ApiE
     Ok(body::json(&(!changes.is_empty()).then_some(changes)))
 }
 
-fn tar(pieces: TarStream) -> Response<Body> {
+pub(super) fn tar(pieces: TarStream) -> Response<Body> {
     body::stream("application/x-tar", pieces.map_ok(Into::into))
 }
 
@@ -75,6 +76,15 @@ impl From<FilesError> for ApiError {
             FilesError::Find(error) => error.into(),
             FilesError::NoSuchPath { .. } => ApiError::not_found(error.to_string()),
             FilesError::Invalid(text) => ApiError::bad_request(text),
+            FilesError::Conflict(text) => ApiError::new(StatusCode::CONFLICT, text),
+            FilesError::Volume(error) => {
+                let status = match &error {
+                    VolumeError::NotFound(_) => StatusCode::NOT_FOUND,
+                    VolumeError::Invalid(_) => StatusCode::BAD_REQUEST,
+                    _ => StatusCode::INTERNAL_SERVER_ERROR,
+                };
+                ApiError::new(status, notation::error::with_causes(&error))
+            }
             FilesError::Image(error) => image_error(error.kind(), error.to_string()),
             FilesError::Host(error) => ApiError::internal(error.to_string()),
         }

@@ -33,4 +33,5 @@ pub(crate) mod swarm_images;
 pub(crate) mod system;
 pub(crate) mod tasks;
 pub(crate) mod users;
+pub(crate) mod volume_archives;
 pub(crate) mod volumes;

@@ -97,7 +97,7 @@ pub(crate) async fn exchange(
 }
 
 /// A client that followed a redirect would send a request of the node's choice to this manager, with full rights.
-fn refuse_redirect(node: &str, status: StatusCode) -> Result<(), ApiError> {
+pub(super) fn refuse_redirect(node: &str, status: StatusCode) -> Result<(), ApiError> {
     if !status.is_redirection() {
         return Ok(());
     }

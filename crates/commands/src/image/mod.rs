@@ -9,7 +9,7 @@ mod search;
 mod transfer;
 
 pub use list::go_time;
-pub(crate) use transfer::save_archive;
+pub use transfer::save_archive;
 
 pub use manifest::{ManifestCommand, manifest};
 pub use prune::PruneArgs;

@@ -70,7 +70,7 @@ pub(super) async fn save(session: &mut Session, args: &SaveArgs) -> Result<()> {
 }
 
 /// Writes the response to a GET to a file or to stdout.
-pub(crate) async fn save_archive(
+pub async fn save_archive(
     session: &mut Session,
     path: &str,
     query: &[(&str, &str)],
@@ -117,8 +117,12 @@ async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
         .mode(0o600)
         .open(&temporary)
         .map_err(failed)?;
-    let copied = copy(answer, &mut file, path)
-        .await
+    let copied = tokio::select! {
+        copied = copy(answer, &mut file, path) => copied,
+        _ = tokio::signal::ctrl_c() => Err(Error::Failed("interrupted".into())),
+    };
+    let copied = copied
+        .and_then(|()| file.sync_all().map_err(failed))
         .and_then(|()| std::fs::rename(&temporary, path).map_err(failed));
     if copied.is_err() {
         // The first error is the one to report.

@@ -94,7 +94,7 @@ impl Engine {
             })
             .await?;
         self.0.emit(&container, ContainerAction::ArchivePath);
-        Ok((stat, stream(tar, view, container)))
+        Ok((stat, of_container(tar, view, container)))
     }
 
     /// A tar of a container's root, without what is mounted on it.
@@ -113,7 +113,7 @@ impl Engine {
             })
             .await?;
         self.0.emit(&container, ContainerAction::Export);
-        Ok(stream(tar, view, container))
+        Ok(of_container(tar, view, container))
     }
 
     /// Unpacks a tar, compressed or not, into a container's directory. A stopped container cannot start during the
@@ -142,6 +142,7 @@ impl Engine {
                 owners: view.owners(),
                 owner: owner.map_err(FilesError::Invalid)?,
                 keep_kinds: how.keep_kinds,
+                is_volume: false,
             };
             view.as_root(move || extraction.run(tar))?
         })
@@ -163,22 +164,34 @@ pub(super) fn tree(
     Ok(top.chain(below.map(move |step| step.map(&named))))
 }
 
-/// Streams a tar, producing the next chunk while the previous one is being sent.
-fn stream(mut tar: Tar, view: View, container: Arc<Container>) -> TarStream {
+/// Streams a tar of a container's files, whose view is kept until the end.
+fn of_container(tar: Tar, view: View, container: Arc<Container>) -> TarStream {
+    stream(tar, format!("container {}", container.id), move || {
+        let _mounted = &view;
+        match container.phase() {
+            // Otherwise files would be silently missing.
+            Phase::Removed => Err(io::Error::other(
+                "the container was removed during the copy",
+            )),
+            _ => Ok(()),
+        }
+    })
+}
+
+/// Streams a tar, producing the next chunk while the previous one is being sent. A chunk is sent only if `check` passes
+/// after it was read. `source` is for the log.
+pub(super) fn stream(
+    mut tar: Tar,
+    source: String,
+    mut check: impl FnMut() -> io::Result<()> + Send + 'static,
+) -> TarStream {
     let (pieces, queue) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
             let made =
                 tokio::task::spawn_blocking(move || piece(&mut tar).map(|piece| (piece, tar)))
                     .await;
-            let made = match container.phase() {
-                // Otherwise files would be silently missing.
-                Phase::Removed => Err(io::Error::other(
-                    "the container was removed during the copy",
-                )),
-                _ => made.unwrap_or_else(|error| Err(error.into())),
-            };
-            match made {
+            match check().and(made.unwrap_or_else(|error| Err(error.into()))) {
                 Ok((piece, rest)) => {
                     let is_last = piece.len() < PIECE;
                     if pieces.send(Ok(piece)).await.is_err() || is_last {
@@ -187,14 +200,14 @@ fn stream(mut tar: Tar, view: View, container: Arc<Container>) -> TarStream {
                     tar = rest;
                 }
                 Err(error) => {
-                    tracing::warn!(container = container.id, %error, "copying the container's files failed");
+                    tracing::warn!(source, %error, "copying files failed");
                     let _ = pieces.send(Err(error)).await;
                     break;
                 }
             }
         }
-        // Unmounting blocks.
-        tokio::task::spawn_blocking(move || drop((view, pieces)));
+        // Unmounting a view blocks.
+        tokio::task::spawn_blocking(move || drop((check, pieces)));
     });
     ReceiverStream::new(queue).boxed()
 }

@@ -2,9 +2,10 @@
 //! when unpacking a layer, files are never modified by name, only through a descriptor whose file type was checked.
 
 use super::FilesError;
+use super::volume::VOLUME_ATTRIBUTES;
 use super::walk::{MAX_DEPTH, Node, is_kernel_fs, too_deep};
 use crate::volumes::KEPT_ATTRIBUTES;
-use images::tarball::{Chunk, Entry, EntryKind};
+use images::tarball::{Chunk, Entry, EntryKind, TarReader};
 use rooted::Directory;
 use rustix::fs::{
     AtFlags, CWD, FileType, Gid, Mode, OFlags, StatVfsMountFlags, StatxFlags, Timespec, Timestamps,
@@ -19,6 +20,8 @@ use std::os::unix::fs::FileExt;
 
 /// Bytes per write, small enough to stay in the CPU cache.
 const BUFFER: usize = 256 << 10;
+/// The attributes that a new file inherits from the default ACL of its directory.
+const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 
 /// Where and how a tar is unpacked.
 pub(super) struct Extraction<'a> {
@@ -29,19 +32,33 @@ pub(super) struct Extraction<'a> {
     pub(super) owner: Option<(u32, u32)>,
     /// Refuse to replace a directory with a non-directory, or the reverse.
     pub(super) keep_kinds: bool,
+    /// The target is a new volume. It gets the attributes of `./`, and no file inherits an ACL.
+    pub(super) is_volume: bool,
 }
 
 impl Extraction<'_> {
     pub(super) fn run(&self, tar: impl Read) -> Result<(), FilesError> {
         self.check_writable(&self.into.fd)?;
         let mut tar = images::tarball::open(tar).map_err(damaged)?;
+        self.members(&mut tar)?;
+        match self.is_volume {
+            true => tar.finish().map_err(damaged),
+            false => Ok(()),
+        }
+    }
+
+    fn members(&self, tar: &mut TarReader<impl Read>) -> Result<(), FilesError> {
         let (mut buffer, mut directories) = (vec![0; BUFFER], Vec::new());
         // Tars are grouped by directory.
         let mut last: Option<(Vec<u8>, Directory)> = None;
         while let Some(entry) = tar.next_entry().map_err(damaged)? {
             let path = below(&entry.name)?;
-            // `./` is the target, which stays as it is.
+            // `./` is the target, which stays as it is in a container.
             let Some((above, name)) = rooted::split(&path) else {
+                if self.is_volume && entry.kind == EntryKind::Directory {
+                    self.set_attributes(&Node::new(self.into.fd.try_clone()?)?, &entry)?;
+                    directories.push((self.into.path.clone(), times(&entry)));
+                }
                 continue;
             };
             let about = |error: FilesError| error.about(&entry.display_name());
@@ -49,7 +66,7 @@ impl Extraction<'_> {
                 Some((path, parent)) if path == above => parent,
                 _ => self.parent(above).map_err(about)?,
             };
-            let mut fill = |file: &File| fill(file, &entry, &mut tar, &mut buffer);
+            let mut fill = |file: &File| fill(file, &entry, &mut *tar, &mut buffer);
             self.apply(&parent.fd, name, &entry, &mut fill)
                 .map_err(about)?;
             if entry.kind == EntryKind::Directory {
@@ -161,11 +178,21 @@ impl Extraction<'_> {
         rustix::fs::chownat(&node.fd, "", uid, gid, AtFlags::EMPTY_PATH)?;
         let handle = node.handle();
         if !node.kind().is_symlink() {
+            for inherited in ACLS.into_iter().filter(|_| self.is_volume) {
+                match rustix::fs::removexattr(&handle, inherited) {
+                    Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
+                    removed => removed?,
+                }
+            }
             rustix::fs::chmod(&handle, Mode::from_raw_mode(entry.mode))?;
         }
         let takes_attributes = node.kind().is_file() || node.kind().is_dir();
+        let prefixes: &[&[u8]] = match self.is_volume {
+            true => &VOLUME_ATTRIBUTES,
+            false => &KEPT_ATTRIBUTES,
+        };
         for (key, value) in &entry.xattrs {
-            if takes_attributes && KEPT_ATTRIBUTES.iter().any(|kept| key.starts_with(kept)) {
+            if takes_attributes && prefixes.iter().any(|kept| key.starts_with(kept)) {
                 match rustix::fs::setxattr(&handle, key.as_slice(), value, XattrFlags::empty()) {
                     Err(Errno::OPNOTSUPP) => {}
                     set => set?,

@@ -1,16 +1,20 @@
 //! Generates a tar lazily as it is read. A slow reader holds no thread, and file contents go straight into its buffer.
 
+use super::holes;
 use super::walk::{Node, is_kernel_fs};
+use images::tarball::Chunk;
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use sandbox::Owners;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use tar::{EntryType, Header};
 
 /// Tars are made of blocks of this many bytes.
 const BLOCK: u64 = 512;
+/// A second in nanoseconds.
+const SECOND: i128 = 1_000_000_000;
 /// The kernel's limit in bytes on an extended attribute's value, and on the list of attribute names.
 const MAX_ATTRIBUTE: usize = 64 << 10;
 
@@ -21,7 +25,7 @@ pub(super) enum Member {
     Mark(Vec<u8>),
 }
 
-type Record = (Vec<u8>, Vec<u8>);
+pub(super) type Record = (Vec<u8>, Vec<u8>);
 
 /// A tar of some members.
 pub(super) struct Tar {
@@ -30,11 +34,15 @@ pub(super) struct Tar {
     owners: Owners,
     /// Name prefixes of the extended attributes to include.
     attributes: &'static [&'static [u8]],
+    /// Whether holes and fractions of seconds are kept, which some clients of `cp` and `export` cannot read.
+    is_exact: bool,
     /// The first name of each file that has hard links.
     first_names: BTreeMap<(u64, u64), Vec<u8>>,
     /// Pending output, in this order: headers, file content, zeros.
     headers: VecDeque<u8>,
     content: Option<io::Take<File>>,
+    /// The further runs of data of a sparse file.
+    runs: VecDeque<Chunk>,
     zeros: u64,
     scratch: Vec<u8>,
 }
@@ -49,12 +57,20 @@ impl Tar {
             members: Some(Box::new(members)),
             owners,
             attributes,
+            is_exact: false,
             first_names: BTreeMap::new(),
             headers: VecDeque::new(),
             content: None,
+            runs: VecDeque::new(),
             zeros: 0,
             scratch: vec![0; MAX_ATTRIBUTE],
         }
+    }
+
+    /// Keeps holes, and times to the nanosecond.
+    pub(super) fn exact(mut self) -> Tar {
+        self.is_exact = true;
+        self
     }
 
     fn begin(&mut self, mut name: Vec<u8>, node: &Node) -> io::Result<()> {
@@ -77,7 +93,7 @@ impl Tar {
         header.set_mtime(u64::try_from(stat.st_mtime).unwrap_or(0));
         header.set_device_major(rustix::fs::major(stat.st_rdev))?;
         header.set_device_minor(rustix::fs::minor(stat.st_rdev))?;
-        let (mut link, mut records) = (Vec::new(), Vec::new());
+        let (mut link, mut records, mut map) = (Vec::new(), Vec::new(), Vec::new());
         if node.kind().is_dir() {
             name.push(b'/');
             records = self.attributes_of(node)?;
@@ -87,12 +103,30 @@ impl Tar {
             header.set_entry_type(EntryType::Link);
             link = first;
         } else if node.kind().is_file() {
-            header.set_size(node.size());
             records = self.attributes_of(node)?;
-            self.content = Some(File::open(node.handle())?.take(node.size()));
-            self.zeros = padding(node.size());
+            let file = File::open(node.handle())?;
+            let runs = self.is_exact.then(|| holes::runs(&file, node));
+            let (mut first, mut stored) = (node.size(), node.size());
+            if let Some(runs) = runs.transpose()?.flatten() {
+                records.extend(holes::records(&name, node.size()));
+                name = format!("GNUSparseFile.0/{}", stat.st_ino).into_bytes();
+                map = holes::map(&runs, node.size());
+                map.extend((0..padding(map.len() as u64)).map(|_| 0));
+                (first, stored) = (0, runs.iter().map(|run| run.length).sum());
+                self.runs = runs.into();
+            }
+            header.set_size(map.len() as u64 + stored);
+            self.content = Some(file.take(first));
+            self.zeros = padding(stored);
+        }
+        if self.is_exact && (stat.st_mtime_nsec != 0 || stat.st_mtime < 0) {
+            let nanos = i128::from(stat.st_mtime) * SECOND + i128::from(stat.st_mtime_nsec);
+            let sign = if nanos < 0 { "-" } else { "" };
+            let time = format!("{sign}{}.{:09}", nanos.abs() / SECOND, nanos.abs() % SECOND);
+            records.push((b"mtime".to_vec(), time.into_bytes()));
         }
         self.push(header, &name, &link, records);
+        self.headers.extend(map);
         Ok(())
     }
 
@@ -165,6 +199,11 @@ impl Read for Tar {
                     // A file that has shrunk since its header was written is padded with zeros.
                     0 => self.zeros += content.limit(),
                     count => return Ok(count),
+                }
+                if let Some(run) = self.runs.pop_front() {
+                    content.get_mut().seek(SeekFrom::Start(run.offset))?;
+                    content.set_limit(run.length);
+                    continue;
                 }
                 self.content = None;
             }

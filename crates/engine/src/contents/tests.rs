@@ -33,6 +33,7 @@ fn unpack(root: &Path, tar: impl Read) -> Result<(), super::FilesError> {
         owners: Owners::default(),
         owner: None,
         keep_kinds: false,
+        is_volume: false,
     }
     .run(tar)
 }

@@ -7,7 +7,7 @@ use crate::engine::Engine;
 use crate::files;
 use std::io;
 
-const MARK: &str = "claim";
+pub(super) const MARK: &str = "claim";
 
 /// What is on disk under a volume's name.
 #[derive(Clone, Debug, PartialEq, Eq)]

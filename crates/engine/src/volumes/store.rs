@@ -1,5 +1,7 @@
 //! All volumes of this host, and the containers that use them.
 
+mod replace;
+
 use super::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView, device,
     event, subpath,
@@ -93,6 +95,7 @@ impl Store {
             events: broadcast::Sender::new(QUEUE),
         };
         subpath::clear(&paths.mounts())?;
+        paths.discard_import(None);
         let mut index = Index {
             users,
             ..Index::default()

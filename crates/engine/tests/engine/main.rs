@@ -10,6 +10,7 @@ mod records;
 mod restart;
 mod runs;
 mod support;
+mod volume_archives;
 mod volumes;
 
 const SUPERVISOR: &str = env!("CARGO_BIN_EXE_engine-supervisor");

@@ -115,6 +115,7 @@ impl Subject {
             | Write::RestartTasks(_)
             | Write::Record { .. }
             | Write::Backup(_)
+            | Write::ClaimVolume { .. }
             | Write::ReleaseClaim(_)
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)

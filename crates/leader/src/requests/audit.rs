@@ -73,6 +73,7 @@ fn describe(view: &Store, write: &Write) -> Option<(String, String)> {
         }
         Write::UpdateNode { id, .. } => ("node", "update", node(id)),
         Write::RemoveNode { id, .. } => ("node", "remove", node(id)),
+        Write::ClaimVolume { volume, .. } => ("volume", "claim", volume.clone()),
         Write::CreateToken { name, .. } => ("swarm", "create_token", name.clone()),
         Write::RemoveToken { name } => ("swarm", "remove_token", name.clone()),
         Write::ReleaseClaim(volume) => ("volume", "release_claim", volume.clone()),

@@ -46,6 +46,34 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
     Ok(claims.into_values().map(create).collect())
 }
 
+/// Claims an imported volume. The first task that uses it marks it.
+pub(super) fn create(
+    context: &RequestContext<'_>,
+    volume: String,
+    node: NodeId,
+    mark: model::TaskId,
+) -> Planned {
+    let Some(host) = context.view.node(&node).map(|node| node.hostname().into()) else {
+        return not_found("node", node.as_str());
+    };
+    let changes = match context.view.claim(&volume) {
+        Some(claim) if claim.node == node => Vec::new(),
+        Some(claim) => {
+            return precondition(format!("volume {volume} is claimed on {}", claim.host));
+        }
+        None => vec![Change::CreateClaim(Box::new(Claim {
+            volume,
+            meta: model::Meta::default(),
+            node,
+            host,
+            service: "(imported)".into(),
+            task: mark,
+            state: model::ClaimState::Adopted,
+        }))],
+    };
+    Ok((changes, Written::Done))
+}
+
 pub(super) fn release(context: &RequestContext<'_>, volume: String) -> Planned {
     let view = context.view;
     let Some(claim) = view.claim(&volume) else {

@@ -272,6 +272,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             change,
             skip_absent,
         } => crate::rotation::request(context, version, change, skip_absent),
+        Write::ClaimVolume { volume, node, mark } => claims::create(context, volume, node, mark),
         Write::RemoveToken { name } => tokens::remove(context, &name),
         Write::ReleaseClaim(volume) => claims::release(context, volume),
     }

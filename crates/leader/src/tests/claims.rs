@@ -112,6 +112,26 @@ impl Harness {
 }
 
 #[test]
+fn a_service_starts_where_its_volume_was_imported() {
+    let mut harness = Harness::new(&["a", "b", "c"]);
+    let claim = |node: &str| Write::ClaimVolume {
+        volume: "data".into(),
+        node: node.into(),
+        mark: "import".into(),
+    };
+    assert!(harness.execute(claim("c")).is_err(), "claims are off");
+    harness.set_volume_claims(true).unwrap();
+    assert!(harness.execute(claim("unknown")).is_err());
+    harness.execute(claim("c")).unwrap();
+    harness.execute(claim("c")).unwrap();
+    assert!(harness.execute(claim("b")).is_err());
+    let id = harness.start(db(1));
+    assert_eq!(harness.placements(&id), "c:1");
+    let claim = harness.store.claim("data").unwrap();
+    assert_eq!(claim.state, ClaimState::Marked);
+}
+
+#[test]
 fn a_claimed_task_waits_for_its_down_node_even_during_an_update() {
     let (mut harness, id) = harness_with_db();
     assert_eq!(

@@ -84,6 +84,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("the audit log".into(), true);
             return (format < model::audit::FORMAT_WITH_AUDIT).then_some(News { what, is_vital });
         }
+        Request::ClaimVolume(_) => {
+            let (what, is_vital) = ("volume claims".into(), true);
+            return (format < FORMAT_WITH_CLAIMS).then_some(News { what, is_vital });
+        }
         Request::Backup(_) => {
             let (what, is_vital) = ("backups".into(), true);
             return (format < model::backup::FORMAT_WITH_BACKUPS)

@@ -280,6 +280,11 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
         }),
         user_write().prop_map(|write| Write::User(Box::new(write))),
         (text(), text()).prop_map(|(action, object)| Write::Record { action, object }),
+        (text(), id(), id()).prop_map(|(volume, node, mark)| Write::ClaimVolume {
+            volume,
+            node,
+            mark
+        }),
         rotate_ca(),
         text().prop_map(|name| Write::RemoveToken { name }),
         text().prop_map(Write::ReleaseClaim),

@@ -1,0 +1,192 @@
+//! `volume export` and `volume import`. Owners are not mapped: on disk they are those that containers see, also with
+//! `userns-remap`.
+
+use super::archive::{stream, tree};
+use super::extract::Extraction;
+use super::pack::Tar;
+use super::walk::Node;
+use super::{FilesError, TarStream, blocking};
+use crate::engine::Engine;
+use crate::files;
+use crate::volumes::{self, Volume};
+use rustix::io::Errno;
+use sandbox::Owners;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use tokio::sync::broadcast::error::TryRecvError;
+
+/// Name prefixes of the extended attributes in a volume's archive. An engine in a container keeps the state of its
+/// overlays in `trusted.`. Labels of security modules belong to the host.
+pub(super) const VOLUME_ATTRIBUTES: [&[u8]; 4] = [
+    b"user.",
+    b"trusted.",
+    b"security.capability",
+    b"system.posix_acl_",
+];
+
+/// How an archive is imported.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeImport {
+    /// Replace a volume that has files.
+    pub force: bool,
+    /// The labels of a volume that the import creates.
+    pub labels: BTreeMap<String, String>,
+    /// The mark of the volume's claim. Without one, an existing mark stays.
+    pub mark: Option<String>,
+}
+
+/// The directory of an import. Dropping it discards what it holds: the unused archive, or the replaced content.
+struct Staging(Engine, PathBuf);
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        self.0.0.paths.discard_import(Some(&self.1));
+        self.0.0.trash.notify_one();
+    }
+}
+
+impl Engine {
+    /// A tar of a volume, whose root is `./`. Unless `live` is set, no container may write to it from start to end.
+    ///
+    /// # Errors
+    /// When the volume is missing, is backed by a device, or is being written.
+    pub async fn export_volume(&self, name: &str, live: bool) -> Result<TarStream, FilesError> {
+        let mut events = self.volume_events();
+        let volume = self.volume(name)?.volume;
+        refuse_device(&volume)?;
+        let writers = self.running_with(name, true);
+        if !live && !writers.is_empty() {
+            return Err(FilesError::Conflict(format!(
+                "volume {name} is being written by {}, so the archive would be no consistent backup: stop the writer first, or use --live",
+                writers.join(", ")
+            )));
+        }
+        let tar = blocking(move || {
+            let root = Node::of_host(&volume.mountpoint).map_err(|error| {
+                io::Error::other(format!(
+                    "cannot read {}: {error}",
+                    volume.mountpoint.display()
+                ))
+            })?;
+            Ok(Tar::new(tree(b".", root)?, Owners::default(), &VOLUME_ATTRIBUTES).exact())
+        });
+        let (source, name) = (format!("volume {name}"), name.to_owned());
+        let check = move || loop {
+            let event = match events.try_recv() {
+                Ok(event) if event.name == name => event,
+                Ok(_) => continue,
+                Err(TryRecvError::Lagged(_)) if live => continue,
+                Err(TryRecvError::Lagged(_)) => {
+                    return Err(io::Error::other(
+                        "too many volumes changed to tell whether this one did",
+                    ));
+                }
+                Err(_) => return Ok(()),
+            };
+            if matches!(event.action, "destroy" | "import") {
+                return Err(io::Error::other(
+                    "the volume was removed or replaced during the export",
+                ));
+            }
+            if !live && event.place.is_some_and(|(_, is_writable)| is_writable) {
+                return Err(io::Error::other(
+                    "a container that writes to the volume started during the export",
+                ));
+            }
+        };
+        Ok(stream(tar.await?, source, check))
+    }
+
+    /// Creates a volume from a tar, compressed or not, or replaces its content in one step.
+    ///
+    /// # Errors
+    /// When the archive is damaged or truncated, the disk is full, a running container uses the volume, or it has files
+    /// and `force` is not set. The volume is then unchanged.
+    pub async fn import_volume(
+        &self,
+        name: &str,
+        how: VolumeImport,
+        tar: impl Read + Send + 'static,
+    ) -> Result<(), FilesError> {
+        let (engine, volume, force) = (self.clone(), name.to_owned(), how.force);
+        let staging = blocking(move || {
+            if let Ok(view) = engine.volume(&volume) {
+                refuse_device(&view.volume)?;
+            }
+            engine.0.volumes.check_replaceable(
+                &volume,
+                force,
+                &engine.running_with(&volume, false),
+            )?;
+            let staging = Staging(engine.clone(), engine.0.paths.begin_import()?);
+            let old = engine.0.paths.volumes().join(&volume).join("_data");
+            unpack(tar, &staging.1.join("_data"), &old)?;
+            Ok(staging)
+        });
+        let (staging, name) = (staging.await?, name.to_owned());
+        // A step of its own, which does not run if the caller has given up in the meantime.
+        blocking(move || {
+            let (engine, directory) = (&staging.0, &staging.1);
+            // A remapped container's setuid files belong to the host's root; see `remap`.
+            let is_private = engine.defaults().remap.is_some();
+            engine.0.volumes.replace(&name, directory, how, is_private)
+        })
+        .await
+    }
+
+    /// The names of the running containers that mount a volume, or only of those that may write to it.
+    fn running_with(&self, name: &str, only_writers: bool) -> Vec<String> {
+        let ids = self.0.volumes.mounted_for(name).into_iter();
+        let records = ids.filter_map(|id| Some(self.0.find(&id).ok()?.record()));
+        let mut names = Vec::new();
+        for record in records {
+            let mounts = &record.config.mounts;
+            let is_writable =
+                |target: &Path| mounts.iter().any(|m| m.target == target && !m.read_only);
+            let writes = volumes::of(&record.config)
+                .any(|(target, mount)| mount.name == name && is_writable(target));
+            if writes || !only_writers {
+                names.push(record.config.name.clone());
+            }
+        }
+        names
+    }
+}
+
+fn refuse_device(volume: &Volume) -> Result<(), FilesError> {
+    match volume.options.is_empty() {
+        true => Ok(()),
+        false => Err(FilesError::Invalid(format!(
+            "volume {} has driver options, so its files are on a device or a server: run tar there, or in a container that mounts it",
+            volume.name
+        ))),
+    }
+}
+
+/// Unpacks a tar into a new directory, durably. If it has no `./`, the directory gets the owner and mode of `old`.
+fn unpack(tar: impl Read, directory: &Path, old: &Path) -> Result<(), FilesError> {
+    files::make_directory(directory, files::PUBLIC)?;
+    match std::fs::metadata(old) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        old => {
+            let old = old?;
+            std::os::unix::fs::chown(directory, Some(old.uid()), Some(old.gid()))?;
+            files::set_mode(directory, old.mode() & 0o7777)?;
+        }
+    }
+    // Opened before the writes, since `syncfs` reports only errors after that.
+    let disk = std::fs::File::open(directory)?;
+    let root = Node::of_host(directory)?.fd;
+    let extraction = Extraction {
+        into: rooted::enter(&root, b"", |_, _, _| Err(Errno::NOENT))?,
+        root: &root,
+        owners: Owners::default(),
+        owner: None,
+        keep_kinds: false,
+        is_volume: true,
+    };
+    extraction.run(tar)?;
+    Ok(rustix::fs::syncfs(disk)?)
+}

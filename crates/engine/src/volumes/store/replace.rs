@@ -1,0 +1,143 @@
+//! The last step of an import: one rename puts the unpacked files in the volume's place.
+
+use super::{Entry, Index, MODE, Store, check_name, end_filling, lock, read, write};
+use crate::contents::{FilesError, VolumeImport};
+use crate::volumes::mark::MARK;
+use crate::volumes::{Volume, VolumeRequest, event};
+use crate::{clock, files};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::TryLockError;
+
+impl Store {
+    /// The IDs of the running containers that mount a volume.
+    pub(crate) fn mounted_for(&self, name: &str) -> BTreeSet<String> {
+        let entry = lock(&self.index).entries.get(name).cloned();
+        entry.map_or_else(BTreeSet::new, |entry| lock(&entry.mounted_for).clone())
+    }
+
+    /// Refuses an import before its archive is read. `running` names the containers that use the volume.
+    pub(crate) fn check_replaceable(
+        &self,
+        name: &str,
+        force: bool,
+        running: &[String],
+    ) -> Result<(), FilesError> {
+        check_name(name)?;
+        if !running.is_empty() {
+            return Err(in_use(name, &running.join(", ")));
+        }
+        self.has_content_directory(&lock(&self.index), name, force)
+            .map(drop)
+    }
+
+    /// Whether the volume's `_data` exists. Fails if it must not be replaced.
+    fn has_content_directory(
+        &self,
+        index: &Index,
+        name: &str,
+        force: bool,
+    ) -> Result<bool, FilesError> {
+        let content = self.paths.volumes().join(name).join("_data");
+        let refuse = |why: &str| Err(FilesError::Conflict(format!("volume {name} {why}")));
+        if index.unreadable.contains(name) {
+            return refuse(
+                "has a record that cannot be read: move its directory away, and restart the daemon",
+            );
+        }
+        if !content.try_exists()? {
+            return Ok(false);
+        }
+        let directory = self.paths.volumes().join(name);
+        if rooted::is_mount_point(&content)?
+            || rooted::is_mount_point(&directory)?
+            || content.is_symlink()
+        {
+            return refuse(
+                "is a mount point or a link, so it cannot be replaced in one step: unpack the archive there with tar",
+            );
+        }
+        if !force && std::fs::read_dir(&content)?.next().is_some() {
+            return refuse("is not empty: use --force to replace all of its files");
+        }
+        Ok(true)
+    }
+
+    /// Makes `staged/_data` the content of a volume. The former content is left in `staged`.
+    pub(crate) fn replace(
+        &self,
+        name: &str,
+        staged: &Path,
+        how: VolumeImport,
+        is_private: bool,
+    ) -> Result<(), FilesError> {
+        let mut index = lock(&self.index);
+        let entry = index.entries.get(name).cloned();
+        // No container can mount the volume while this is held.
+        let busy = entry.as_ref().map(|entry| entry.busy.try_lock());
+        if matches!(busy, Some(Err(TryLockError::WouldBlock)))
+            || entry.as_deref().is_some_and(Entry::is_in_use)
+        {
+            return Err(in_use(name, "a container that started during the import"));
+        }
+        let exists = self.has_content_directory(&index, name, how.force)?;
+        let directory = self.paths.volumes().join(name);
+        let new = || Volume {
+            name: name.into(),
+            labels: how.labels,
+            options: Default::default(),
+            created_at: clock::now(),
+            owner: None,
+            mountpoint: Default::default(),
+        };
+        let mut volume = entry
+            .as_ref()
+            .map_or_else(new, |entry| entry.volume.clone());
+        let mark = |directory: &Path| -> io::Result<()> {
+            let Some(mark) = &how.mark else { return Ok(()) };
+            disk::replace(&directory.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))
+        };
+        if directory.try_exists()? {
+            volume.mountpoint = directory.join("_data");
+            if is_private {
+                files::set_mode(&directory, files::PRIVATE)?;
+            }
+            // The next container would take the files for a partial copy of its image, and delete them.
+            end_filling(&directory)?;
+            let flags = if exists {
+                RenameFlags::EXCHANGE
+            } else {
+                RenameFlags::NOREPLACE
+            };
+            renameat_with(CWD, staged.join("_data"), CWD, &volume.mountpoint, flags)?;
+            disk::sync_parent(&volume.mountpoint)?;
+            // After the content, so that a crash never leaves the mark on other files.
+            mark(&directory)?;
+            if read(&directory).is_err() {
+                write(&directory, &volume)?;
+            }
+        } else {
+            volume.mountpoint = staged.join("_data");
+            write(staged, &volume)?;
+            mark(staged)?;
+            files::set_mode(staged, if is_private { files::PRIVATE } else { MODE })?;
+            renameat_with(CWD, staged, CWD, &directory, RenameFlags::NOREPLACE)?;
+            disk::sync_parent(&directory)?;
+        }
+        let request = VolumeRequest {
+            name: name.into(),
+            ..VolumeRequest::default()
+        };
+        self.ensure(&mut index, request, None)?;
+        self.emit(event(name, "import", None));
+        Ok(())
+    }
+}
+
+fn in_use(name: &str, by: &str) -> FilesError {
+    FilesError::Conflict(format!(
+        "volume {name} is in use by {by}: stop the container or its service first"
+    ))
+}
