@@ -137,6 +137,11 @@ fn three_bare_hosts_run_an_application() -> Result<()> {
 }
 
 fn create(operator: &Operator<'_>) -> Result<()> {
+    if cfg!(target_arch = "x86_64") {
+        let bare = "PATH=$PWD/bin starling machine create -d qemu --qemu-image none vm";
+        operator.ends(3, bare, &["install the package qemu-system-x86"])?;
+        operator.ends(1, "starling machine status vm", &["does not exist"])?;
+    }
     let denied = operator.create("m1", "--generic-ssh-user stranger");
     operator.ends(3, &denied, &["pre-create check", "Permission denied"])?;
     let first = operator.create("m1", "--swarm-init --engine-label rack=7");

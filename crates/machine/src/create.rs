@@ -6,7 +6,7 @@ use crate::install::{Binary, EngineOptions, Facts, PROBE, install};
 use crate::membership::{Sponsor, SwarmFlags};
 use crate::progress::{Patience, Progress};
 use crate::store::{Machine, Store};
-use crate::{Contexts, failed, ssh_config};
+use crate::{Contexts, failed, qemu, ssh_config};
 use clap::Args;
 use client::{DEFAULT_CONTEXT, Error, Result};
 use commands::program;
@@ -19,6 +19,7 @@ Examples:
   starling machine create --generic-ip-address 192.0.2.1 --swarm-init m1
   starling machine create --generic-ip-address 192.0.2.2 \\
     --swarm-join m1 --role manager m2
+  starling machine create --driver qemu --qemu-publish 8080 --swarm-init vm1
   starling machine create --driver none --url ssh://me@lab lab";
 
 #[derive(Debug, Clone, Args)]
@@ -70,7 +71,7 @@ impl Obsolete {
         } else if self.swarm || self.swarm_discovery.is_some() {
             "--swarm, --swarm-master and --swarm-discovery are for classic Swarm: use --swarm-init or --swarm-join"
         } else if !self.virtualbox_memory.is_empty() {
-            "the --virtualbox flags are not supported: start a virtual machine yourself, and use --driver generic"
+            "the --virtualbox flags are not supported: use --driver qemu and its --qemu flags"
         } else {
             return Ok(());
         }))
@@ -105,23 +106,30 @@ pub(crate) async fn run(
     let earlier = store.find(name)?;
     let progress = &mut Progress::new(&mut session.console, name, args.patience);
     progress.console.line("Running pre-create checks...")?;
-    let checked = match check(store, args, &mut machine, earlier.as_ref(), &files).await {
-        Ok(checked) => checked,
-        Err(err) => {
-            if earlier.is_none() {
-                store.remove(name)?;
+    let (mut facts, sponsor) =
+        match check(store, args, &mut machine, earlier.as_ref(), &files).await {
+            Ok(checked) => checked,
+            Err(err) => {
+                if earlier.is_none() {
+                    store.remove(name)?;
+                }
+                return Err(Error::WouldFail(format!(
+                    "Error with pre-create check: {err}"
+                )));
             }
-            return Err(Error::WouldFail(format!(
-                "Error with pre-create check: {err}"
-            )));
-        }
-    };
+        };
     progress.console.line("Creating machine...")?;
     let created = async {
         for (file, text) in &files {
             machine.write(file, text)?;
         }
-        if let Some((facts, sponsor)) = &checked {
+        if let Some(vm) = machine.driver.vm() {
+            qemu::power_on(progress, store, &machine, vm)?;
+            qemu::await_login(progress, &machine, vm).await?;
+            let probed = Facts(vm.login.run(PROBE).await?);
+            facts = Some(accept(args, &mut machine, probed)?);
+        }
+        if let Some(facts) = &facts {
             provision(
                 progress,
                 store,
@@ -145,7 +153,7 @@ pub(crate) async fn run(
             "Error creating machine: {err}\nRepeat the command to continue."
         ))
     })?;
-    if checked.is_some() {
+    if facts.is_some() {
         progress.console.line("Starling is up and running!")?;
     }
     let env = program::rename(&format!("starling machine env {name}"));
@@ -154,17 +162,22 @@ pub(crate) async fn run(
     ))
 }
 
-/// Checks everything that can be checked without changing the host or the machine's record. Returns what the
-/// installation needs, if there is one to make.
+/// Checks everything that can be checked without changing the host. Returns the facts of an existing host that gets an
+/// installation, and the manager to join.
 async fn check(
     store: &Store,
     args: &CreateArgs,
     machine: &mut Machine,
     earlier: Option<&Machine>,
     files: &Files,
-) -> Result<Option<(Facts, Option<Sponsor>)>> {
+) -> Result<(Option<Facts>, Option<Sponsor>)> {
+    let is_virtual = machine.driver.vm().is_some();
     if let Some(earlier) = earlier {
-        if !earlier.driver.is_same_host(&machine.driver) {
+        let is_same = match earlier.driver.vm() {
+            Some(_) => is_virtual,
+            None => earlier.driver.is_same_host(&machine.driver),
+        };
+        if !is_same {
             let (name, url) = (&earlier.name, earlier.driver.url());
             return Err(failed(format!(
                 "machine {name:?} already exists, at {url}: choose another name, or remove it"
@@ -173,8 +186,14 @@ async fn check(
         machine.swarm.clone_from(&earlier.swarm);
         machine.node.clone_from(&earlier.node);
     }
+    if is_virtual {
+        args.binary.check_file()?;
+        let sponsor = args.swarm.sponsor(store, is_virtual).await?;
+        qemu::reserve(store, machine, earlier, &args.driver.qemu)?;
+        return Ok((None, sponsor));
+    }
     let Some(mut login) = machine.driver.login().cloned() else {
-        return Ok(None);
+        return Ok((None, None));
     };
     let others = store.others(&machine.name)?;
     if let Some(twin) = others
@@ -186,7 +205,7 @@ async fn check(
             twin.name
         )));
     }
-    let sponsor = args.swarm.sponsor(store).await?;
+    let sponsor = args.swarm.sponsor(store, is_virtual).await?;
     // A wrong key must not replace the one that works.
     const TRIAL: &str = "trial-key";
     if let Some((_, key)) = files.first() {
@@ -197,12 +216,16 @@ async fn check(
     let probed = login.run_first(PROBE).await;
     // The file is private, and goes with the machine's directory at the latest.
     let _ = std::fs::remove_file(machine.directory.join(TRIAL));
-    let facts = Facts(probed?);
+    Ok((Some(accept(args, machine, Facts(probed?))?), sponsor))
+}
+
+/// Fails unless Starling can be installed on the host, and adapts the machine's URL to it.
+fn accept(args: &CreateArgs, machine: &mut Machine, facts: Facts) -> Result<Facts> {
     args.binary.check(&facts)?;
-    if let Driver::Generic(login) = &mut machine.driver {
+    if let Driver::Generic(login) | Driver::Qemu(qemu::Vm { login, .. }) = &mut machine.driver {
         login.names_socket = facts.has("dockerd");
     }
-    Ok(Some((facts, sponsor)))
+    Ok(facts)
 }
 
 async fn provision(
@@ -218,12 +241,7 @@ async fn provision(
     if is_new {
         machine.save()?;
     }
-    if let Some(file) = ssh_config::register(store, machine)? {
-        progress.step(&format!(
-            "Added an Include line for the machines' keys to {}.",
-            file.display()
-        ))?;
-    }
+    ssh_config::register(progress, store, machine)?;
     if facts.has("version") {
         await_other_managers(progress, machine).await?;
     }
@@ -243,8 +261,12 @@ async fn provision(
         daemon.check_state(&args.name).map(|()| daemon)
     };
     let daemon = progress.until("the daemon responds", settled).await?;
+    let address = match machine.driver.vm() {
+        Some(vm) => vm.private_address().to_string(),
+        None => facts.get("address").to_owned(),
+    };
     args.swarm
-        .enter(progress, machine, &daemon, sponsor, facts.get("address"))
+        .enter(progress, machine, &daemon, sponsor, &address)
         .await?;
     machine.save()?;
     machine.node = await_health(progress, store, machine)

@@ -21,6 +21,7 @@ pub(crate) struct Daemon {
 
 impl Daemon {
     pub(crate) async fn connect(machine: &Machine) -> Result<Daemon> {
+        machine.check_running()?;
         let client = Client::new(machine.host()?.unattended(), None);
         match (
             in_time(client.get("/info", &[])).await,

@@ -1,7 +1,8 @@
 //! The drivers: where a machine comes from, and how it is reached.
 
+use crate::qemu::{QemuFlags, Vm, process};
 use crate::ssh::{Failure, Login};
-use crate::store::read_pem;
+use crate::store::{Machine, read_pem};
 use clap::Args;
 use client::{Error, Host, Result, Tls};
 use notation::address::host_and_port;
@@ -19,6 +20,8 @@ const KEY_FILE: &str = "id_rsa";
 pub(crate) enum Driver {
     /// An existing host with an SSH login.
     Generic(Login),
+    /// A local virtual machine.
+    Qemu(Vm),
     /// An existing daemon.
     None { url: String },
 }
@@ -42,20 +45,28 @@ impl Driver {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Driver::Generic(_) => "generic",
+            Driver::Qemu(_) => "qemu",
             Driver::None { .. } => "none",
         }
     }
 
     pub(crate) fn login(&self) -> Option<&Login> {
         match self {
-            Driver::Generic(login) => Some(login),
+            Driver::Generic(login) | Driver::Qemu(Vm { login, .. }) => Some(login),
             Driver::None { .. } => None,
+        }
+    }
+
+    pub(crate) fn vm(&self) -> Option<&Vm> {
+        match self {
+            Driver::Qemu(vm) => Some(vm),
+            Driver::Generic(_) | Driver::None { .. } => None,
         }
     }
 
     pub(crate) fn url(&self) -> String {
         match self {
-            Driver::Generic(login) => login.url(),
+            Driver::Generic(login) | Driver::Qemu(Vm { login, .. }) => login.url(),
             Driver::None { url } => url.clone(),
         }
     }
@@ -78,11 +89,33 @@ impl Driver {
             _ => self == other,
         }
     }
+}
 
-    /// Returns the host's state, and the reason unless it is running.
+impl Machine {
+    /// Fails if it is a virtual machine that is stopped.
+    pub(crate) fn check_running(&self) -> Result<()> {
+        if self.is_powered_off()? {
+            let name = &self.name;
+            return Err(crate::failed(format!(
+                "{name} is not running: run 'machine start {name}'"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether it is a virtual machine that is stopped.
+    pub(crate) fn is_powered_off(&self) -> Result<bool> {
+        Ok(self.driver.vm().is_some() && !process::is_running(&self.directory)?)
+    }
+
+    /// Returns the host's state, and the reason for an error.
     pub(crate) async fn state(&self) -> (State, String) {
-        let Some(login) = self.login() else {
-            return (State::Running, String::new());
+        let Driver::Generic(login) = &self.driver else {
+            return match self.is_powered_off() {
+                Ok(false) => (State::Running, String::new()),
+                Ok(true) => (State::Stopped, String::new()),
+                Err(err) => (State::Error, err.to_string()),
+            };
         };
         match login.run("true").await {
             Ok(_) => (State::Running, String::new()),
@@ -95,7 +128,7 @@ impl Driver {
 /// The flags that select and configure a driver.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct DriverFlags {
-    /// Driver: generic (a host with an SSH login) or none (an existing daemon)
+    /// Driver: generic (a host with an SSH login), qemu (a local virtual machine) or none (an existing daemon)
     #[arg(
         short,
         long,
@@ -120,6 +153,8 @@ pub(crate) struct DriverFlags {
     /// Address of the daemon for the driver none: tcp://HOST:PORT, ssh://USER@HOST or unix://PATH
     #[arg(long, value_name = "URL")]
     url: Option<String>,
+    #[command(flatten)]
+    pub(crate) qemu: QemuFlags,
 }
 
 /// docker-machine's flags for the client's certificates.
@@ -164,21 +199,33 @@ impl DriverFlags {
             skips_verify: false,
         };
         match self.driver.as_str() {
-            "generic" if self.url.is_some() || tls != Tls::default() => Err(Error::usage(
-                "--url and the --tls flags are for --driver none: the driver generic uses only SSH",
-            )),
+            name @ ("generic" | "qemu") if self.url.is_some() || tls != Tls::default() => {
+                Err(Error::usage(format!(
+                    "--url and the --tls flags are for --driver none: the driver {name} uses only SSH"
+                )))
+            }
+            "generic" | "none" if self.qemu.is_given() => {
+                Err(Error::usage("the --qemu flags are for --driver qemu"))
+            }
+            "qemu" | "none" if self.has_generic_flags() => {
+                Err(Error::usage("the --generic flags are for --driver generic"))
+            }
             "generic" => self.generic(directory),
+            "qemu" => Ok((Driver::Qemu(self.qemu.vm(None)), Files::new())),
             "none" => self.none(&tls),
-            "qemu" => Err(Error::usage(
-                "the driver qemu is not built yet: start a virtual machine yourself, and use --driver generic",
-            )),
             "virtualbox" => Err(Error::usage(
-                "the driver virtualbox is not supported, and its replacement qemu is not built yet: start a virtual machine yourself, and use --driver generic",
+                "the driver virtualbox is not supported: use --driver qemu, with --qemu-cpu-count, --qemu-memory and --qemu-disk-size",
             )),
             other => Err(Error::usage(format!(
-                "there is no driver {other:?}: use generic or none"
+                "there is no driver {other:?}: use generic, qemu or none"
             ))),
         }
+    }
+
+    fn has_generic_flags(&self) -> bool {
+        self.generic_ip_address.is_some()
+            || self.generic_ssh_key.is_some()
+            || self.generic_ssh_port.is_some()
     }
 
     fn generic(&self, directory: &Path) -> Result<(Driver, Files)> {
@@ -221,9 +268,6 @@ impl DriverFlags {
     }
 
     fn none(&self, tls: &Tls) -> Result<(Driver, Files)> {
-        if self.generic_ip_address.is_some() || self.generic_ssh_key.is_some() {
-            return Err(Error::usage("the --generic flags are for --driver generic"));
-        }
         let url = self
             .url
             .as_deref()
@@ -294,8 +338,9 @@ mod tests {
     #[test]
     fn bad_flags_are_refused_by_name() {
         for (line, why) in [
-            ("-d qemu", "qemu is not built yet"),
-            ("-d virtualbox", "its replacement qemu"),
+            ("-d qemu --generic-ssh-port=2", "for --driver generic"),
+            ("--qemu-memory=512", "for --driver qemu"),
+            ("-d virtualbox", "use --driver qemu"),
             ("-d amazonec2", "there is no driver \"amazonec2\""),
             ("-d generic", "needs --generic-ip-address"),
             ("-d none", "needs --url"),

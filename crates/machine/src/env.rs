@@ -110,6 +110,7 @@ pub(crate) fn run(session: &mut Session, store: &Store, args: &EnvArgs) -> Resul
     let mut values = Vec::new();
     if !args.unset {
         let machine = store.read(&args.machine.name)?;
+        machine.check_running()?;
         let has_tls = machine.host()?.tls().is_some();
         values.extend(has_tls.then(|| ("DOCKER_TLS_VERIFY", "1".to_owned())));
         values.push(("DOCKER_HOST", machine.driver.url()));

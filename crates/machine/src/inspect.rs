@@ -34,7 +34,7 @@ fn details(machine: &Machine) -> Value {
     let path = |path: Option<&std::path::Path>| {
         path.map(|it| it.display().to_string()).unwrap_or_default()
     };
-    json!({
+    let mut details = json!({
         "ConfigVersion": CONFIG_VERSION,
         "Name": machine.name,
         "DriverName": machine.driver.name(),
@@ -57,5 +57,18 @@ fn details(machine: &Machine) -> Value {
                 "ClientKeyPath": path(tls.key.as_deref()),
             },
         },
-    })
+    });
+    if let Some(vm) = machine.driver.vm() {
+        for (name, value) in [
+            ("PrivateIPAddress", json!(vm.private_address())),
+            ("Image", json!(vm.image)),
+            ("CPU", json!(vm.cpus)),
+            ("Memory", json!(vm.memory)),
+            ("DiskSize", json!(vm.disk_size)),
+            ("Ports", json!(vm.ports)),
+        ] {
+            details["Driver"][name] = value;
+        }
+    }
+    details
 }

@@ -15,6 +15,7 @@ mod list;
 mod membership;
 mod power;
 mod progress;
+mod qemu;
 mod remove;
 mod scp;
 mod ssh;
@@ -69,7 +70,7 @@ pub struct MachineArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 enum Verb {
-    /// Install Starling on a host, and make a context for it
+    /// Install Starling on a host or a new virtual machine, and make a context
     #[command(after_help = create::HELP)]
     Create(Box<create::CreateArgs>),
     /// List machines
@@ -86,12 +87,14 @@ enum Verb {
     Status(Name),
     /// Display detailed information on a machine
     Inspect(inspect::InspectArgs),
-    /// Power on one or more machines, if their driver can
-    Start(Names),
-    /// Power off one or more machines, if their driver can
-    Stop(Names),
+    /// Power on one or more virtual machines
+    Start(power::PowerArgs),
+    /// Shut down one or more virtual machines
+    Stop(power::StopArgs),
+    /// Cut the power of one or more virtual machines
+    Kill(Names),
     /// Reboot one or more machines, one at a time
-    Restart(power::RestartArgs),
+    Restart(power::PowerArgs),
     /// Log in to a machine, or run a command on it
     Ssh(SshArgs),
     /// Copy files to, from or between machines
@@ -103,6 +106,8 @@ enum Verb {
     /// Drain one or more machines, take them out of their swarm, and forget them
     #[command(visible_alias = "remove")]
     Rm(remove::RmArgs),
+    #[command(name = qemu::relay::VERB, hide = true)]
+    Relay,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -147,23 +152,26 @@ pub async fn run(session: &mut Session, contexts: &dyn Contexts, args: &MachineA
         }
         Verb::Url(Name { name }) => session.console.line(store.read(name)?.driver.url()),
         Verb::Status(Name { name }) => {
-            let (state, why) = store.read(name)?.driver.state().await;
+            let (state, why) = store.read(name)?.state().await;
             if state == driver::State::Error {
                 session.console.line_err(why);
             }
             session.console.line(state.to_string())
         }
         Verb::Inspect(args) => inspect::run(session, store, args),
-        Verb::Start(Names { names }) => power::switch(session, store, names, "start").await,
-        Verb::Stop(Names { names }) => power::switch(session, store, names, "stop").await,
+        Verb::Start(args) => power::start(session, store, args).await,
+        Verb::Stop(args) => power::stop(session, store, args).await,
+        Verb::Kill(Names { names }) => power::kill(session, store, names).await,
         Verb::Restart(args) => power::restart(session, store, args).await,
         Verb::Ssh(args) => {
             let machine = store.read(&args.machine.name)?;
+            machine.check_running()?;
             Err(ssh::exec(machine.login()?.interactive(&args.command)))
         }
         Verb::Scp(args) => Err(ssh::exec(scp::command(store, args)?)),
         Verb::Upgrade(args) => upgrade::run(session, store, args).await,
         Verb::Rm(args) => remove::run(session, store, contexts, args).await,
+        Verb::Relay => qemu::relay::main().await,
     }
 }
 

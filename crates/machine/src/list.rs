@@ -133,7 +133,7 @@ async fn describe(machine: &Machine, active: &str, limit: Duration) -> Row {
     let ask = async {
         match Daemon::connect(machine).await {
             Ok(daemon) => (State::Running, Ok(daemon)),
-            Err(err) => (machine.driver.state().await.0, Err(err.to_string())),
+            Err(err) => (machine.state().await.0, Err(err.to_string())),
         }
     };
     let late = |_| {
@@ -161,6 +161,7 @@ async fn describe(machine: &Machine, active: &str, limit: Duration) -> Row {
             .err()
             .map(|err| err.to_string())
             .unwrap_or_default(),
+        Err(_) if state == State::Stopped && machine.driver.vm().is_some() => String::new(),
         Err(why) => why,
     };
     let url = machine.driver.url();

@@ -42,12 +42,17 @@ impl SwarmFlags {
     }
 
     /// Returns the manager of `--swarm-join`, or fails if nobody can join through it.
-    pub(crate) async fn sponsor(&self, store: &Store) -> Result<Option<Sponsor>> {
+    pub(crate) async fn sponsor(&self, store: &Store, is_virtual: bool) -> Result<Option<Sponsor>> {
         let Some(name) = &self.swarm_join else {
             return Ok(None);
         };
         let sponsor = async {
             let machine = store.read(name)?;
+            if machine.driver.vm().is_some() != is_virtual {
+                return Err(failed(
+                    "machines of the driver qemu form swarms only with each other, because other hosts cannot reach their network",
+                ));
+            }
             let daemon = Daemon::connect(&machine).await?;
             daemon.check_state(name)?;
             match daemon.is_manager() {
@@ -63,7 +68,7 @@ impl SwarmFlags {
     }
 
     /// Initializes or joins the swarm, unless that was done before, and notes it in `machine`. `reached_at` is the
-    /// host's own address of the SSH connection.
+    /// host's own address of the SSH connection, or that of a virtual machine on the common network.
     pub(crate) async fn enter(
         &self,
         progress: &mut Progress<'_>,

@@ -21,6 +21,13 @@ pub(crate) struct Patience {
     timeout: i64,
 }
 
+#[cfg(test)]
+impl Patience {
+    pub(crate) const ONE_MINUTE: Patience = Patience {
+        timeout: 60_000_000_000,
+    };
+}
+
 /// The output of the work on one machine.
 pub(crate) struct Progress<'a> {
     pub(crate) console: &'a mut Console,
@@ -51,6 +58,24 @@ impl<'a> Progress<'a> {
     pub(crate) async fn until<T>(
         &mut self,
         what: &str,
+        check: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        self.wait(what, EXPLAIN_AFTER, check).await
+    }
+
+    /// Like [`Progress::until`], for a wait that is long anyway, so that its errors matter only at the timeout.
+    pub(crate) async fn quietly<T>(
+        &mut self,
+        what: &str,
+        check: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        self.wait(what, Duration::MAX, check).await
+    }
+
+    async fn wait<T>(
+        &mut self,
+        what: &str,
+        explain_after: Duration,
         mut check: impl AsyncFnMut() -> Result<T>,
     ) -> Result<T> {
         self.step(&format!("Waiting until {what}..."))?;
@@ -63,7 +88,7 @@ impl<'a> Progress<'a> {
             if begun.elapsed() >= self.limit {
                 return Err(failed(format!("timed out waiting until {what}: {why}")));
             }
-            if begun.elapsed() >= EXPLAIN_AFTER && !explained.contains(&why) {
+            if begun.elapsed() >= explain_after && !explained.contains(&why) {
                 self.step(&format!("Still waiting: {why}"))?;
                 explained.push(why);
             }

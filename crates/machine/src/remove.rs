@@ -3,7 +3,7 @@
 use crate::daemon::{Daemon, is_reachable, manager_of, other_managers};
 use crate::progress::{Patience, Progress};
 use crate::store::{Machine, Store};
-use crate::{Contexts, failed, images};
+use crate::{Contexts, failed, images, qemu};
 use api_types::Filters;
 use api_types::swarm::{Node, NodeSpec};
 use api_types::task::Task;
@@ -58,12 +58,19 @@ pub(crate) async fn run(
         match store.read(name) {
             // Its record cannot be read, so nothing is known about its host.
             Err(_) if args.force && store.names()?.contains(name) => {
-                forget(session, store, contexts, name)?
+                forget(session, store, contexts, name).await?
             }
             machine => machines.push(machine?.name),
         }
     }
     let mut machines = store.read_all(&machines)?;
+    let is_virtual = |machine: &&Machine| machine.driver.vm().is_some();
+    if let Some(machine) = machines.iter().find(is_virtual).filter(|_| args.forget) {
+        return Err(Error::usage(format!(
+            "--forget cannot keep the virtual machine {}: omit the flag to delete it",
+            machine.name
+        )));
+    }
     let _locks = machines
         .iter()
         .map(|machine| store.lock(&machine.name))
@@ -99,6 +106,10 @@ pub(crate) async fn run(
             Ok(false) | Err(_) => {}
         }
     }
+    for machine in machines.iter().filter(is_virtual) {
+        Progress::new(&mut session.console, &machine.name, args.patience)
+            .warn("its disk is deleted, with all images and volumes");
+    }
     let question = format!("About to remove {}", args.names.join(", "));
     if !args.yes && !args.force && !confirmed(session, &question)? {
         return Err(failed("Nothing was removed."));
@@ -122,12 +133,19 @@ pub(crate) async fn run(
                 Err(err) => return Err(refusal(&machine.name, &err)),
             }
         }
-        forget(session, store, contexts, &machine.name)?;
+        forget(session, store, contexts, &machine.name).await?;
     }
     Ok(())
 }
 
-fn forget(session: &mut Session, store: &Store, contexts: &dyn Contexts, name: &str) -> Result<()> {
+async fn forget(
+    session: &mut Session,
+    store: &Store,
+    contexts: &dyn Contexts,
+    name: &str,
+) -> Result<()> {
+    // The record may be unreadable, so the driver is not asked.
+    qemu::process::kill(&store.root.join(name)).await?;
     contexts.remove(name)?;
     store.remove(name)?;
     session.console.line(format!("Successfully removed {name}"))
@@ -135,7 +153,7 @@ fn forget(session: &mut Session, store: &Store, contexts: &dyn Contexts, name: &
 
 fn refusal(name: &str, err: &Error) -> Error {
     failed(format!(
-        "Error removing {name}: {err}\nRepeat the command to continue. --force continues despite errors, and --forget only forgets the machine."
+        "Error removing {name}: {err}\nRepeat the command to continue. --force continues despite errors, and --forget only forgets an existing host."
     ))
 }
 
@@ -191,6 +209,13 @@ async fn membership(
         Err(_) if force && !machine.node.is_empty() => None,
         // Its installation failed, so it cannot have joined.
         Err(_) if !machine.is_complete && machine.node.is_empty() && is_bare(machine).await => None,
+        Err(_)
+            if machine.swarm.is_empty()
+                && machine.node.is_empty()
+                && machine.is_powered_off()? =>
+        {
+            None
+        }
         Err(err) => return Err(err),
     };
     if let Some(own) = own.as_ref().filter(|own| own.is_member()) {
@@ -219,8 +244,11 @@ async fn membership(
     }
 }
 
-/// Whether the host responds and has no Starling.
+/// Whether the host responds and has no Starling, or has never responded.
 async fn is_bare(machine: &Machine) -> bool {
+    if machine.driver.vm().is_some() && matches!(qemu::has_booted(machine), Ok(false)) {
+        return true;
+    }
     match machine.driver.login() {
         Some(login) => login.run("[ ! -e /usr/bin/starling ]").await.is_ok(),
         None => false,
@@ -254,10 +282,14 @@ async fn survey(
     let (nodes, claims, last_copies) = progress
         .until("the swarm reports what is on it", read)
         .await?;
+    let fate = match machine.driver.vm() {
+        Some(_) => "is deleted",
+        None => "stays there",
+    };
     for claim in claims.iter().filter(|claim| claim.node_id == machine.node) {
         let (volume, service) = (&claim.volume, &claim.service);
         progress.warn(&format!(
-            "volume {volume} of service {service} is on it: the data stays there, and the tasks wait until you run 'volume release {volume}'"
+            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you run 'volume release {volume}'"
         ));
     }
     for image in last_copies.iter().filter(|_| nodes.len() > 1) {

@@ -1,15 +1,18 @@
 //! Makes a machine's key known to `ssh`. An `ssh://` URL cannot name a key, and Docker's client passes no options to
 //! `ssh`, so the key has to be in the user's configuration.
 
+use crate::progress::Progress;
 use crate::store::{Machine, Store};
 use client::{Error, Result};
 use nix::unistd::{User, getuid};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The part of the configuration that is in each machine's directory.
 const FILE: &str = "ssh_config";
+/// The host key of a virtual machine, in its directory.
+pub(crate) const KNOWN_HOSTS: &str = "known_hosts";
 /// The characters that ssh would expand or split in a path.
 const SPECIAL: [char; 8] = ['"', '\\', '%', '$', '*', '?', '[', '\n'];
 
@@ -28,17 +31,27 @@ pub(crate) fn check(store: &Store) -> Result<()> {
     )))
 }
 
-/// Configures the machine's key, if it has one. Returns the user's file if that was changed.
-pub(crate) fn register(store: &Store, machine: &Machine) -> Result<Option<PathBuf>> {
+/// Configures the machine's key, if it has one.
+pub(crate) fn register(
+    progress: &mut Progress<'_>,
+    store: &Store,
+    machine: &Machine,
+) -> Result<()> {
     let login = machine.login()?;
     let Some(key) = &login.key else {
-        return Ok(None);
+        return Ok(());
     };
     let (address, user, key) = (&login.address, &login.user, key.display());
-    machine.write(
-        FILE,
-        &format!("Match originalhost {address} user {user}\n  IdentityFile \"{key}\"\n"),
-    )?;
+    let text = match machine.driver.vm() {
+        None => format!("Match originalhost {address} user {user}\n  IdentityFile \"{key}\"\n"),
+        // The user's defaults, such as a jump host or an agent with many keys, must not apply to it.
+        Some(_) => format!(
+            "Host {address}\n  IdentityFile \"{key}\"\n  IdentitiesOnly yes\n  ProxyCommand none\n  \
+             UserKnownHostsFile \"{}\"\n  StrictHostKeyChecking yes\n",
+            machine.directory.join(KNOWN_HOSTS).display()
+        ),
+    };
+    machine.write(FILE, &text)?;
     let line = format!("Include \"{}/*/{FILE}\"", store.root.display());
     // ssh ignores HOME. This binary finds only the users in /etc/passwd.
     let home = User::from_uid(getuid()).ok().flatten().map(|user| user.dir);
@@ -48,8 +61,13 @@ pub(crate) fn register(store: &Store, machine: &Machine) -> Result<Option<PathBu
         "add the line '{line}' at the top of {}, which cannot be changed",
         path.display()
     );
-    let is_changed = include(&path, &line).map_err(Error::file(what))?;
-    Ok(is_changed.then_some(path))
+    if include(&path, &line).map_err(Error::file(what))? {
+        progress.step(&format!(
+            "Added an Include line for the machines' keys to {}.",
+            path.display()
+        ))?;
+    }
+    Ok(())
 }
 
 /// Puts the line first, where it applies to all hosts, unless the file has it. A symbolic link stays one.

@@ -85,6 +85,7 @@ async fn upgrade(
     is_alone: bool,
 ) -> Result<()> {
     let login = machine.login()?;
+    machine.check_running()?;
     progress.step("Checking the host...")?;
     let facts = Facts(login.run(PROBE).await?);
     binary.check(&facts)?;

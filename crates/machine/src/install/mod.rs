@@ -62,6 +62,11 @@ impl Binary {
         if self.path.is_none() {
             return facts.check_own_binary();
         }
+        self.check_file()
+    }
+
+    /// Fails unless it is an executable.
+    pub(crate) fn check_file(&self) -> Result<()> {
         let mut magic = Vec::new();
         let read = File::open(self.path()).and_then(|file| file.take(4).read_to_end(&mut magic));
         read.map_err(self.unreadable())?;
