@@ -74,6 +74,7 @@ package_of() {
     docker) if apt-cache show docker-cli >/dev/null 2>&1; then echo docker-cli; else echo docker.io; fi ;;
     qemu-img) echo qemu-utils ;;
     modprobe) echo kmod ;;
+    sfdisk) echo fdisk ;;
     mke2fs) echo e2fsprogs ;;
     apparmor_parser) echo apparmor ;;
     *) echo "$1" ;;
