@@ -81,6 +81,12 @@ fn doctor_finds_network_problems_between_hosts() -> Result<()> {
         let names = (names.1, names.0);
         ensure_finding(leader, other, &rule, names, "managers", "TCP port 2377")
     })?;
+    story.step("the port for transfers is closed", || {
+        let rule = format!("{from} tcp dport 2378 drop");
+        eventually("the leader knows the port", DEADLINE, || {
+            ensure_finding(leader, worker, &rule, names, "transfers", "TCP port 2378")
+        })
+    })?;
     story.step("nothing is found any more", || ensure_no_findings(leader))?;
     story.step("a host is gone", || {
         worker.crash()?;

@@ -122,12 +122,18 @@ impl Manager {
         );
         let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector.clone());
         let leader = Arc::new(leader);
+        let images = Arc::new(ImageDirectory::new(Arc::clone(&machine)));
+        let doctor = Doctor::new(
+            Arc::clone(&machine),
+            Arc::clone(&sessions),
+            Arc::clone(&images),
+        );
         let here = LocalControl {
             machine: Arc::clone(&machine),
             raft: raft.clone(),
             driver: handle,
-            doctor: Arc::new(Doctor::new(Arc::clone(&machine), Arc::clone(&sessions))),
-            images: Arc::new(ImageDirectory::new(Arc::clone(&machine))),
+            doctor: Arc::new(doctor),
+            images,
         };
         let inner = Inner {
             node: identity.node().clone(),

@@ -88,6 +88,12 @@ impl Directory {
         self.nodes.remove(node);
     }
 
+    /// The port of each node that has reported; 0 if it could not listen. Older versions never report.
+    pub fn ports(&self) -> BTreeMap<NodeId, u16> {
+        let port = |(id, it): (&NodeId, &Reporter)| (id.clone(), it.holdings.port);
+        self.nodes.iter().map(port).collect()
+    }
+
     /// The nodes that have reported and are not down.
     fn reporters<'a>(&'a self, view: &'a Store) -> impl Iterator<Item = (&'a Node, &'a Reporter)> {
         self.nodes.iter().filter_map(|(id, reporter)| {

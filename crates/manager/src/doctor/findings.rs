@@ -337,11 +337,13 @@ impl Evaluation<'_> {
     fn ports(&mut self, plan: &ProbePlan) {
         let mut managers: BTreeMap<u16, Paths> = BTreeMap::new();
         let mut presences: BTreeMap<u16, Paths> = BTreeMap::new();
+        let mut transfers: BTreeMap<u16, Paths> = BTreeMap::new();
         for (from, symptoms) in self.symptoms() {
             for (path, reached) in plan.paths[from].iter().zip(&symptoms.connections) {
                 let ports = match path.what {
                     PortKind::Manager => &mut managers,
                     PortKind::Presence => &mut presences,
+                    PortKind::Transfers => &mut transfers,
                     PortKind::Published { .. } => continue,
                 };
                 let paths = ports.entry(path.addr.port()).or_default();
@@ -354,6 +356,18 @@ impl Evaluation<'_> {
                 (problem, format!("open it in {}", fault.firewall()))
             });
             let text = format!("TCP port {port} of managers");
+            self.found.checked.push(text);
+        }
+        for (port, paths) in &transfers {
+            self.of_paths(false, "transfers", paths, |fault| {
+                let problem = format!("TCP port {port} {} is closed", fault.path());
+                let remedy = format!(
+                    "open it in {}, or transfers of images and moves of volumes fail",
+                    fault.firewall()
+                );
+                (problem, remedy)
+            });
+            let text = format!("TCP port {port} for transfers");
             self.found.checked.push(text);
         }
         for (port, paths) in &presences {

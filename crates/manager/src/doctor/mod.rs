@@ -8,6 +8,7 @@ mod tests;
 
 use crate::clock::wall;
 use crate::dispatcher::Sessions;
+use crate::image_directory::ImageDirectory;
 use crate::machine::Machine;
 use findings::{Answer, diagnose};
 use futures_util::FutureExt;
@@ -37,6 +38,7 @@ type Answers = mpsc::UnboundedSender<(NodeId, Answer)>;
 pub(crate) struct Doctor {
     machine: Arc<Machine>,
     sessions: Arc<Sessions>,
+    images: Arc<ImageDirectory>,
     inner: Mutex<Inner>,
 }
 
@@ -49,10 +51,15 @@ struct Inner {
 }
 
 impl Doctor {
-    pub(crate) fn new(machine: Arc<Machine>, sessions: Arc<Sessions>) -> Doctor {
+    pub(crate) fn new(
+        machine: Arc<Machine>,
+        sessions: Arc<Sessions>,
+        images: Arc<ImageDirectory>,
+    ) -> Doctor {
         Doctor {
             machine,
             sessions,
+            images,
             inner: Mutex::default(),
         }
     }
@@ -81,7 +88,12 @@ impl Doctor {
     }
 
     async fn run(self: Arc<Self>) -> Diagnosis {
-        let plan = probe_plan(&self.machine.view(), &self.sessions.all_capabilities());
+        let ports = self.images.with(|directory, _, _| directory.ports());
+        let plan = probe_plan(
+            &self.machine.view(),
+            &self.sessions.all_capabilities(),
+            &ports,
+        );
         let number = 1 + u32::from_ne_bytes(random::bytes()) % LAST_NUMBER;
         let (sender, answers) = mpsc::unbounded_channel();
         self.lock().open = Some((number, sender));

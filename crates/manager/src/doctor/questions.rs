@@ -26,6 +26,8 @@ pub(super) struct Host {
     pub(super) manager: Option<SocketAddr>,
     /// The port on which the host accepts connections while tasks may be running.
     pub(super) presence: Option<u16>,
+    /// The port for transfers. It is 0 if the host can only fetch, and absent if its version has no transfers.
+    pub(super) transfers: Option<u16>,
 }
 
 /// Why one host connects to another.
@@ -35,6 +37,8 @@ pub(super) enum PortKind {
     Manager,
     /// The presence port, which managers probe to see whether tasks may still be running.
     Presence,
+    /// The port on which a node sends images and volumes to other nodes.
+    Transfers,
     /// A published port of a service that listens on `target`.
     Published { service: String, target: u16 },
 }
@@ -82,7 +86,11 @@ impl ProbePlan {
 }
 
 /// Selects the nodes to examine and their checks.
-pub(super) fn probe_plan(view: &Store, able: &BTreeMap<NodeId, Capabilities>) -> ProbePlan {
+pub(super) fn probe_plan(
+    view: &Store,
+    able: &BTreeMap<NodeId, Capabilities>,
+    transfer_ports: &BTreeMap<NodeId, u16>,
+) -> ProbePlan {
     let networks = view.cluster().map(|cluster| cluster.spec.networks.clone());
     let mut plan = ProbePlan {
         data_port: networks.unwrap_or_default().data_port(),
@@ -105,6 +113,7 @@ pub(super) fn probe_plan(view: &Store, able: &BTreeMap<NodeId, Capabilities>) ->
                 data_path: node.description.as_ref().and_then(|d| d.data_path),
                 manager: manager_addr(node),
                 presence: capabilities.presence_port,
+                transfers: transfer_ports.get(&node.id).copied(),
             }),
             Ok(_) => {
                 let text = format!("{name}: older version, which does not support this check");
@@ -146,8 +155,9 @@ fn names(view: &Store) -> BTreeMap<NodeId, String> {
     view.nodes().map(name).collect()
 }
 
-/// Every node must reach the managers, and any manager may become the leader and probe every node.
-fn add_nodes(plan: &mut ProbePlan) {
+/// Every node must reach the managers, and any manager may become the leader and probe every node. Transfers take
+/// place between any two nodes that support them; a node that cannot listen reports that itself.
+pub(super) fn add_nodes(plan: &mut ProbePlan) {
     for (from, paths) in plan.paths.iter_mut().enumerate() {
         let others = plan.hosts.iter().enumerate();
         for (to, host) in others.filter(|(to, _)| *to != from) {
@@ -159,6 +169,12 @@ fn add_nodes(plan: &mut ProbePlan) {
                 && plan.hosts[from].manager.is_some()
             {
                 let (addr, what) = (SocketAddr::new(host.addr, port), PortKind::Presence);
+                paths.push(Connection { to, addr, what });
+            }
+            if let Some(port @ 1..) = host.transfers
+                && plan.hosts[from].transfers.is_some()
+            {
+                let (addr, what) = (SocketAddr::new(host.addr, port), PortKind::Transfers);
                 paths.push(Connection { to, addr, what });
             }
         }

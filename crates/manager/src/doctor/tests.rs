@@ -2,7 +2,7 @@
 
 use super::findings::{Answer, diagnose};
 use super::paths::{FaultScope, Paths};
-use super::questions::{Connection, Host, PortKind, ProbePlan};
+use super::questions::{Connection, Host, PortKind, ProbePlan, add_nodes};
 use model::doctor::{Decrypted, Diagnosis, Heard, Problem, Reached, Symptoms, Tunnels};
 use model::{NodeState, Timestamp};
 use std::net::SocketAddr;
@@ -23,6 +23,7 @@ fn healthy(count: usize) -> (ProbePlan, Vec<Option<Answer>>) {
         data_path: None,
         manager: None,
         presence: None,
+        transfers: None,
     };
     let plan = ProbePlan {
         hosts: (0..count).map(host).collect(),
@@ -208,6 +209,35 @@ fn closed_ports_between_hosts_are_findings() {
     assert_eq!(descriptions[0], manager, "the worst comes first");
     assert!(descriptions[1].starts_with("TCP port 7946 from h0 to h1 is closed"));
     assert!(!diagnosis.findings[1].severe);
+}
+
+#[test]
+fn the_port_for_transfers_is_probed_between_the_hosts_that_use_it() {
+    let (mut plan, mut answers) = healthy(4);
+    // h2 could not listen, and h3 runs an older version.
+    let ports = [Some(2378), Some(9000), Some(0), None];
+    for (host, port) in plan.hosts.iter_mut().zip(ports) {
+        host.transfers = port;
+    }
+    add_nodes(&mut plan);
+    let asked = [0, 1, 2, 3].map(|index| format!("{:?}", plan.of(1, index).connect));
+    let both = "[10.0.0.0:2378, 10.0.0.1:9000]";
+    assert_eq!(asked, ["[10.0.0.1:9000]", "[10.0.0.0:2378]", both, "[]"]);
+    for (index, paths) in plan.paths.iter().enumerate() {
+        symptoms(&mut answers, index).connections = vec![Reached::Answered; paths.len()];
+    }
+    let diagnosis = diagnose(&plan, &answers);
+    assert_eq!(descriptions(&diagnosis), [""; 0]);
+    assert!(
+        diagnosis
+            .checked
+            .contains(&"TCP port 9000 for transfers".to_owned())
+    );
+
+    symptoms(&mut answers, 2).connections[0] = Reached::Silent;
+    let closed = "TCP port 2378 from h2 to h0 is closed: open it in the firewall between them, \
+                  or transfers of images and moves of volumes fail";
+    assert_eq!(descriptions(&diagnose(&plan, &answers)), [closed]);
 }
 
 #[test]
