@@ -130,7 +130,9 @@ fn a_database_stays_with_its_volume() -> Result<()> {
     })?;
     story.step("an operator releases the volume", || {
         manager.docker_words("node update --availability pause w1", &[])?;
-        manager.cli_words("volume release data", &[])?;
+        eventually("the last task on w1 is rejected", DEADLINE, || {
+            manager.cli_words("volume release data", &[])
+        })?;
         manager.docker_words("service update -d --force db", &[])?;
         has_started(manager, 1)
     })?;

@@ -2,7 +2,7 @@
 
 use crate::Store;
 use crate::tables::Tables;
-use model::{Claim, Task};
+use model::{Claim, NodeState, Task};
 use std::sync::Arc;
 
 impl Tables {
@@ -13,9 +13,37 @@ impl Tables {
         let volumes = task.local_volumes().into_iter();
         volumes.filter_map(|v| self.claims.get(&v.name)).collect()
     }
+
+    pub(crate) fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
+        let node = self.nodes.get(&claim.node);
+        let node = node.filter(|node| node.status.state != NodeState::Down)?;
+        let task = self
+            .indexes
+            .nodes
+            .get(&node.id)?
+            .tasks
+            .values()
+            .find(|task| {
+                self.is_meant_to_run(&task.id)
+                    && task.holds_resources()
+                    && self
+                        .claims_of(task)
+                        .iter()
+                        .any(|it| it.volume == claim.volume)
+            })?;
+        let (service, volume, host) = (&task.service_name, &claim.volume, node.hostname());
+        Some(format!(
+            "service {service} has a task with volume {volume} on {host}: stop or remove the service first"
+        ))
+    }
 }
 
 impl Store {
+    /// Why a claim cannot be released now: a task that is assigned with the volume would use it without a claim.
+    pub fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
+        self.tables.why_not_releasable(claim)
+    }
+
     /// Whether tasks stay with their local volumes in this cluster.
     pub fn claims_are_on(&self) -> bool {
         self.cluster().is_some_and(|c| c.spec.volume_claims)

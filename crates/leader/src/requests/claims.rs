@@ -2,7 +2,7 @@
 
 use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use model::control::Written;
-use model::{Change, Claim, NodeId, NodeState, Task, TaskState};
+use model::{Change, Claim, NodeId};
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -79,20 +79,8 @@ pub(super) fn release(context: &RequestContext<'_>, volume: String) -> Planned {
     let Some(claim) = view.claim(&volume) else {
         return not_found("claim of volume", &volume);
     };
-    // A volume in use would be claimed again immediately.
-    let uses = |task: &Task| {
-        view.is_meant_to_run(&task.id)
-            && matches!(task.status.state, TaskState::Starting | TaskState::Running)
-            && view.claims_held_by(task).contains(&claim)
-    };
-    if let Some(node) = view.node(&claim.node)
-        && node.status.state != NodeState::Down
-        && let Some(task) = view.tasks_on_node(&node.id).find(|task| uses(task))
-    {
-        let (service, host) = (&task.service_name, node.hostname());
-        return precondition(format!(
-            "service {service} runs with volume {volume} on {host}: stop or remove the service first"
-        ));
+    if let Some(why) = view.why_not_releasable(claim) {
+        return precondition(why);
     }
     Ok((vec![Change::RemoveClaim { volume }], Written::Done))
 }

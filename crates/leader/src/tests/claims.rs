@@ -262,6 +262,30 @@ fn a_claimed_task_moves_only_after_a_release() {
 }
 
 #[test]
+fn a_claim_is_not_released_between_the_assignment_and_the_start() {
+    let (mut harness, old) = harness_with_db();
+    harness.execute(Write::RemoveService(old)).unwrap();
+    harness.settle();
+    let id = harness.create(db(1));
+    let assigns = |(_, proposal): &(ProposalToken, Proposal)| {
+        let mut changes = proposal.changes.iter();
+        changes.any(|change| matches!(change, Change::AssignTask { .. }))
+    };
+    while !harness.queue.iter().any(assigns) {
+        assert!(harness.commit());
+    }
+    // The store refuses the first release, which follows the assignment in the log, and the leader the second.
+    for _ in 0..2 {
+        let refusal = harness.execute(Write::ReleaseClaim("data".into()));
+        let refusal = refusal.unwrap_err().to_string();
+        assert!(refusal.contains("service db has a task"), "{refusal}");
+        let task = harness.store.tasks_of_service(&id).next().unwrap();
+        assert_eq!(task.status.state, TaskState::Assigned);
+    }
+    assert!(harness.store.claim("data").is_some());
+}
+
+#[test]
 fn enabling_claims_adopts_current_placements_unless_they_are_ambiguous() {
     let mut harness = Harness::new(&["a", "b"]);
     let id = harness.start(on(&db(1), "b"));

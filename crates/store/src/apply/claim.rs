@@ -31,7 +31,9 @@ impl Run<'_> {
                 self.put(new);
             }
             Change::RemoveClaim { volume } => {
-                self.known_claim(volume)?;
+                if let Some(why) = self.tables.why_not_releasable(&self.known_claim(volume)?) {
+                    return Err(Refusal::NotNow(why));
+                }
                 self.remove::<Claim>(volume);
             }
             _ => unreachable!("Run::one sends only changes of claims"),
