@@ -186,8 +186,12 @@ fn rollback_diff(service: &Service) -> Vec<json::Difference> {
     let printed = |spec: &ServiceSpec| service_spec(spec, false);
     let previous = service.previous_spec.as_ref();
     previous.map_or_else(Vec::new, |previous| {
-        let mut diff = differences(Some(&printed(&service.spec)), &printed(previous));
-        diff.extend(crate::pins::difference(Some(&*service.spec), previous));
+        // The pin comes first, because clients show only the first few changes.
+        let mut diff = Vec::from_iter(crate::pins::difference(Some(&*service.spec), previous));
+        diff.extend(differences(
+            Some(&printed(&service.spec)),
+            &printed(previous),
+        ));
         diff
     })
 }

@@ -157,6 +157,38 @@ fn extension_flags_fill_the_starling_field() {
 }
 
 #[test]
+fn two_builds_of_a_tag_differ_in_the_history_and_in_a_rollback() {
+    let [first, second] = ["a", "b"].map(|digit| format!("sha256:{}", digit.repeat(64)));
+    let spec = serde_json::json!({"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}});
+    let history = serde_json::json!([
+        {"Number": 1, "Spec": spec, "ImageID": first,
+         "Rollback": {"Diff": [{"Path": "ImageID", "Old": second, "New": first}]}},
+        {"Number": 2, "Spec": spec, "ImageID": second},
+    ]);
+    let daemon = start("builds", move |request| match request.path.as_str() {
+        "/services/web/history" => json(&history.to_string()),
+        "/services/web?insertDefaults=false" => json(SERVICE),
+        _ => json(r#"{"Warnings":null}"#),
+    });
+    let table = run(&daemon, &["service", "history", "web"]).out;
+    let ends: Vec<_> = table
+        .lines()
+        .map(|it| it.split_whitespace().last())
+        .collect();
+    let expected = ["USER", "aaaaaaaaaaaa", "bbbbbbbbbbbb"].map(Some);
+    assert!(table.contains("IMAGE ID") && ends == expected, "{table}");
+    let whole = run(&daemon, &["service", "history", "--no-trunc", "web"]).out;
+    assert!(whole.contains(&first) && whole.contains(&second), "{whole}");
+    let notice = run(&daemon, &["service", "rollback", "-d", "web"]).err;
+    let expected =
+        "web goes back to revision 1 (shop:1, image ID aaaaaaaaaaaa)\n  ~ ImageID: \"sha256:bbb";
+    assert!(
+        notice.starts_with(expected) && notice.contains("-> \"sha256:aaa"),
+        "{notice}"
+    );
+}
+
+#[test]
 fn rollback_accepts_any_revision() {
     let daemon = start("revisions", |request| match request.path.as_str() {
         "/services/web/history" => json(

@@ -6,6 +6,7 @@ use crate::listing::{Format, Layout, Row, row};
 use crate::parse::flag;
 use crate::plan::{PlanFlags, changed};
 use crate::session::{Session, object};
+use crate::table::short_id;
 use crate::{program, reference};
 use api_types::Timestamp;
 use api_types::starling::Revision;
@@ -58,10 +59,17 @@ const LAYOUT: Layout = Layout {
         ("Created", "CREATED"),
         ("Cause", "CAUSE"),
         ("Image", "IMAGE"),
+        ("ImageID", "IMAGE ID"),
         ("User", "USER"),
         ("Spec", "SPEC"),
     ],
     table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}\t{{.Image}}\t{{.User}}",
+};
+
+/// For a service with pins, whose revisions may have the same tag and different images.
+const LAYOUT_WITH_IDS: Layout = Layout {
+    headings: LAYOUT.headings,
+    table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}\t{{.Image}}\t{{.ImageID}}\t{{.User}}",
 };
 
 /// Rolls back a service and waits until it converges.
@@ -114,7 +122,11 @@ fn destination(revisions: &[Revision], service: &str, to: Option<u64>) -> Vec<St
     let Some(revision) = revisions.iter().find(is_it) else {
         return Vec::new();
     };
-    let target = format!("revision {} ({})", revision.number, image(revision));
+    let (number, image) = (revision.number, image(revision));
+    let target = match short_id(&revision.image_id).as_str() {
+        "" => format!("revision {number} ({image})"),
+        id => format!("revision {number} ({image}, image ID {id})"),
+    };
     let rollback = revision.rollback.as_ref().filter(|_| to.is_none());
     let diff = rollback.map_or(&[][..], |rollback| &rollback.diff);
     let is_current = revisions.last().is_some_and(|last| last == revision);
@@ -151,7 +163,9 @@ pub(super) async fn history(session: &mut Session, args: &HistoryArgs) -> Result
         .enumerate()
         .map(|(index, revision)| revision_row(revision, index + 1 == last, args.no_trunc, now))
         .collect::<Result<_>>()?;
-    args.format.write(session, &LAYOUT, rows)?;
+    let has_pins = revisions.iter().any(|it| !it.image_id.is_empty());
+    let layout = if has_pins { &LAYOUT_WITH_IDS } else { &LAYOUT };
+    args.format.write(session, layout, rows)?;
     let target = revisions.iter().find(|it| it.rollback.is_some());
     if let Some(target) = target.filter(|_| session.console.terminal && args.format.is_table()) {
         let stays = revisions.last() == Some(target);
@@ -172,6 +186,10 @@ fn revision_row(revision: &Revision, current: bool, no_trunc: bool, now: Timesta
         Some(container) if no_trunc => container.image.clone(),
         _ => image(revision),
     };
+    let image_id = match no_trunc {
+        true => revision.image_id.clone(),
+        false => short_id(&revision.image_id),
+    };
     let spec =
         serde_json::to_value(&revision.spec).map_err(|err| Error::Transport(err.to_string()))?;
     Ok(row([
@@ -189,6 +207,7 @@ fn revision_row(revision: &Revision, current: bool, no_trunc: bool, now: Timesta
         ),
         ("Cause", revision.cause.clone().into()),
         ("Image", image.into()),
+        ("ImageID", image_id.into()),
         ("User", revision.user.clone().into()),
         ("Spec", spec),
     ]))
