@@ -59,6 +59,57 @@ pub(crate) async fn check_copied(manager: &Daemon, node: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use client::{Client, Host};
+    use serde_json::{Value, json};
+    use std::io::{BufRead, BufReader, Write};
+    use std::os::unix::net::UnixListener;
+    use tempfile::TempDir;
+
+    /// A manager that responds with these images, and with these nodes to any other request.
+    fn manager(dir: &TempDir, images: Value, nodes: Value) -> Daemon {
+        let socket = dir.path().join("socket");
+        let listener = UnixListener::bind(&socket).unwrap();
+        std::thread::spawn(move || {
+            for stream in listener.incoming().map_while(std::io::Result::ok) {
+                let lines = BufReader::new(&stream)
+                    .lines()
+                    .map_while(std::io::Result::ok);
+                let head: String = lines.take_while(|line| !line.is_empty()).collect();
+                let body = if head.contains("/images") {
+                    &images
+                } else {
+                    &nodes
+                };
+                let head = "HTTP/1.1 200 OK\r\nApi-Version: 1.50\r\nConnection: close";
+                let _ = write!(&stream, "{head}\r\n\r\n{body}");
+            }
+        });
+        Daemon {
+            client: Client::new(Host::parse(socket.to_str().unwrap()).unwrap(), None),
+            info: Default::default(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_last_copy_is_named_and_awaited_while_another_node_can_take_it() {
+        for (availability, waits) in [("active", true), ("drain", false)] {
+            let image = SwarmImage {
+                image: "shop".into(),
+                services: vec!["web".into()],
+                nodes: vec!["n1".into()],
+                pinned: true,
+                current: true,
+                ..SwarmImage::default()
+            };
+            let node = |id| json!({"ID": id, "Spec": {"Availability": availability}, "Status": {"State": "ready"}});
+            let dir = TempDir::new().unwrap();
+            let manager = manager(&dir, json!([image]), json!([node("n1"), node("n2")]));
+            let said = warning(&last_copies(&manager, "n1").await.unwrap()[0]);
+            assert!(said.starts_with("it has the last copy of image shop of web"));
+            assert_eq!(check_copied(&manager, "n1").await.is_err(), waits);
+            check_copied(&manager, "n2").await.unwrap();
+        }
+    }
 
     #[test]
     fn only_images_that_nothing_can_replace_count() {

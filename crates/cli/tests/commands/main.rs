@@ -5,6 +5,7 @@ mod config;
 mod containers;
 mod daemon;
 mod flags;
+mod machines;
 mod nodes;
 mod registry;
 mod services;
@@ -43,16 +44,20 @@ struct RunResult {
 }
 
 fn run_at(host: &str, args: &[&str]) -> RunResult {
-    let (out, err) = (Output::default(), Output::default());
     let environment = Environment {
         starling_host: Some(host.to_owned()),
         ..Environment::default()
     };
+    run_in(&environment, args)
+}
+
+fn run_in(environment: &Environment, args: &[&str]) -> RunResult {
+    let (out, err) = (Output::default(), Output::default());
     let words: Vec<_> = ["starling"].iter().chain(args).map(Into::into).collect();
     let matches = cli::read(&words).unwrap();
     let code = cli::run_in(
         &matches,
-        &environment,
+        environment,
         Console::new(out.clone(), err.clone()),
     );
     RunResult {
