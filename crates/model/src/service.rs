@@ -62,6 +62,8 @@ pub struct Revision {
     pub cause: RevisionCause,
     /// Who created it. Empty for an automatic rollback, and if older managers were present.
     pub user: String,
+    /// Whether it was meant for canaries and has not been promoted. No automatic rollback goes to it.
+    pub is_unpromoted: bool,
 }
 
 /// Why a revision was created.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 /// The spec to roll back to: the complete previous spec, as in Docker.
 ///
 /// If that has the same template (the service was scaled during the update), it would fail too. The template then comes
-/// from the newest older revision that has a different one.
+/// from the newest older revision that has a different one. A revision that was not promoted stands for the stable one
+/// before it, so there is no target if the failed update has returned to that.
 pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
     let differs =
         |old: &ServiceSpec| old.task != service.spec.task || old.endpoint != service.spec.endpoint;
@@ -14,7 +15,11 @@ pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
     if let Some(previous) = previous.filter(|old| differs(old)) {
         return Some(previous.clone());
     }
-    let older = service.history.iter().rev().find(|r| differs(&r.spec))?;
+    let newest_first = service.history.iter().rev();
+    let mut older = newest_first.skip_while(|r| !differs(&r.spec));
+    let older = older
+        .find(|r| !r.is_unpromoted)
+        .filter(|r| differs(&r.spec))?;
     Some(Arc::new(ServiceSpec {
         // The current credentials may be for another registry.
         registry_auth: older.spec.registry_auth.clone(),

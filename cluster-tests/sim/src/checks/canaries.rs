@@ -2,7 +2,7 @@
 
 use super::{CheckResult, Step};
 use model::canary::CanaryState;
-use model::service::{FailureAction, Mode, RevisionCause, Service};
+use model::service::{FailureAction, Mode, RevisionCause, Service, ServiceSpec};
 use model::{Change, Task, TaskState};
 use store::{Changed, Event, Store};
 
@@ -53,6 +53,16 @@ fn transition(step: &Step<'_>, old: &Service, new: &Service) -> Result<(), &'sta
         Change::UpdateService { id, cause, .. } if *id == new.id => Some(*cause),
         _ => None,
     });
+    if new
+        .history
+        .last()
+        .is_some_and(|it| it.is_unpromoted != new.canary.is_some())
+    {
+        return Err("its history is wrong about its promotion");
+    }
+    if cause == Some(RevisionCause::FailedUpdate) && is_unpromoted(old, &new.spec) {
+        return Err("it was rolled back to a spec that was not promoted");
+    }
     if old.spec_version != new.spec_version {
         let stable = old.serving_spec();
         let needs_canaries = cause == Some(RevisionCause::Update)
@@ -71,6 +81,15 @@ fn transition(step: &Step<'_>, old: &Service, new: &Service) -> Result<(), &'sta
         true => Ok(()),
         false => Err("it was promoted without a request or without healthy canaries"),
     }
+}
+
+/// Whether only canaries have had the template of `spec`.
+fn is_unpromoted(service: &Service, spec: &ServiceSpec) -> bool {
+    let history = service.history.iter();
+    let mut same = history.filter(|it| it.spec.task == spec.task).peekable();
+    // The stable revision may have left the history.
+    let is_previous = service.previous_spec.as_deref() == Some(spec);
+    !is_previous && same.peek().is_some() && same.all(|it| it.is_unpromoted)
 }
 
 /// Checks that an update that awaits promotion has all its canaries, and that none has failed unnoticed.

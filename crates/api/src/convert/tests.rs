@@ -315,6 +315,7 @@ fn the_history_marks_the_default_rollback_target() {
         created_at: model::Timestamp(0),
         cause: RevisionCause::Update,
         user: String::new(),
+        is_unpromoted: false,
     };
     let specs = [with("app:1", 3), with("app:2", 3), with("app:2", 5)];
     let mut service = object(specs[1].as_ref().clone());
@@ -352,4 +353,18 @@ fn the_history_marks_the_default_rollback_target() {
     ] {
         assert!(warning.contains(part), "{warning}");
     }
+
+    // Two builds of one tag differ only in their pins.
+    let builds = ["sha256:aa", "sha256:bb"].map(|id| {
+        let mut spec = specs[0].as_ref().clone();
+        let pin = &mut Arc::make_mut(&mut spec.task).image_pin;
+        pin.get_or_insert_default().id = id.into();
+        Arc::new(spec)
+    });
+    service.previous_spec = Some(builds[0].clone());
+    service.spec = builds[1].clone();
+    service.history = vec![revision(1, &builds[0]), revision(2, &builds[1])];
+    assert_eq!(target(&service), [(1, vec!["ImageID".to_owned()])]);
+    let ids = super::history(&service).into_iter().map(|it| it.image_id);
+    assert_eq!(Vec::from_iter(ids), ["sha256:aa", "sha256:bb"]);
 }

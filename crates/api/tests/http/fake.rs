@@ -224,6 +224,7 @@ impl FakeState {
             created_at: Timestamp(NOW),
             cause: RevisionCause::Create,
             user: "root".into(),
+            is_unpromoted: false,
         };
         let job = spec.mode.is_job().then_some(JobStatus {
             iteration: self.index,
@@ -271,6 +272,7 @@ impl FakeState {
             created_at: Timestamp(NOW),
             cause,
             user: "root".into(),
+            is_unpromoted: false,
         });
         service.previous_spec = Some(std::mem::replace(&mut service.spec, spec));
         Ok(Written::Done)

@@ -221,6 +221,36 @@ fn a_rejected_canary_is_never_the_rollback_target() {
 }
 
 #[test]
+fn a_failed_return_to_the_stable_spec_pauses() {
+    let mut world = held(|s| s.update = config(|c| c.failure_action = FailureAction::Rollback));
+    // The revision before the stable one is no target either.
+    promote(&mut world);
+    world.update(|s| image(s, "v3"));
+    assert_awaits(&mut world, "v3 v2 v2");
+    world.update(|s| image(s, "v2"));
+    world.end(1, TaskState::Failed);
+    world.advance(LONG);
+    assert_eq!(images(&world), "v2 v2 v2");
+    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+}
+
+#[test]
+fn an_automatic_rollback_skips_revisions_that_were_not_promoted() {
+    let mut world = held(|s| s.update = config(|c| c.failure_action = FailureAction::Rollback));
+    promote(&mut world);
+    world.update(|s| image(s, "v3"));
+    world.update(|s| image(s, "v4"));
+    assert_awaits(&mut world, "v4 v2 v2");
+    world.commit(vec![promotion(&world)]);
+    // After this, the previous spec has the failing template too.
+    scale(&mut world, 4);
+    world.end(4, TaskState::Failed);
+    world.advance(LONG);
+    assert_eq!(images(&world), "v2 v2 v2 v2");
+    assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
+}
+
+#[test]
 fn a_rollback_inherits_the_deadline_of_the_canaries_but_not_their_number() {
     let mut world = World::new();
     world.create(3, |s| image(s, "hung"));

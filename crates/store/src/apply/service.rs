@@ -135,6 +135,7 @@ impl Run<'_> {
             return Err(Refusal::NotNow(why));
         }
         new.canary = None;
+        note_promotion(&mut new);
         // The orchestrator counts the remaining slots, as it does for a rollback.
         new.update_status = Some(UpdateStatus {
             state: UpdateState::Updating,
@@ -209,6 +210,7 @@ impl Run<'_> {
             canary.since = self.index;
         }
         self.write_history(&mut new.history, &old.spec, spec, cause);
+        note_promotion(&mut new);
         if old.hold.is_some()
             && spec.begins_revision(&old.spec)
             && old.spec.begins_revision(serving)
@@ -279,6 +281,7 @@ impl Run<'_> {
             created_at: self.at,
             cause,
             user: self.user.into(),
+            is_unpromoted: false,
         }
     }
 
@@ -287,5 +290,12 @@ impl Run<'_> {
             iteration: self.index,
             last_execution: self.at,
         })
+    }
+}
+
+/// Records in the current revision whether it awaits promotion. The mark stays if another revision follows.
+fn note_promotion(service: &mut Service) {
+    if let Some(current) = service.history.last_mut() {
+        current.is_unpromoted = service.canary.is_some();
     }
 }

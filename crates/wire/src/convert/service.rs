@@ -86,6 +86,7 @@ fn write_revision(revision: &Revision, service: &Service) -> pb::Revision {
         created_at: revision.created_at.0,
         cause: Some(revision.cause.into()),
         user: revision.user.clone(),
+        unpromoted: revision.is_unpromoted,
     }
 }
 
@@ -108,6 +109,7 @@ fn read_revision(
         created_at: Timestamp(revision.created_at),
         cause: need("the cause of a revision", revision.cause)?.try_into()?,
         user: revision.user,
+        is_unpromoted: revision.unpromoted,
     })
 }
 

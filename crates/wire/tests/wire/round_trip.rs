@@ -165,6 +165,7 @@ fn revisions_share_their_spec_again_with_the_service() {
         created_at: model::Timestamp(number.cast_signed()),
         cause: model::service::RevisionCause::Update,
         user: "ann".into(),
+        is_unpromoted: false,
     };
     service.previous_spec = Some(Arc::new(make().spec.as_ref().clone()));
     let previous = service.previous_spec.clone().unwrap();

@@ -330,15 +330,24 @@ pub fn cause() -> impl Strategy<Value = RevisionCause> {
 
 /// Generates services whose revisions either have their own spec or share one with the service.
 pub fn service() -> BoxedStrategy<Service> {
-    let revision = (any::<u64>(), service_spec(), time(), cause(), text()).prop_map(
-        |(number, spec, created_at, cause, user)| Revision {
-            user,
-            number,
-            spec: Arc::new(spec),
-            created_at,
-            cause,
-        },
-    );
+    let revision = (
+        any::<u64>(),
+        service_spec(),
+        time(),
+        cause(),
+        text(),
+        any::<bool>(),
+    )
+        .prop_map(
+            |(number, spec, created_at, cause, user, is_unpromoted)| Revision {
+                user,
+                is_unpromoted,
+                number,
+                spec: Arc::new(spec),
+                created_at,
+                cause,
+            },
+        );
     let job = (any::<u64>(), time()).prop_map(|(iteration, last_execution)| JobStatus {
         iteration,
         last_execution,
