@@ -8,6 +8,7 @@
 //! <data root>/containers/<id>/   record, hostname, hosts, resolv.conf, <id>-json.log[.1, .2]
 //! <data root>/rootfs/<id>/       upper, work and merged of the overlay, a copy of the record
 //! <data root>/volumes/<name>/    volume.json, _data
+//! <data root>/incoming/         copies of volumes that are moving to this host
 //! <data root>/networks/          <id>.json for each network of this host
 //! <data root>/mounts/            parts of volumes while a container is being started
 //! <data root>/imports/           archives that are being unpacked for volumes
@@ -92,3 +93,4 @@ pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeMark, VolumeRequest,
     VolumeView,
 };
+pub use volumes::{IncomingVolume, Transfer};

@@ -17,6 +17,7 @@ pub(crate) struct Paths {
     rootfs: PathBuf,
     trash: PathBuf,
     volumes: PathBuf,
+    incoming: PathBuf,
     mounts: PathBuf,
     empty: PathBuf,
 }
@@ -54,6 +55,7 @@ impl Paths {
             rootfs: data_root.join("rootfs"),
             trash: data_root.join("trash"),
             volumes: data_root.join("volumes"),
+            incoming: data_root.join("incoming"),
             mounts: data_root.join("mounts"),
             empty: data_root.join("empty"),
         }
@@ -88,6 +90,11 @@ impl Paths {
     /// The volumes directory.
     pub(crate) fn volumes(&self) -> PathBuf {
         self.volumes.clone()
+    }
+
+    /// Where volumes of other hosts are received. The first move creates it.
+    pub(crate) fn incoming(&self) -> PathBuf {
+        self.incoming.clone()
     }
 
     /// Where volume subpaths are temporarily mounted. Only empty mount points may be deleted below it.
@@ -128,6 +135,11 @@ impl Paths {
         if let Err(error) = moved.or_else(|_| rooted::remove_tree(&directory)) {
             tracing::warn!(path = %directory.display(), %error, "cannot delete");
         }
+    }
+
+    /// Moves a copy in [`Paths::incoming`] to the trash.
+    pub(crate) fn discard_copy(&self, directory: &Path) -> io::Result<()> {
+        std::fs::rename(directory, self.trash_name("copy"))
     }
 
     /// A unique name in the trash, even across daemon restarts.

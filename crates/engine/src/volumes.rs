@@ -13,12 +13,16 @@ pub(crate) mod copy;
 mod device;
 pub(crate) mod image;
 mod mark;
+mod mirror;
 mod store;
 pub(crate) mod subpath;
+mod transfer;
 
 pub(crate) use copy::KEPT_ATTRIBUTES;
 pub use mark::VolumeMark;
+pub use mirror::Transfer;
 pub(crate) use store::Store;
+pub use transfer::IncomingVolume;
 
 use crate::clock;
 use crate::config::{ContainerConfig, MountConfig, MountKind, VolumeMount};

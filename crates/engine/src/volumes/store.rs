@@ -1,5 +1,6 @@
 //! All volumes of this host, and the containers that use them.
 
+mod moves;
 mod replace;
 
 use super::{
@@ -96,6 +97,7 @@ impl Store {
         };
         subpath::clear(&paths.mounts())?;
         paths.discard_import(None);
+        store.discard_partials();
         let mut index = Index {
             users,
             ..Index::default()
@@ -204,6 +206,7 @@ impl Store {
             crate::create::new_id().map_err(io_error("/dev/urandom"))?
         } else {
             check_name(&request.name)?;
+            self.check_not_arriving(&request.name)?;
             request.name
         };
         let mut labels = request.labels;
@@ -297,6 +300,9 @@ impl Store {
             if !view.users.is_empty() || !wanted(&view.volume) {
                 continue;
             }
+            if self.is_left_by_move(&view.volume) {
+                continue;
+            }
             // Removing a device-backed volume frees no space.
             let bytes = match view.volume.options.is_empty() {
                 true => crate::contents::size_below(&view.volume.mountpoint),
@@ -341,6 +347,7 @@ impl Store {
     ) -> Result<(), VolumeError> {
         let volume = &claim.0.volume;
         let _busy = lock(&claim.0.busy);
+        self.check_not_leaving(&volume.name)?;
         device::mount(volume)?;
         let filled = self.fill_once(volume, claim.0.is_in_use(), lower, target);
         if !claim.0.is_in_use() && !volume.options.is_empty() {
@@ -413,6 +420,7 @@ impl Store {
             None => return Err(VolumeError::NotFound(mount.name.clone())),
         };
         let busy = lock(&entry.busy);
+        self.check_not_leaving(&mount.name)?;
         // Even if it is in use: an adopted container has its own mount, but the host may not.
         device::mount(&entry.volume)?;
         // From now on its content is the container's.
@@ -622,23 +630,27 @@ fn write(directory: &Path, volume: &Volume) -> io::Result<()> {
             other => other?,
         }
     }
+    write_record(directory, volume, COPY, disk::Durability::Content)?;
+    write_record(directory, volume, META, disk::Durability::Full)?;
+    disk::sync_parent(directory)
+}
+
+fn write_record(
+    directory: &Path,
+    volume: &Volume,
+    name: &str,
+    durability: disk::Durability,
+) -> io::Result<()> {
     let text = serde_json::to_string(volume)?;
     let row = Row {
         format: FORMAT,
         sum: Some(crc32c::crc32c(text.as_bytes())),
         volume: RawValue::from_string(text)?,
     };
-    let text = serde_json::to_vec(&row)?;
-    for (name, durability) in [
-        (COPY, disk::Durability::Content),
-        (META, disk::Durability::Full),
-    ] {
-        disk::replace(&directory.join(name), disk::PRIVATE)
-            .through(directory.join(UNFINISHED))
-            .durability(durability)
-            .write(&text)?;
-    }
-    disk::sync_parent(directory)
+    disk::replace(&directory.join(name), disk::PRIVATE)
+        .through(directory.join(UNFINISHED))
+        .durability(durability)
+        .write(serde_json::to_vec(&row)?)
 }
 
 /// Removes the remains of an interrupted [`write`], and returns whether the directory is gone. Only empty directories

@@ -4,6 +4,7 @@
 mod create;
 mod health;
 mod life;
+mod moves;
 mod older_kernels;
 mod options;
 mod records;

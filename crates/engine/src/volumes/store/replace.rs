@@ -40,6 +40,9 @@ impl Store {
         name: &str,
         force: bool,
     ) -> Result<bool, FilesError> {
+        let is_still = self.check_not_leaving(name);
+        let is_still = is_still.and_then(|()| self.check_not_arriving(name));
+        is_still.map_err(|error| FilesError::Conflict(error.to_string()))?;
         let content = self.paths.volumes().join(name).join("_data");
         let refuse = |why: &str| Err(FilesError::Conflict(format!("volume {name} {why}")));
         if index.unreadable.contains(name) {

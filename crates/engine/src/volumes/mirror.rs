@@ -1,0 +1,67 @@
+//! Copies a changing directory tree to another host, in passes over one stream.
+//!
+//! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous
+//! pass. Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after
+//! writing. They compare them for each file, so a pass needs no round trip. That takes about 100 bytes of memory for
+//! each file, and 0.4 MB for each GB.
+//!
+//! Neither the tree nor the stream is trusted. Both sides open one name at a time, without following symlinks or
+//! entering mounts, and then act on the descriptor.
+
+mod frame;
+mod metadata;
+mod receive;
+mod send;
+mod stack;
+#[cfg(test)]
+mod tests;
+
+pub(super) use frame::Frame;
+pub(super) use receive::Receiver;
+pub(super) use send::{Sender, measure, settle};
+
+use ring::digest::{Context, SHA256};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+/// The bytes that are compared and sent as one. Smaller blocks need more memory, larger ones a longer last pass.
+const BLOCK: u64 = 64 << 10;
+
+/// The first half of a SHA-256.
+type Hash = [u8; 16];
+/// The numbers and hashes of those blocks of a file that are not holes, in order.
+type Blocks = Box<[(u64, Hash)]>;
+
+/// The state of a volume's transfer that other threads see.
+#[derive(Debug, Default)]
+pub struct Transfer {
+    /// The bytes of content that were received.
+    pub bytes: AtomicU64,
+    /// The source's estimate of the volume's size in bytes.
+    pub total: AtomicU64,
+    /// Grows while either side works, even if nothing has changed.
+    pub steps: AtomicU64,
+    /// Once this is set, the copy is not sealed.
+    pub is_canceled: AtomicBool,
+}
+
+fn shorten(context: Context) -> Hash {
+    let mut hash = Hash::default();
+    hash.copy_from_slice(&context.finish().as_ref()[..size_of::<Hash>()]);
+    hash
+}
+
+fn hash(parts: &[&[u8]]) -> Hash {
+    let mut context = Context::new(&SHA256);
+    parts.iter().for_each(|part| context.update(part));
+    shorten(context)
+}
+
+/// The hash of a file's content.
+fn digest(blocks: &[(u64, Hash)]) -> Hash {
+    let mut context = Context::new(&SHA256);
+    for (number, hash) in blocks {
+        context.update(&number.to_be_bytes());
+        context.update(hash);
+    }
+    shorten(context)
+}

@@ -1,0 +1,315 @@
+//! Makes a directory equal to the tree that the sender lists, and verifies it.
+
+use super::frame::invalid;
+use super::metadata::Metadata;
+use super::stack::{self, Level, Stack, identity};
+use super::{BLOCK, Blocks, Frame, Hash, Transfer, digest, hash};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
+use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::num::NonZeroU64;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The smallest hole that file systems usually store.
+const ZEROS: [u8; 4096] = [0; 4096];
+/// The blocks of a file after which their writeback is started: 8 MiB. Gigabytes of dirty pages would delay every other
+/// sync on the disk, such as those of Raft.
+const BLOCKS_PER_WRITEBACK: u32 = 128;
+
+/// A file that was received.
+struct Held {
+    blocks: Blocks,
+    /// The last pass that listed the file.
+    pass: u32,
+    is_inode: bool,
+}
+
+/// After an error, it is unusable.
+pub(crate) struct Receiver {
+    root: File,
+    /// Has a hard link to each file whose key stands for an inode, so that the file can get other names.
+    inodes: File,
+    files: BTreeMap<Hash, Held>,
+    pass: u32,
+}
+
+/// The frames of one pass.
+struct Input<'a, R> {
+    stream: &'a mut R,
+    transfer: &'a Transfer,
+    /// Before the last pass, a file's metadata may have been read in the middle of a change.
+    is_last: bool,
+}
+
+impl<R: Read> Input<'_, R> {
+    fn read(&mut self) -> io::Result<Frame> {
+        loop {
+            self.transfer.steps.fetch_add(1, Relaxed);
+            match Frame::read(self.stream)? {
+                Frame::Working => {}
+                frame => return Ok(frame),
+            }
+        }
+    }
+}
+
+fn inode_name(key: &Hash) -> Vec<u8> {
+    format!("{:x}", u128::from_be_bytes(*key)).into_bytes()
+}
+
+fn remove(directory: &File, name: &[u8]) -> io::Result<()> {
+    if name.is_empty() {
+        return Err(invalid());
+    }
+    rooted::remove_tree(&rooted::proc_path(directory, name))
+}
+
+/// Creates `name` with `make`, in place of whatever has that name.
+fn replace(directory: &File, name: &[u8], make: impl Fn() -> Result<(), Errno>) -> io::Result<()> {
+    match make() {
+        Err(Errno::EXIST) => remove(directory, name)?,
+        made => return Ok(made?),
+    }
+    Ok(make()?)
+}
+
+fn open(directory: &File, name: &[u8]) -> io::Result<File> {
+    stack::open(directory, name)?.ok_or_else(invalid)
+}
+
+/// Removes the entries that the sender has passed over to reach `name`, or all that are left. Returns the directory.
+fn advance<'a>(level: &'a mut Level<Metadata>, name: Option<&[u8]>) -> io::Result<&'a File> {
+    let directory = level.directory.as_ref().ok_or_else(invalid)?;
+    let is_reached = |it: &mut Vec<u8>| name.is_none_or(|name| it[..] <= *name);
+    while let Some(reached) = level.left.pop_if(is_reached) {
+        if name != Some(&reached[..]) {
+            remove(directory, &reached)?;
+        }
+    }
+    Ok(directory)
+}
+
+impl Receiver {
+    /// Both directories are empty, on one file system, and out of reach for others. The caller removes `inodes`.
+    pub(crate) fn new(root: File, inodes: File) -> Receiver {
+        Receiver {
+            root,
+            inodes,
+            files: BTreeMap::new(),
+            pass: 0,
+        }
+    }
+
+    /// Reads and applies one pass. Nothing is synced.
+    pub(crate) fn pass(
+        &mut self,
+        stream: &mut impl Read,
+        is_last: bool,
+        transfer: &Transfer,
+    ) -> io::Result<()> {
+        self.pass += 1;
+        let mut input = Input {
+            stream,
+            transfer,
+            is_last,
+        };
+        let mut stack = Stack::new();
+        let Frame::Enter { metadata, .. } = input.read()? else {
+            return Err(invalid());
+        };
+        stack.push(b"", self.root.try_clone()?, metadata)?;
+        while stack.top().is_some() {
+            let frame = input.read()?;
+            let name = match &frame {
+                Frame::Enter { name, .. } | Frame::File { name, .. } | Frame::Link { name, .. } => {
+                    name.clone()
+                }
+                _ => Vec::new(),
+            };
+            let applied = self.apply(frame, &mut stack, &mut input);
+            applied.map_err(|error| stack.explain(&name, error))?;
+        }
+        for (key, held) in &self.files {
+            if held.is_inode && held.pass != self.pass {
+                remove(&self.inodes, &inode_name(key))?;
+            }
+        }
+        self.files.retain(|_, held| held.pass == self.pass);
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        frame: Frame,
+        stack: &mut Stack<Metadata>,
+        input: &mut Input<'_, impl Read>,
+    ) -> io::Result<()> {
+        let level = stack.top().ok_or_else(invalid)?;
+        match frame {
+            Frame::Enter { name, metadata } => {
+                let parent = advance(level, Some(&name))?;
+                let directory = match stack::open(parent, &name)? {
+                    Some(found) if found.metadata()?.is_dir() => found,
+                    _ => {
+                        let make = || rustix::fs::mkdirat(parent, &name[..], Mode::RWXU);
+                        replace(parent, &name, make)?;
+                        open(parent, &name)?
+                    }
+                };
+                stack.push(&name, directory, metadata)
+            }
+            Frame::Leave => {
+                let metadata = std::mem::take(&mut level.state);
+                metadata.apply(advance(level, None)?, input.is_last)?;
+                stack.pop()
+            }
+            Frame::File {
+                name,
+                key,
+                is_inode,
+                metadata,
+            } => {
+                let parent = advance(level, Some(&name))?;
+                let old = self.files.remove(&key).map(|held| held.blocks);
+                let blocks = match is_inode {
+                    true => update(&self.inodes, &inode_name(&key), &metadata, old, input)?,
+                    false => update(parent, &name, &metadata, old, input)?,
+                };
+                let held = Held {
+                    blocks,
+                    pass: self.pass,
+                    is_inode,
+                };
+                self.files.insert(key, held);
+                match is_inode {
+                    true => self.link(&key, parent, &name),
+                    false => Ok(()),
+                }
+            }
+            Frame::Link { name, key } => self.link(&key, advance(level, Some(&name))?, &name),
+            _ => Err(invalid()),
+        }
+    }
+
+    fn link(&self, key: &Hash, parent: &File, name: &[u8]) -> io::Result<()> {
+        let inode = inode_name(key);
+        let wanted = identity(&open(&self.inodes, &inode)?.metadata()?);
+        if let Some(found) = stack::open(parent, name)?
+            && identity(&found.metadata()?) == wanted
+        {
+            return Ok(());
+        }
+        let make = || rustix::fs::linkat(&self.inodes, &inode[..], parent, name, AtFlags::empty());
+        replace(parent, name, make)
+    }
+}
+
+/// Creates a file, or updates the one that has the blocks `old`.
+fn update(
+    directory: &File,
+    name: &[u8],
+    metadata: &Metadata,
+    old: Option<Blocks>,
+    input: &mut Input<'_, impl Read>,
+) -> io::Result<Blocks> {
+    if old.is_none() {
+        replace(directory, name, || match metadata.kind() {
+            FileType::Symlink => rustix::fs::symlinkat(&metadata.link[..], directory, name),
+            FileType::Directory | FileType::Unknown => Err(Errno::INVAL),
+            kind => rustix::fs::mknodat(directory, name, kind, Mode::empty(), metadata.device),
+        })?;
+    }
+    let (file, mut blocks) = (open(directory, name)?, old.unwrap_or_default());
+    let stat = file.metadata()?;
+    if FileType::from_raw_mode(stat.mode()) != metadata.kind() {
+        return Err(invalid());
+    }
+    if stat.is_file() {
+        let content = stack::reopen(&file, OFlags::RDWR)?;
+        if stat.len() != metadata.size {
+            content.set_len(metadata.size)?;
+        }
+        blocks = receive_blocks(&content, metadata.size, blocks, input)?;
+    }
+    metadata.apply(&file, input.is_last)?;
+    Ok(blocks)
+}
+
+/// Applies the changed blocks, and compares the whole content with the sender's digest.
+fn receive_blocks(
+    file: &File,
+    size: u64,
+    old: Blocks,
+    input: &mut Input<'_, impl Read>,
+) -> io::Result<Blocks> {
+    let mut blocks: BTreeMap<u64, Hash> = old.into_iter().collect();
+    let (mut written, mut flushed) = (0_u32, 0);
+    let range = |number: u64| {
+        let offset = number.checked_mul(BLOCK).ok_or_else(invalid)?;
+        io::Result::Ok((offset, size.saturating_sub(offset).min(BLOCK)))
+    };
+    let expected = loop {
+        match input.read()? {
+            Frame::Block {
+                number,
+                is_sparse,
+                mut data,
+            } => {
+                let (offset, length) = range(number)?;
+                if length == 0 || length != data.len() as u64 {
+                    return Err(invalid());
+                }
+                if is_sparse && blocks.contains_key(&number) {
+                    punch(file, offset, length)?;
+                }
+                write(file, offset, &data, is_sparse)?;
+                file.read_exact_at(&mut data, offset)?;
+                blocks.insert(number, hash(&[&data]));
+                input.transfer.bytes.fetch_add(length, Relaxed);
+                written += 1;
+                if written.is_multiple_of(BLOCKS_PER_WRITEBACK) {
+                    // This advice starts the writeback. The final sync reports its errors.
+                    let length = NonZeroU64::new(offset.saturating_sub(flushed));
+                    let _ = rustix::fs::fadvise(file, flushed, length, Advice::DontNeed);
+                    flushed = offset;
+                }
+            }
+            Frame::Hole(number) => {
+                let (offset, length) = range(number)?;
+                if blocks.remove(&number).is_some() && length > 0 {
+                    punch(file, offset, length)?;
+                }
+            }
+            Frame::End(digest) => break digest,
+            _ => return Err(invalid()),
+        }
+    };
+    let blocks: Blocks = blocks.into_iter().collect();
+    if digest(&blocks) != expected {
+        return Err(io::Error::other("the copy differs from the source"));
+    }
+    Ok(blocks)
+}
+
+fn write(file: &File, offset: u64, data: &[u8], is_sparse: bool) -> io::Result<()> {
+    if !is_sparse {
+        return file.write_all_at(data, offset);
+    }
+    let pages = (offset..)
+        .step_by(ZEROS.len())
+        .zip(data.chunks(ZEROS.len()));
+    let mut filled = pages.filter(|(_, page)| **page != ZEROS[..page.len()]);
+    filled.try_for_each(|(offset, page)| file.write_all_at(page, offset))
+}
+
+/// Turns the block at `offset`, which has `length` bytes, into a hole.
+fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
+    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    match rustix::fs::fallocate(file, flags, offset, BLOCK) {
+        Err(Errno::NOTSUP) => file.write_all_at(&vec![0; length as usize], offset),
+        punched => Ok(punched?),
+    }
+}

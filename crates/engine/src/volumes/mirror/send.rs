@@ -1,0 +1,258 @@
+//! Walks a tree and writes what the receiver lacks.
+
+use super::metadata::Metadata;
+use super::stack::{self, Stack, identity};
+use super::{BLOCK, Blocks, Frame, Hash, digest, hash};
+use rustix::fs::{OFlags, SeekFrom};
+use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// From this size in bytes, a renamed file is not sent again. That costs the receiver a hard link, whose removal
+/// prolongs the last pass.
+const LARGE: u64 = 256 << 10;
+/// Two changes within this time may leave the same change time. Some file systems store only seconds.
+const GRANULARITY: Duration = Duration::from_secs(2);
+/// ext4, XFS and Btrfs, on which a write through a mapping to a clean page sets the file's change time.
+const RELIABLE_TIMES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+/// The blocks between two signs of progress: 16 MiB.
+const BLOCKS_PER_SIGN: usize = 256;
+
+/// What the receiver has of a file.
+#[derive(Default)]
+struct Sent {
+    blocks: Blocks,
+    /// The file's [`stamp`] if any later write changes it, or else 0.
+    stamp: u64,
+    /// The last pass that found the file.
+    pass: u32,
+}
+
+#[derive(Default)]
+pub(crate) struct Sender {
+    files: BTreeMap<Hash, Sent>,
+    pass: u32,
+}
+
+/// An entry of a directory.
+struct Found<'a> {
+    name: &'a [u8],
+    /// The hash of its path.
+    path: Hash,
+    file: &'a File,
+    stat: &'a std::fs::Metadata,
+}
+
+fn changed() -> io::Error {
+    io::Error::other(
+        "it changed during the last copy: stop the process on the host that writes to it",
+    )
+}
+
+fn stamp(stat: &std::fs::Metadata) -> u64 {
+    let facts = (identity(stat), stat.ctime(), stat.ctime_nsec(), stat.len());
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(facts) | 1
+}
+
+/// Returns a time such that a file that last changed before it cannot change again without a new change time. Writes to
+/// a mapped page set no time while the page is dirty, so this writes all pages back.
+pub(crate) fn settle(root: &File) -> io::Result<Option<SystemTime>> {
+    if !RELIABLE_TIMES.contains(&(rustix::fs::fstatfs(root)?.f_type as u32)) {
+        return Ok(None);
+    }
+    let before = SystemTime::now().checked_sub(GRANULARITY);
+    // A full disk can fail the sync, and is a common reason for a move.
+    Ok(before.filter(|_| rustix::fs::syncfs(root).is_ok()))
+}
+
+/// The bytes that a tree occupies.
+pub(crate) fn measure(root: &File) -> io::Result<u64> {
+    let mut bytes = 0;
+    walk(root, false, |found| {
+        if let Some(Found { stat, .. }) = found.filter(|it| it.stat.is_file()) {
+            bytes += stat.blocks() * 512 / stat.nlink().max(1);
+        }
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
+/// Visits the root and all below it, and `None` at the end of each directory. Entries that vanish are skipped, unless
+/// the tree should be still.
+fn walk(
+    root: &File,
+    is_still: bool,
+    mut visit: impl FnMut(Option<Found<'_>>) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut stack = Stack::<Hash>::new();
+    let (mut name, mut path) = (Vec::new(), Hash::default());
+    let mut opened = root.try_clone().map(Some);
+    loop {
+        let visited = opened.and_then(|file| {
+            let Some(file) = file else {
+                return if is_still { Err(changed()) } else { Ok(()) };
+            };
+            let stat = file.metadata()?;
+            visit(Some(Found {
+                name: &name,
+                path,
+                file: &file,
+                stat: &stat,
+            }))?;
+            match stat.is_dir() {
+                true => stack.push(&name, file, path),
+                false => Ok(()),
+            }
+        });
+        visited.map_err(|error| stack.explain(&name, error))?;
+        opened = loop {
+            let Some(level) = stack.top() else {
+                return Ok(());
+            };
+            if let Some(next) = level.left.pop() {
+                (path, name) = (hash(&[&level.state, &next]), next);
+                let directory = level.directory.as_ref();
+                break directory.map_or(Ok(None), |it| stack::open(it, &name));
+            }
+            visit(None)?;
+            stack.pop()?;
+        };
+    }
+}
+
+impl Sender {
+    /// Writes one pass. `settled` is the result of [`settle`], and the last pass fails if it notices a change.
+    pub(crate) fn pass(
+        &mut self,
+        root: &File,
+        settled: Option<SystemTime>,
+        is_last: bool,
+        out: &mut impl Write,
+    ) -> io::Result<()> {
+        self.pass += 1;
+        let settled = settled.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let settled = settled.map(|it| (it.as_secs().cast_signed(), i64::from(it.subsec_nanos())));
+        walk(root, is_last, |found| {
+            let Some(found) = found else {
+                return Frame::Leave.write(out);
+            };
+            let is_settled = Some((found.stat.ctime(), found.stat.ctime_nsec())) < settled;
+            self.entry(&found, is_settled, out)?;
+            match is_last && stamp(&found.file.metadata()?) != stamp(found.stat) {
+                true => Err(changed()),
+                false => Ok(()),
+            }
+        })?;
+        self.files.retain(|_, sent| sent.pass == self.pass);
+        out.flush()
+    }
+
+    fn entry(
+        &mut self,
+        found: &Found<'_>,
+        is_settled: bool,
+        out: &mut impl Write,
+    ) -> io::Result<()> {
+        let (name, stat) = (found.name.to_vec(), found.stat);
+        let metadata = Metadata::of(found.file, stat)?;
+        if stat.is_dir() {
+            return Frame::Enter { name, metadata }.write(out);
+        }
+        let is_inode = stat.nlink() > 1 || metadata.size >= LARGE;
+        let which = match is_inode {
+            true => hash(&[&stat.dev().to_be_bytes(), &stat.ino().to_be_bytes()]),
+            false => found.path,
+        };
+        // The key includes what the receiver cannot change in an existing file.
+        let kind = metadata.kind().as_raw_mode().to_be_bytes();
+        let key = hash(&[&which, &kind, &stat.rdev().to_be_bytes(), &metadata.link]);
+        let sent = self.files.entry(key).or_default();
+        if sent.pass == self.pass {
+            return Frame::Link { name, key }.write(out);
+        }
+        sent.pass = self.pass;
+        let frame = Frame::File {
+            name,
+            key,
+            is_inode,
+            metadata,
+        };
+        frame.write(out)?;
+        if !stat.is_file() {
+            return Ok(());
+        }
+        if sent.stamp != stamp(stat) {
+            let file = stack::reopen(found.file, OFlags::RDONLY)?;
+            sent.blocks = send_blocks(&file, stat.len(), &sent.blocks, out)?;
+            sent.stamp = if is_settled { stamp(stat) } else { 0 };
+        }
+        Frame::End(digest(&sent.blocks)).write(out)
+    }
+}
+
+/// The offset of the next data or hole, unless the file ends before it.
+fn seek(file: &File, to: SeekFrom) -> io::Result<Option<u64>> {
+    match rustix::fs::seek(file, to) {
+        Err(Errno::NXIO) => Ok(None),
+        offset => Ok(Some(offset?)),
+    }
+}
+
+/// Reads `length` bytes. What a truncation has just removed is read as zeros.
+fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    let (mut data, mut filled) = (vec![0; length as usize], 0);
+    while filled < data.len() {
+        match file.read_at(&mut data[filled..], offset + filled as u64)? {
+            0 => break,
+            count => filled += count,
+        }
+    }
+    Ok(data)
+}
+
+/// Sends the blocks of the first `size` bytes that differ from `old`.
+fn send_blocks(
+    file: &File,
+    size: u64,
+    old: &[(u64, Hash)],
+    out: &mut impl Write,
+) -> io::Result<Blocks> {
+    let (mut blocks, mut old) = (Vec::new(), old.iter().peekable());
+    // The next block, and the range of data in which the previous one ended.
+    let (mut offset, mut extent) = (0, 0..0);
+    while offset < size {
+        if offset >= extent.end {
+            let Some(start) = seek(file, SeekFrom::Data(offset))?.filter(|it| *it < size) else {
+                break;
+            };
+            extent = start..seek(file, SeekFrom::Hole(start))?.unwrap_or(size);
+            offset = start - start % BLOCK;
+        }
+        let (number, end) = (offset / BLOCK, size.min(offset + BLOCK));
+        let data = read(file, offset, end - offset)?;
+        let block = (number, hash(&[&data]));
+        while let Some((gone, _)) = old.next_if(|it| it.0 < number) {
+            Frame::Hole(*gone).write(out)?;
+        }
+        if old.next_if(|it| it.0 == number) != Some(&block) {
+            let frame = Frame::Block {
+                number,
+                is_sparse: offset < extent.start || extent.end < end,
+                data,
+            };
+            frame.write(out)?;
+        }
+        blocks.push(block);
+        if blocks.len().is_multiple_of(BLOCKS_PER_SIGN) {
+            Frame::Working.write(out)?;
+            out.flush()?;
+        }
+        offset = end;
+    }
+    old.try_for_each(|(gone, _)| Frame::Hole(*gone).write(out))?;
+    Ok(blocks.into())
+}

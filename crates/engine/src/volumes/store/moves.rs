@@ -1,0 +1,284 @@
+//! The states on disk of a volume that moves between hosts. Each step is one rename or one file, and can be repeated.
+//!
+//! ```text
+//! <data root>/incoming/.partial-<random>   a copy that is being received; the next daemon deletes it
+//! <data root>/incoming/<name>/<move>       a sealed copy: a complete, marked volume that is not installed yet
+//! <data root>/volumes/<name>/leaving       the last copy has begun, so no container may start with the volume
+//! ```
+
+use super::{COPY, Entry, Store, check_name, io_error, lock, read, read_file, write, write_record};
+use crate::engine::Engine;
+use crate::error::VolumeError;
+use crate::files;
+use crate::record::Phase;
+use crate::volumes::mark::MARK;
+use crate::volumes::{ANONYMOUS_LABEL, Transfer, Volume, VolumeMark, event};
+use rustix::fs::{CWD, RenameFlags};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// The label of a retired copy. Its value is the name that the volume had.
+const RETIRED_LABEL: &str = "starling.retired";
+const LEAVING: &str = "leaving";
+/// No volume's name begins like this.
+const PARTIAL: &str = ".partial-";
+
+/// Renames durably, and never over something that exists.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE)?;
+    disk::sync_parent(to)?;
+    disk::sync_parent(from)
+}
+
+fn remove_if_exists(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| disk::sync_parent(path)),
+    }
+}
+
+impl Store {
+    fn directory(&self, name: &str) -> io::Result<PathBuf> {
+        check_name(name).map_err(io::Error::other)?;
+        Ok(self.paths.volumes().join(name))
+    }
+
+    fn sealed_copy(&self, id: &str, name: &str) -> io::Result<PathBuf> {
+        check_name(name).map_err(io::Error::other)?;
+        if id.is_empty() || id.starts_with('.') || id.contains('/') {
+            return Err(io::Error::other(format!("{id:?} is not a valid move ID")));
+        }
+        Ok(self.paths.incoming().join(name).join(id))
+    }
+
+    /// A new path for a partial copy.
+    pub(crate) fn partial_copy(&self) -> io::Result<PathBuf> {
+        let name = format!("{PARTIAL}{}", crate::create::new_id()?);
+        Ok(self.paths.incoming().join(name))
+    }
+
+    pub(crate) fn discard_partial(&self, directory: &Path) {
+        // A full disk may have no room for another name in the trash.
+        let discarded = self.paths.discard_copy(directory);
+        if let Err(error) = discarded.or_else(|_| rooted::remove_tree(directory))
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!(path = %directory.display(), %error, "cannot delete a partial copy of a volume");
+        }
+    }
+
+    /// Deletes the partial copies of an earlier daemon.
+    pub(super) fn discard_partials(&self) {
+        let entries = fs::read_dir(self.paths.incoming()).into_iter().flatten();
+        for entry in entries.flatten() {
+            if entry.file_name().to_string_lossy().starts_with(PARTIAL) {
+                self.discard_partial(&entry.path());
+            }
+        }
+    }
+
+    /// Fails if a copy could not be installed under this name.
+    pub(crate) fn check_vacant(&self, name: &str) -> io::Result<()> {
+        if !self.directory(name)?.try_exists()? {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the target already has a volume named {name}: remove it there with 'starling volume rm {name}', or choose another node"
+        )))
+    }
+
+    /// Refuses to create a volume whose name a sealed copy needs.
+    pub(super) fn check_not_arriving(&self, name: &str) -> Result<(), VolumeError> {
+        let copies = self.paths.incoming().join(name);
+        let copy = match fs::read_dir(&copies) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            entries => entries.map_err(io_error(&copies))?.flatten().next(),
+        };
+        copy.map_or(Ok(()), |copy| {
+            Err(VolumeError::Invalid(format!(
+                "the volume {name} is being moved to this host: wait until the move has ended. If this host has left that swarm, the copy is in {}: take what you need and delete it",
+                copy.path().display()
+            )))
+        })
+    }
+
+    pub(super) fn check_not_leaving(&self, name: &str) -> Result<(), VolumeError> {
+        let marker = self.paths.volumes().join(name).join(LEAVING);
+        if !marker.try_exists().map_err(io_error(&marker))? {
+            return Ok(());
+        }
+        Err(VolumeError::Invalid(format!(
+            "the volume {name} is being moved to another host: wait until the move has ended. If this host has left that swarm, delete {} to use data that may be outdated",
+            marker.display()
+        )))
+    }
+
+    /// Whether the volume is or may become a retired copy, which is removed only by name.
+    pub(super) fn is_left_by_move(&self, volume: &Volume) -> bool {
+        volume.labels.contains_key(RETIRED_LABEL) || self.check_not_leaving(&volume.name).is_err()
+    }
+
+    /// Turns a partial copy, whose content is verified and synced, into a sealed one.
+    pub(crate) fn seal(
+        &self,
+        partial: &Path,
+        volume: &Volume,
+        id: &str,
+        transfer: &Transfer,
+    ) -> io::Result<()> {
+        let sealed = self.sealed_copy(id, &volume.name)?;
+        write(partial, volume)?;
+        disk::replace(&partial.join(MARK), disk::PUBLIC).write(format!("{id}\n"))?;
+        // The sender chose the setuid files and devices, so this host's users must not reach them.
+        files::set_mode(partial, files::PRIVATE)?;
+        let _index = lock(&self.index);
+        self.check_vacant(&volume.name)?;
+        if transfer.is_canceled.load(Ordering::SeqCst) {
+            return Err(io::Error::other("the move was canceled"));
+        }
+        disk::create_private_dir(&self.paths.incoming().join(&volume.name))?;
+        disk::sync_parent(&self.paths.incoming())?;
+        rename(partial, &sealed)
+    }
+}
+
+/// All of these block.
+impl Engine {
+    /// Checks that a volume can be moved. With `is_last`, no container may be running with it, and none can start from
+    /// now on, even after a restart, until [`Engine::cancel_leaving`].
+    ///
+    /// # Errors
+    /// When a container is in the way, or the volume's data is not on this host.
+    pub fn prepare_leaving(&self, name: &str, is_last: bool) -> io::Result<()> {
+        let store = &self.0.volumes;
+        let view = store.get(name).map_err(io::Error::other)?;
+        let entry = lock(&store.index).entries.get(name).cloned();
+        let Some(entry) = entry.filter(|it| it.volume.options.is_empty()) else {
+            return Err(io::Error::other(format!(
+                "the volume {name} mounts a device or a share, which cannot be moved: create it on the other host, and release the claim"
+            )));
+        };
+        let _busy = lock(&entry.busy);
+        let mounted = lock(&entry.mounted_for).clone();
+        for id in view.users.union(&mounted) {
+            let Some(container) = self.0.get(id) else {
+                continue;
+            };
+            let (record, is_up) = (container.record(), container.state.borrow().is_up());
+            let is_using = is_up || mounted.contains(id);
+            // A managed container runs once, and its mounts may be released after its exit is reported.
+            let is_harmless =
+                record.config.managed && (!is_last || container.phase() == Phase::Exited);
+            if is_using && !is_harmless {
+                let container = &record.config.name;
+                return Err(io::Error::other(format!(
+                    "the container {container} uses the volume {name}: stop it first"
+                )));
+            }
+        }
+        if is_last {
+            let marker = store.directory(name)?.join(LEAVING);
+            File::create(&marker)?;
+            disk::sync_parent(&marker)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the last copy of a move has begun, and the result is not known yet.
+    ///
+    /// # Errors
+    /// When the volume's directory cannot be read.
+    pub fn is_leaving(&self, name: &str) -> io::Result<bool> {
+        self.0.volumes.directory(name)?.join(LEAVING).try_exists()
+    }
+
+    /// Lets containers use the volume again, if it has this mark.
+    ///
+    /// # Errors
+    /// When the volume's directory cannot be written.
+    pub fn cancel_leaving(&self, name: &str, mark: &str) -> io::Result<()> {
+        if self.is_leaving(name)? && self.volume_mark(name)? == VolumeMark::Marked(mark.into()) {
+            remove_if_exists(&self.0.volumes.directory(name)?.join(LEAVING))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the move `id` has a sealed copy here, which may be installed already.
+    ///
+    /// # Errors
+    /// When the directories cannot be read.
+    pub fn has_copy(&self, id: &str, name: &str) -> io::Result<bool> {
+        Ok(self.0.volumes.sealed_copy(id, name)?.try_exists()?
+            || self.volume_mark(name)? == VolumeMark::Marked(id.into()))
+    }
+
+    /// Makes the sealed copy of the move `id`, if there is one, the volume `name` with the mark `id`.
+    ///
+    /// # Errors
+    /// When the name is taken, or on an I/O error.
+    pub fn install_copy(&self, id: &str, name: &str) -> io::Result<()> {
+        let store = &self.0.volumes;
+        let (sealed, directory) = (store.sealed_copy(id, name)?, store.directory(name)?);
+        let mut index = lock(&store.index);
+        if !sealed.try_exists()? {
+            return Ok(());
+        }
+        store.check_vacant(name)?;
+        rename(&sealed, &directory)?;
+        let entry = Arc::new(Entry::new(read(&directory)?));
+        index.entries.insert(name.into(), entry);
+        store.emit(event(name, "create", None));
+        let _ = fs::remove_dir(store.paths.incoming().join(name));
+        Ok(())
+    }
+
+    /// Deletes the sealed copy of a move that has failed, if there is one.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn discard_copy(&self, id: &str, name: &str) -> io::Result<()> {
+        let store = &self.0.volumes;
+        let sealed = store.sealed_copy(id, name)?;
+        let _index = lock(&store.index);
+        if sealed.try_exists()? {
+            store.paths.discard_copy(&sealed)?;
+            self.0.trash.notify_one();
+            let _ = fs::remove_dir(store.paths.incoming().join(name));
+        }
+        Ok(())
+    }
+
+    /// Renames the volume to `retired` and removes its mark, if it has this one. Returns whether `retired` exists.
+    ///
+    /// # Errors
+    /// When that name is taken, or on an I/O error.
+    pub fn retire_volume(&self, name: &str, mark: &str, retired: &str) -> io::Result<bool> {
+        let store = &self.0.volumes;
+        let (old, new) = (store.directory(name)?, store.directory(retired)?);
+        let mark = VolumeMark::Marked(mark.into());
+        let mut index = lock(&store.index);
+        if self.volume_mark(name)? == mark {
+            let mut volume = read(&old)?;
+            (volume.name, volume.mountpoint) = (retired.into(), new.join("_data"));
+            volume.labels.remove(ANONYMOUS_LABEL);
+            volume.labels.insert(RETIRED_LABEL.into(), name.into());
+            // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
+            write_record(&old, &volume, COPY, disk::Durability::Full)?;
+            rename(&old, &new)?;
+            index.entries.remove(name);
+            let entry = Arc::new(Entry::new(volume));
+            index.entries.insert(retired.into(), entry);
+            store.emit(event(name, "destroy", None));
+            store.emit(event(retired, "create", None));
+        }
+        if self.volume_mark(retired)? == mark {
+            write(&new, &read_file(&new.join(COPY), &new)?)?;
+            remove_if_exists(&new.join(LEAVING))?;
+            remove_if_exists(&new.join(MARK))?;
+        }
+        new.try_exists()
+    }
+}

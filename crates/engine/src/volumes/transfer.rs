@@ -1,0 +1,209 @@
+//! Sends a volume to another host, and receives one, over a socket that the caller connects. Everything here blocks.
+//!
+//! The sender describes the volume. The receiver then asks for each pass of the [`mirror`] with one byte.
+
+use super::mirror::{self, Frame, Receiver, Sender, Transfer};
+use super::{Volume, VolumeView};
+use crate::engine::Engine;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The requests for a pass while the volume is in use, and for the last one.
+const PASS: u8 = 1;
+const LAST_PASS: u8 = 2;
+/// The most passes before the last one. A volume that changes faster than it is copied never converges.
+const MAX_PASSES: usize = 5;
+/// After a pass with fewer bytes, another one would not noticeably shorten the last.
+const FEW_BYTES: u64 = 4 << 20;
+/// The bytes that are buffered on each side, so that small files share a system call.
+const BUFFER: usize = 64 << 10;
+/// The directory beside a partial copy for [`Receiver::new`].
+const INODES: &str = "inodes";
+
+#[derive(Serialize, Deserialize)]
+struct Header {
+    labels: BTreeMap<String, String>,
+    created_at: u64,
+    bytes: u64,
+}
+
+/// A partial copy of another host's volume. It is deleted when dropped.
+pub struct IncomingVolume {
+    engine: Engine,
+    id: String,
+    volume: Volume,
+    directory: PathBuf,
+    stream: BufReader<UnixStream>,
+    receiver: Receiver,
+    transfer: Arc<Transfer>,
+}
+
+fn explain(error: io::Error) -> io::Error {
+    let text = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            "the target's disk is full: free some space there, or choose another node"
+        }
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+            "the connection to the source host was lost"
+        }
+        _ => return error,
+    };
+    io::Error::new(error.kind(), text)
+}
+
+impl Engine {
+    /// Serves a volume until the receiver closes the socket. `await_last` returns when the last pass may begin.
+    ///
+    /// # Errors
+    /// When the volume cannot be read, which the receiver is told too, or when the socket fails.
+    pub fn send_volume(
+        &self,
+        name: &str,
+        socket: &UnixStream,
+        await_last: impl Fn() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (mut requests, mut out) = (socket, BufWriter::with_capacity(BUFFER, socket));
+        let mut serve = || -> io::Result<()> {
+            let VolumeView { volume, .. } = self.volume(name).map_err(io::Error::other)?;
+            let header = Header {
+                labels: volume.labels,
+                created_at: volume.created_at,
+                bytes: mirror::measure(&File::open(&volume.mountpoint)?)?,
+            };
+            Frame::Header(serde_json::to_vec(&header)?).write(&mut out)?;
+            out.flush()?;
+            let (mut sender, mut request) = (Sender::default(), [0]);
+            while requests.read(&mut request)? > 0 {
+                let is_last = match request {
+                    [PASS] => false,
+                    [LAST_PASS] => await_last().map(|()| true)?,
+                    _ => return Err(io::Error::other("the request is unknown")),
+                };
+                // An import may have replaced the directory since the previous pass.
+                let root = File::open(&volume.mountpoint)?;
+                let settled = if is_last {
+                    None
+                } else {
+                    mirror::settle(&root)?
+                };
+                sender.pass(&root, settled, is_last, &mut out)?;
+            }
+            Ok(())
+        };
+        serve().inspect_err(|error| {
+            // This fails if the socket was the cause.
+            let told = Frame::Failed(error.to_string()).write(&mut out);
+            let _ = told.and_then(|()| out.flush());
+        })
+    }
+
+    /// Begins to receive the volume `name` for the move `id`.
+    ///
+    /// # Errors
+    /// When this host has such a volume or too little space, or when the sender fails.
+    pub fn receive_volume(
+        &self,
+        id: &str,
+        name: &str,
+        socket: UnixStream,
+        transfer: Arc<Transfer>,
+    ) -> io::Result<IncomingVolume> {
+        self.0.volumes.check_vacant(name)?;
+        let mut stream = BufReader::with_capacity(BUFFER, socket);
+        let Frame::Header(header) = Frame::read(&mut stream).map_err(explain)? else {
+            return Err(io::Error::other("the source host sent invalid data"));
+        };
+        let header: Header = serde_json::from_slice(&header)?;
+        let disk = rustix::fs::statvfs(self.0.paths.volumes())?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if header.bytes > free {
+            let (needed, free) = (header.bytes.div_ceil(1_000_000), free / 1_000_000);
+            let text = format!(
+                "the target's disk is full: the volume needs {needed} MB, and {free} MB are free"
+            );
+            return Err(io::Error::new(ErrorKind::StorageFull, text));
+        }
+        transfer.total.store(header.bytes, Relaxed);
+        let directory = self.0.volumes.partial_copy()?;
+        let make = |name| {
+            disk::create_private_dir(&directory.join(name))?;
+            File::open(directory.join(name))
+        };
+        let receiver = make("_data").and_then(|root| Ok(Receiver::new(root, make(INODES)?)));
+        let receiver = receiver.inspect_err(|_| drop(rooted::remove_tree(&directory)));
+        Ok(IncomingVolume {
+            receiver: receiver.map_err(explain)?,
+            engine: self.clone(),
+            id: id.into(),
+            // Options would let the sender mount any path of this host.
+            volume: Volume {
+                name: name.into(),
+                labels: header.labels,
+                options: BTreeMap::new(),
+                created_at: header.created_at,
+                owner: None,
+                mountpoint: directory.join("_data"),
+            },
+            directory,
+            stream,
+            transfer,
+        })
+    }
+}
+
+impl IncomingVolume {
+    /// Copies the volume while it is in use, and repeats that while it makes the remaining difference smaller.
+    ///
+    /// # Errors
+    /// When either side fails.
+    pub fn copy(mut self) -> io::Result<IncomingVolume> {
+        let mut previous = u64::MAX;
+        for _ in 0..MAX_PASSES {
+            let before = self.transfer.bytes.load(Relaxed);
+            self.pass(PASS).map_err(explain)?;
+            let bytes = self.transfer.bytes.load(Relaxed) - before;
+            if bytes < FEW_BYTES || bytes > previous / 4 * 3 {
+                break;
+            }
+            previous = bytes;
+        }
+        Ok(self)
+    }
+
+    /// Copies what has changed, verifies the copy and seals it. It then survives a power loss, and stays until
+    /// [`Engine::install_copy`] or [`Engine::discard_copy`].
+    ///
+    /// # Errors
+    /// When either side fails, or the copy differs from the source.
+    pub fn finish(mut self) -> io::Result<()> {
+        self.pass(LAST_PASS).map_err(explain)?;
+        let store = &self.engine.0.volumes;
+        let sealed = store.seal(&self.directory, &self.volume, &self.id, &self.transfer);
+        sealed.map_err(explain)
+    }
+
+    fn pass(&mut self, request: u8) -> io::Result<()> {
+        // If the sender has given up, its reason can still be read.
+        let _ = self.stream.get_mut().write_all(&[request]);
+        let is_last = request == LAST_PASS;
+        self.receiver
+            .pass(&mut self.stream, is_last, &self.transfer)?;
+        if is_last {
+            rooted::remove_tree(&self.directory.join(INODES))?;
+        }
+        Ok(rustix::fs::syncfs(File::open(&self.directory)?)?)
+    }
+}
+
+impl Drop for IncomingVolume {
+    fn drop(&mut self) {
+        self.engine.0.volumes.discard_partial(&self.directory);
+        self.engine.0.trash.notify_one();
+    }
+}

@@ -1,0 +1,148 @@
+//! A volume moves between two engines.
+
+use crate::support::Host;
+use engine::{
+    ContainerConfig, IncomingVolume, MountConfig, MountKind, Transfer, VolumeMark, VolumeMount,
+    VolumeRequest,
+};
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use test_support::eventually;
+
+fn using(host: &Host, name: &str, script: &str) -> ContainerConfig {
+    let volume = VolumeMount {
+        name: "data".into(),
+        labels: [("tier".into(), "db".into())].into(),
+        ..VolumeMount::default()
+    };
+    let mount = MountConfig {
+        origin: Default::default(),
+        target: "/data".into(),
+        read_only: false,
+        kind: MountKind::Volume(volume),
+    };
+    ContainerConfig {
+        mounts: vec![mount],
+        ..host.shell(name, script)
+    }
+}
+
+fn request() -> VolumeRequest {
+    VolumeRequest {
+        name: "data".into(),
+        ..VolumeRequest::default()
+    }
+}
+
+fn begin(from: &Host, to: &Host, id: &str, transfer: Arc<Transfer>) -> io::Result<IncomingVolume> {
+    let ((sending, receiving), source) = (UnixStream::pair()?, from.engine().clone());
+    std::thread::spawn(move || source.send_volume("data", &sending, || Ok(())));
+    to.engine().receive_volume(id, "data", receiving, transfer)
+}
+
+fn refusal<T>(result: Result<T, impl ToString>) -> String {
+    result.err().expect("a refusal").to_string()
+}
+
+async fn restart(host: &mut Host) {
+    host.close();
+    host.open().await;
+}
+
+#[tokio::test]
+async fn a_volume_moves_and_comes_back_through_restarts() {
+    let (mut a, mut b) = (Host::new().await, Host::new().await);
+    a.run(using(&a, "first", "echo 1 > /data/rows")).await;
+    a.engine().mark_volume("data", "claim").unwrap();
+    let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
+    let incoming = incoming.copy().unwrap();
+    a.run(using(&a, "second", "echo 2 >> /data/rows")).await;
+    a.engine().prepare_leaving("data", true).unwrap();
+    incoming.finish().unwrap();
+    restart(&mut a).await;
+    restart(&mut b).await;
+
+    // Until the result is known, neither host lets anything use the name.
+    assert!(refusal(a.engine().start("first").await).contains("is being moved to another host"));
+    assert!(refusal(b.engine().create_volume(request()).await).contains("moved to this host"));
+    assert!(b.engine().volumes().is_empty() && b.engine().has_copy("move1", "data").unwrap());
+    b.engine().install_copy("another", "data").unwrap();
+    assert!(b.engine().volumes().is_empty());
+
+    for _ in 0..2 {
+        b.engine().install_copy("move1", "data").unwrap();
+        let retired = a.engine().retire_volume("data", "claim", "data.old");
+        assert!(retired.unwrap());
+    }
+    let mark = b.engine().volume_mark("data").unwrap();
+    assert_eq!(mark, VolumeMark::Marked("move1".into()));
+    let volume = b.engine().volume("data").unwrap().volume;
+    assert_eq!(volume.labels["tier"], "db");
+    let third = using(&b, "third", "cat /data/rows; echo 3 >> /data/rows");
+    assert_eq!(b.run(third).await.1, "1\n2\n");
+
+    restart(&mut a).await;
+    assert!(refusal(a.engine().start("first").await).contains("no such volume"));
+    assert!(a.engine().prune_volumes(|_| true).await.names.is_empty());
+    let mark = a.engine().volume_mark("data.old").unwrap();
+    assert_eq!(mark, VolumeMark::Unmarked);
+
+    let back = begin(&b, &a, "move2", Arc::default()).unwrap();
+    back.finish().unwrap();
+    a.engine().install_copy("move2", "data").unwrap();
+    a.engine().remove_volume("data.old", false).await.unwrap();
+    let retired = a.engine().retire_volume("data", "claim", "data.old");
+    assert!(!retired.unwrap());
+    let read = using(&a, "fourth", "cat /data/rows");
+    assert_eq!(a.run(read).await.1, "1\n2\n3\n");
+}
+
+#[tokio::test]
+async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
+    let (a, mut b) = (Host::new().await, Host::new().await);
+    let user = using(&a, "user", "sleep 1000");
+    a.engine().create(user).await.unwrap();
+    a.engine().mark_volume("data", "claim").unwrap();
+    a.engine().start("user").await.unwrap();
+    for is_last in [false, true] {
+        let refused = refusal(a.engine().prepare_leaving("data", is_last));
+        assert_eq!(
+            refused,
+            "the container user uses the volume data: stop it first"
+        );
+    }
+    a.engine().remove("user", true).await.unwrap();
+    eventually("the volume is free", || {
+        a.engine().prepare_leaving("data", true).is_ok()
+    })
+    .await;
+    assert!(a.engine().prune_volumes(|_| true).await.names.is_empty());
+
+    // The name is taken during the copy, and before the next one.
+    let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
+    b.engine().create_volume(request()).await.unwrap();
+    let taken = "already has a volume named data";
+    assert!(refusal(incoming.finish()).contains(taken));
+    assert!(refusal(begin(&a, &b, "move1", Arc::default())).contains(taken));
+    b.engine().remove_volume("data", false).await.unwrap();
+
+    let transfer = Arc::<Transfer>::default();
+    let incoming = begin(&a, &b, "move2", transfer.clone()).unwrap();
+    transfer.is_canceled.store(true, Ordering::SeqCst);
+    assert_eq!(refusal(incoming.finish()), "the move was canceled");
+
+    let incoming = begin(&a, &b, "move3", Arc::default()).unwrap();
+    incoming.finish().unwrap();
+    b.engine().discard_copy("move3", "data").unwrap();
+    // What a killed daemon leaves.
+    std::fs::create_dir_all(b.path("data/incoming/.partial-1/_data")).unwrap();
+    restart(&mut b).await;
+    assert!(b.names_in("incoming").is_empty() && b.names_in("volumes").is_empty());
+
+    a.engine().cancel_leaving("data", "another").unwrap();
+    assert!(a.engine().is_leaving("data").unwrap());
+    a.engine().cancel_leaving("data", "claim").unwrap();
+    assert_eq!(a.run(using(&a, "again", "echo runs")).await.1, "runs\n");
+}
