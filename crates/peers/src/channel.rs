@@ -1,5 +1,7 @@
 //! Connections between any two nodes, with mutual TLS. They carry messages and bulk data, and nothing that is urgent.
 
+mod relay;
+
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use model::NodeId;

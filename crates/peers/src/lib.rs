@@ -1,4 +1,5 @@
-//! Bulk transfers between the nodes of a swarm: the [`channel`], and serving and fetching images.
+//! Bulk transfers between the nodes of a swarm: the [`channel`], serving and fetching images, and the streams of
+//! volumes that move.
 //!
 //! The leader knows who has an image and who may get it ([`Directory`]). A node serves an image to two others at a
 //! time, and lets them wait while it is still fetching that image itself. Nodes that need an image together therefore
@@ -9,8 +10,10 @@ pub mod channel;
 mod fetch;
 mod flights;
 mod serve;
+mod volumes;
 
 pub use fetch::FetchError;
+pub use volumes::{VolumeConnection, VolumeSource};
 
 use async_trait::async_trait;
 use images::Images;
@@ -63,6 +66,7 @@ pub struct Peers {
     limits: Limits,
     flights: Arc<flights::Flights>,
     uploads: Arc<serve::Uploads>,
+    volumes: Option<Arc<dyn VolumeSource>>,
 }
 
 impl Peers {
@@ -80,6 +84,7 @@ impl Peers {
             limits,
             flights: Arc::default(),
             uploads: Arc::default(),
+            volumes: None,
         }
     }
 

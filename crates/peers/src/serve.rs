@@ -105,8 +105,10 @@ impl Peers {
     }
 
     async fn answer(&self, mut connection: Connection) -> io::Result<()> {
-        let Some(Asked::Image(id)) = connection.receive::<Request>().await?.kind else {
-            return reply(&mut connection, refused("it expects an image's ID")).await;
+        let id = match connection.receive::<Request>().await?.kind {
+            Some(Asked::Image(id)) => id,
+            Some(Asked::Volume(request)) => return self.serve_volume(connection, request).await,
+            _ => return reply(&mut connection, refused("it expects an image's ID")).await,
         };
         let node = connection.peer().clone();
         let mut admission = std::pin::pin!(self.admit(&node, &id));

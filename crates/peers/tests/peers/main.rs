@@ -3,3 +3,4 @@
 mod rights;
 mod support;
 mod transfers;
+mod volumes;

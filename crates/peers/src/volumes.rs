@@ -1,0 +1,88 @@
+//! Connects the target of a volume's move to its source. What the two exchange is not known here.
+
+use crate::Peers;
+use crate::channel::Connection;
+use async_trait::async_trait;
+use model::NodeId;
+use std::io;
+use std::sync::Arc;
+use tokio::net::UnixStream;
+use wire::pb::peers::reply::Kind as Answer;
+use wire::pb::peers::request::Kind as Asked;
+use wire::pb::peers::{Reply, Request, Signal, VolumeRequest};
+
+/// The stall limits for which the other node may be silent. A move starts over if its connection fails.
+const STALLS_PER_SILENCE: u32 = 3;
+
+/// Decides who gets this node's volumes.
+#[async_trait]
+pub trait VolumeSource: Send + Sync {
+    /// The stream of the volume for the move `id`, or the reason why `node` does not get it.
+    async fn open(&self, node: &NodeId, id: &str, volume: &str) -> Result<UnixStream, String>;
+}
+
+/// A connection on which the source has agreed to send a volume.
+pub struct VolumeConnection(Connection);
+
+impl VolumeConnection {
+    /// Connects `local` to the source's stream until either closes.
+    pub async fn relay(self, local: UnixStream) -> io::Result<()> {
+        self.0.relay(local).await
+    }
+}
+
+impl Peers {
+    /// Also serves the volumes of `source`.
+    #[must_use]
+    pub fn with_volumes(mut self, source: Arc<dyn VolumeSource>) -> Peers {
+        self.volumes = Some(source);
+        self
+    }
+
+    /// Asks `node` at `addr` for the volume of the move `id`.
+    pub async fn open_volume(
+        &self,
+        node: &NodeId,
+        addr: &str,
+        id: &str,
+        volume: &str,
+    ) -> io::Result<VolumeConnection> {
+        let stall = self.limits.stall;
+        let mut connection =
+            Connection::open(&self.credentials, node.as_str(), addr, stall).await?;
+        let kind = Some(Asked::Volume(VolumeRequest {
+            move_id: id.into(),
+            name: volume.into(),
+        }));
+        connection.send(&Request { kind }).await?;
+        let why = match connection.receive::<Reply>().await?.kind {
+            Some(Answer::Volume(_)) => {
+                connection.set_stall(stall * STALLS_PER_SILENCE);
+                return Ok(VolumeConnection(connection));
+            }
+            Some(Answer::Refused(why)) => why.replace(char::is_control, " "),
+            _ => "its answer is unknown".into(),
+        };
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+    }
+
+    pub(crate) async fn serve_volume(
+        &self,
+        mut connection: Connection,
+        request: VolumeRequest,
+    ) -> io::Result<()> {
+        let node = connection.peer().clone();
+        let opened = match &self.volumes {
+            Some(source) => source.open(&node, &request.move_id, &request.name).await,
+            None => Err("it serves no volumes".into()),
+        };
+        let answer = match &opened {
+            Ok(_) => Answer::Volume(Signal {}),
+            Err(why) => Answer::Refused(why.clone()),
+        };
+        connection.send(&Reply { kind: Some(answer) }).await?;
+        let Ok(local) = opened else { return Ok(()) };
+        connection.set_stall(self.limits.stall * STALLS_PER_SILENCE);
+        connection.relay(local).await
+    }
+}
