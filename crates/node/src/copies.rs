@@ -54,7 +54,7 @@ struct Work {
 }
 
 /// Sleeps for a random part of `pause`, at least half, and doubles it. All nodes lose a busy leader at once.
-async fn back_off(pause: &mut Duration) {
+pub(crate) async fn back_off(pause: &mut Duration) {
     let percent = 50 + RandomState::new().hash_one(0_u8) % 51;
     sleep(*pause * u32::try_from(percent).unwrap_or(100) / 100).await;
     *pause = LONGEST_PAUSE.min(*pause * 2);

@@ -14,6 +14,7 @@ pub mod garbage;
 mod host;
 pub mod membership;
 pub mod monitor;
+mod moves;
 mod networks;
 mod presence;
 mod problems;

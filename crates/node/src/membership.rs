@@ -298,6 +298,8 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     watchers.push(tokio::spawn(
         Collector::of(parts).in_swarm(managers, agent.status()),
     ));
+    let moves = transfers.moves(parts, copies.clone());
+    watchers.push(tokio::spawn(moves.follow(agent.status(), transfers.port())));
     watchers.push(tokio::spawn(
         copies.follow(agent.status(), transfers.port()),
     ));

@@ -1,7 +1,9 @@
-//! Connects the transfers of images between nodes to this node's port, image store and leader.
+//! Connects the transfers of images and volumes between nodes to this node's port, engine and leader.
 
 use crate::Swarm;
+use crate::copies::Copies;
 use crate::membership::Parts;
+use crate::moves::{Grants, Moves};
 use agent::{AgentStatus, ProgressFn};
 use async_trait::async_trait;
 use executor::{NotSent, OtherNodes};
@@ -64,6 +66,7 @@ impl OtherNodes for Fetcher {
 pub(crate) struct Transfers {
     peers: Peers,
     directory: Arc<LeadersDirectory>,
+    grants: Arc<Grants>,
     swarm: Swarm,
     /// The port and its server, unless the port could not be bound.
     server: Option<(u16, AbortOnDropHandle<()>)>,
@@ -78,6 +81,8 @@ impl Transfers {
         });
         let (images, credentials) = (parts.engine.images().clone(), managers.credentials());
         let peers = Peers::new(images, credentials, directory.clone(), Limits::default());
+        let grants = Arc::new(Grants::new(parts.engine.clone()));
+        let peers = peers.with_volumes(grants.clone());
         let addr = parts.host.settings().peer_addr;
         let server = peers::channel::listen(addr).and_then(|listener| {
             let port = listener.local_addr()?.port();
@@ -97,6 +102,7 @@ impl Transfers {
         Transfers {
             peers,
             directory,
+            grants,
             swarm: parts.swarm.clone(),
             server: server.ok(),
         }
@@ -116,9 +122,16 @@ impl Transfers {
         Fetcher(self.peers.clone())
     }
 
+    pub(crate) fn moves(&self, parts: &Parts, copies: Copies) -> Moves {
+        let (engine, managers) = (parts.engine.clone(), self.directory.managers.clone());
+        let grants = Arc::clone(&self.grants);
+        Moves::new(engine, managers, self.peers.clone(), copies, grants)
+    }
+
     /// Returns once the port is free for the next membership.
     pub(crate) async fn stop(self) {
         self.swarm.note_peer_port(None);
+        self.grants.keep_only(&[]);
         if let Some((_, serving)) = self.server {
             serving.abort();
             drop(serving.await);

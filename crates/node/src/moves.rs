@@ -1,0 +1,264 @@
+//! This node's part in moves of volumes: it follows the leader's orders, each of which can be repeated at any time.
+
+mod receive;
+mod send;
+
+pub(crate) use send::Grants;
+
+use crate::copies::{Copies, back_off};
+use agent::AgentStatus;
+use engine::Engine;
+use manager::Connector;
+use model::MoveId;
+use model::moves::{News, Order, Orders, Report};
+use peers::Peers;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+/// The first pause before the leader is called again after an error. Tasks may be stopped meanwhile.
+const CALL_AGAIN: Duration = Duration::from_millis(200);
+/// The time limit of a report, which is enough for an entry on a slow disk.
+const REPORT_LIMIT: Duration = Duration::from_secs(10);
+/// The pause before an order is repeated that failed on the disk.
+const OBEY_AGAIN: Duration = Duration::from_secs(10);
+
+/// A move's ID and one of its volumes.
+type Key = (MoveId, String);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Moves {
+    engine: Engine,
+    managers: Connector,
+    peers: Peers,
+    copies: Copies,
+    grants: Arc<Grants>,
+    /// The leader that has sent the orders. It is set again for each call, because a leader forgets reports with its term.
+    leader: watch::Sender<Option<String>>,
+}
+
+/// What runs for an order, until the order is gone.
+enum Job {
+    Receiving(receive::Receiving),
+    /// Repeats the order's result.
+    Reporting {
+        _task: AbortOnDropHandle<()>,
+    },
+}
+
+async fn blocking<T: Send + 'static>(
+    engine: &Engine,
+    work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let engine = engine.clone();
+    tokio::task::spawn_blocking(move || work(&engine)).await?
+}
+
+/// The key of an order that may have a job.
+fn key(order: &Order) -> Option<Key> {
+    match order {
+        Order::Send { id, claim, .. } => Some((id.clone(), claim.volume.clone())),
+        Order::Receive { id, volume, .. } | Order::Retire { id, volume, .. } => {
+            Some((id.clone(), volume.clone()))
+        }
+        Order::Own { .. } | Order::Discard { .. } => None,
+    }
+}
+
+impl Moves {
+    pub(crate) fn new(
+        engine: Engine,
+        managers: Connector,
+        peers: Peers,
+        copies: Copies,
+        grants: Arc<Grants>,
+    ) -> Moves {
+        Moves {
+            engine,
+            managers,
+            peers,
+            copies,
+            grants,
+            leader: watch::Sender::default(),
+        }
+    }
+
+    /// Follows each leader while the agent runs. `port` is the one on which this node serves volumes.
+    pub(crate) async fn follow(self, mut agent: watch::Receiver<AgentStatus>, port: u16) {
+        let (orders, to_obey) = watch::channel(Orders::default());
+        let listen = async {
+            loop {
+                let leader = agent.borrow_and_update().leader.clone();
+                let calls = async {
+                    let Some(leader) = &leader else {
+                        return std::future::pending::<()>().await;
+                    };
+                    let mut pause = CALL_AGAIN;
+                    loop {
+                        let ended = self.call(leader, port, &orders, &mut pause).await;
+                        tracing::debug!(?ended, "the leader sends no orders about volumes");
+                        back_off(&mut pause).await;
+                    }
+                };
+                let changed = async { agent.wait_for(|it| it.leader != leader).await.is_ok() };
+                tokio::select! {
+                    () = calls => {}
+                    runs = changed => if !runs { return },
+                }
+            }
+        };
+        // A new leader must not interrupt an order: its thread would go on, and could undo a later order.
+        tokio::select! {
+            () = listen => {}
+            () = self.obey_all(to_obey) => {}
+        }
+    }
+
+    async fn call(
+        &self,
+        leader: &str,
+        port: u16,
+        orders: &watch::Sender<Orders>,
+        pause: &mut Duration,
+    ) -> Result<(), Status> {
+        let mut incoming = self.managers.follow_moves(leader, port).await?;
+        self.leader.send_replace(Some(leader.into()));
+        while let Some(next) = incoming.next().await? {
+            *pause = CALL_AGAIN;
+            if next.index >= orders.borrow().index {
+                orders.send_replace(next);
+            }
+        }
+        Ok(())
+    }
+
+    async fn obey_all(&self, mut orders: watch::Receiver<Orders>) {
+        let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
+        loop {
+            let now = orders.borrow_and_update().orders.clone();
+            let keys: Vec<Key> = now.iter().filter_map(key).collect();
+            jobs.retain(|key, _| keys.contains(key));
+            self.grants.keep_only(&now);
+            let mut has_failed = false;
+            for order in &now {
+                if let Err(error) = self.obey(order, &mut jobs).await {
+                    tracing::warn!(%error, "cannot complete or undo the move of a volume");
+                    has_failed = true;
+                }
+            }
+            // It may have been a retired copy.
+            let removed =
+                async { while events.recv().await.is_ok_and(|it| it.action != "destroy") {} };
+            tokio::select! {
+                _ = orders.changed() => {}
+                () = removed, if !now.is_empty() => {}
+                () = sleep(OBEY_AGAIN), if has_failed => {}
+            }
+        }
+    }
+
+    async fn obey(&self, order: &Order, jobs: &mut BTreeMap<Key, Job>) -> io::Result<()> {
+        match order.clone() {
+            Order::Send {
+                id,
+                claim,
+                target,
+                pass,
+            } => {
+                let key = (id, claim.volume.clone());
+                if !jobs.contains_key(&key)
+                    && let Err(error) = self.grants.grant(&key, claim, target, pass).await
+                {
+                    let job = self.reporting(&key, News::Failed(error.to_string()));
+                    jobs.insert(key, job);
+                }
+            }
+            Order::Receive {
+                id,
+                volume,
+                source,
+                pass,
+                images,
+            } => {
+                let job = jobs.entry((id, volume)).or_insert_with_key(|key| {
+                    Job::Receiving(self.receiving(key, source.clone(), pass, images))
+                });
+                if let Job::Receiving(receiving) = job {
+                    receiving.update(source, pass);
+                }
+            }
+            Order::Own { volume, mark } => {
+                let own = move |engine: &Engine| {
+                    engine.install_copy(&mark, &volume)?;
+                    engine.cancel_leaving(&volume, &mark)
+                };
+                blocking(&self.engine, own).await?;
+            }
+            Order::Discard { id, volume } => {
+                let discard = move |engine: &Engine| engine.discard_copy(id.as_str(), &volume);
+                blocking(&self.engine, discard).await?;
+            }
+            Order::Retire {
+                id,
+                volume,
+                mark,
+                name,
+            } => {
+                let key = (id, volume.clone());
+                let retire = move |engine: &Engine| engine.retire_volume(&volume, &mark, &name);
+                // This replaces a refusal that came too late to stop the move.
+                jobs.remove(&key);
+                if !blocking(&self.engine, retire).await? {
+                    let job = self.reporting(&key, News::Gone);
+                    jobs.insert(key, job);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn reporting(&self, key: &Key, news: News) -> Job {
+        let (moves, key) = (self.clone(), key.clone());
+        let task = tokio::spawn(async move { moves.repeat(&key, news).await });
+        let _task = AbortOnDropHandle::new(task);
+        Job::Reporting { _task }
+    }
+
+    /// Returns whether the leader has taken the report.
+    async fn report(&self, (id, volume): &Key, news: News) -> bool {
+        let Some(leader) = self.leader.borrow().clone() else {
+            return false;
+        };
+        let report = Report {
+            id: id.clone(),
+            volume: volume.clone(),
+            news,
+        };
+        let answer = timeout(REPORT_LIMIT, self.managers.report_move(&leader, &report)).await;
+        matches!(answer, Ok(Ok(())))
+    }
+
+    /// Reports to this leader and to each later one. Never returns.
+    async fn repeat(&self, key: &Key, news: News) {
+        let mut leaders = self.leader.subscribe();
+        loop {
+            let deliver = async {
+                let mut pause = CALL_AGAIN;
+                while !self.report(key, news.clone()).await {
+                    back_off(&mut pause).await;
+                }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = deliver => {}
+                _ = leaders.changed() => {}
+            }
+        }
+    }
+}

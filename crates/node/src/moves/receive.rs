@@ -1,0 +1,197 @@
+//! The target of a move: it pulls the volume from the source, and reports how far it is.
+
+use super::send::socket_pair;
+use super::{Key, Moves, blocking};
+use engine::{Engine, Transfer};
+use model::moves::{Image, News, Pass, Progress, Source};
+use peers::VolumeConnection;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+/// How long the source is tried, whose daemon may be restarting, and the pause between attempts.
+const CONNECT_LIMIT: Duration = Duration::from_secs(20);
+const CONNECT_AGAIN: Duration = Duration::from_millis(250);
+/// The pause between reports of progress.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
+
+/// The parts of the order that change.
+type Ordered = (Source, Pass);
+
+/// Dropping it ends the transfer and deletes the copy, unless that is sealed.
+pub(super) struct Receiving {
+    ordered: watch::Sender<Ordered>,
+    transfer: Arc<Transfer>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Receiving {
+    pub(super) fn update(&self, source: Source, pass: Pass) {
+        self.ordered.send_modify(|ordered| {
+            // A new leader may not know the address yet.
+            let addr = source.addr.or(ordered.0.addr);
+            *ordered = (Source { addr, ..source }, pass);
+        });
+    }
+}
+
+impl Drop for Receiving {
+    fn drop(&mut self) {
+        self.transfer.is_canceled.store(true, SeqCst);
+    }
+}
+
+fn progress(transfer: &Transfer) -> Progress {
+    let (bytes, total) = (transfer.bytes.load(Relaxed), transfer.total.load(Relaxed));
+    Progress {
+        bytes,
+        // Blocks that change are received more than once.
+        total: if total == 0 { 0 } else { total.max(bytes) },
+        checked: transfer.steps.load(Relaxed),
+    }
+}
+
+fn copied(pass: Pass, transfer: &Transfer) -> News {
+    let mut progress = progress(transfer);
+    progress.total = progress.bytes;
+    News::Copied { pass, progress }
+}
+
+impl Moves {
+    pub(super) fn receiving(
+        &self,
+        key: &Key,
+        source: Source,
+        pass: Pass,
+        images: Vec<Image>,
+    ) -> Receiving {
+        let (ordered, order) = watch::channel((source, pass));
+        let transfer = Arc::<Transfer>::default();
+        let (moves, key, shared) = (self.clone(), key.clone(), Arc::clone(&transfer));
+        let task = tokio::spawn(async move {
+            let news = match moves.receive(&key, order, &images, &shared).await {
+                Ok(()) => copied(Pass::Last, &shared),
+                Err(error) => {
+                    tracing::warn!(volume = key.1, %error, "cannot receive a volume");
+                    News::Failed(error.to_string())
+                }
+            };
+            moves.repeat(&key, news).await;
+        });
+        Receiving {
+            ordered,
+            transfer,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+
+    /// Returns when the copy is sealed.
+    async fn receive(
+        &self,
+        key: &Key,
+        mut order: watch::Receiver<Ordered>,
+        images: &[Image],
+        transfer: &Arc<Transfer>,
+    ) -> io::Result<()> {
+        let (id, volume) = key.clone();
+        let has_copy = move |engine: &Engine| engine.has_copy(id.as_str(), &volume);
+        // The previous daemon may have reported it, so the claim may already be here.
+        if blocking(&self.engine, has_copy).await? {
+            return Ok(());
+        }
+        let pass = order.borrow().1;
+        if pass == Pass::First {
+            let fetched = self.copies.prefetch(images).await;
+            fetched.map_err(io::Error::other)?;
+        }
+        let connection = self.connect(key, &order).await?;
+        let (socket, relayed) = socket_pair()?;
+        let mut relay = AbortOnDropHandle::new(tokio::spawn(connection.relay(relayed)));
+        let ((id, volume), shared) = (key.clone(), Arc::clone(transfer));
+        let begin = move |engine: &Engine| {
+            let incoming = engine.receive_volume(id.as_str(), &volume, socket, shared)?;
+            match pass {
+                Pass::First => incoming.copy(),
+                Pass::Last => Ok(incoming),
+            }
+        };
+        let incoming = self.with_progress(key, pass, transfer, begin).await?;
+        let last = async { drop(order.wait_for(|it| it.1 == Pass::Last).await) };
+        tokio::select! {
+            biased;
+            () = last => {}
+            () = self.repeat(key, copied(Pass::First, transfer)) => {}
+            _ = &mut relay => return Err(io::Error::other("the connection to the source host was lost")),
+        }
+        if pass == Pass::First {
+            transfer.bytes.store(0, Relaxed);
+            transfer.total.store(0, Relaxed);
+        }
+        let finish = move |_: &Engine| incoming.finish();
+        self.with_progress(key, Pass::Last, transfer, finish).await
+    }
+
+    async fn connect(
+        &self,
+        (id, volume): &Key,
+        order: &watch::Receiver<Ordered>,
+    ) -> io::Result<VolumeConnection> {
+        let began = Instant::now();
+        loop {
+            let source = order.borrow().0.clone();
+            let why = match source.addr {
+                Some(addr) => {
+                    let to = addr.to_string();
+                    let opening = self
+                        .peers
+                        .open_volume(&source.node, &to, id.as_str(), volume);
+                    match opening.await {
+                        Ok(connection) => return Ok(connection),
+                        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                            error.to_string()
+                        }
+                        Err(error) => {
+                            format!("{error}: open TCP port {} between the nodes", addr.port())
+                        }
+                    }
+                }
+                None => "it does not listen for other nodes: see 'starling swarm doctor'".into(),
+            };
+            if began.elapsed() > CONNECT_LIMIT {
+                let text = format!("cannot get the volume from {}: {why}", source.hostname);
+                return Err(io::Error::other(text));
+            }
+            sleep(CONNECT_AGAIN).await;
+        }
+    }
+
+    /// Runs `work` on a blocking thread, and reports its progress.
+    async fn with_progress<T: Send + 'static>(
+        &self,
+        key: &Key,
+        pass: Pass,
+        transfer: &Transfer,
+        work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let mut work = std::pin::pin!(blocking(&self.engine, work));
+        let mut reported = Progress::default();
+        loop {
+            let report = async {
+                sleep(PROGRESS_PERIOD).await;
+                let progress = progress(transfer);
+                let news = News::Progress { pass, progress };
+                if progress != reported && self.report(key, news).await {
+                    reported = progress;
+                }
+            };
+            tokio::select! {
+                done = &mut work => return done,
+                () = report => {}
+            }
+        }
+    }
+}
