@@ -3,6 +3,7 @@
 use crate::Peers;
 use crate::channel::Connection;
 use crate::flights::Stage;
+use crate::serve::RECEIVERS_PER_IMAGE;
 use images::{ImageId, Incoming, LayerSize, ReceiveError};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -202,7 +203,9 @@ impl Fetch {
         }
         let is_patient = self.started.elapsed() < self.peers.limits.wait;
         let has_copies = sources.iter().filter(|it| !it.partial).count() > 1;
-        let spares_origin = is_patient && (has_copies || self.was_turned_away);
+        // Nodes that asked earlier have the origin's uploads. One that was overtaken there would take a third copy.
+        let is_late = sources.len() > RECEIVERS_PER_IMAGE || self.was_turned_away;
+        let spares_origin = is_patient && (has_copies || is_late);
         let (mut sources, spared) = in_order(sources, spares_origin);
         sources.retain(|it| !self.failures.get(&it.node).is_some_and(|it| it.is_final));
         sources.sort_by_key(|source| self.failures.get(&source.node).map(|it| it.at));
@@ -391,8 +394,8 @@ fn unreachable(addr: &str, error: &io::Error) -> Setback {
 
 /// Orders the sources, which the leader lists with the complete ones first, and the latest of each kind first.
 ///
-/// Nodes that are still fetching are tried earliest first, which keeps the tree shallow. An origin that is spared,
-/// so that few copies leave it, comes last, and its ID is returned.
+/// Nodes that are still fetching are tried earliest first: that one is this node's parent in the tree. An origin that
+/// is spared, so that few copies leave it, comes last, and its ID is returned.
 fn in_order(sources: Vec<Source>, spares_origin: bool) -> (Vec<Source>, Option<String>) {
     let (partial, mut ordered): (Vec<_>, Vec<_>) = sources.into_iter().partition(|it| it.partial);
     let origin = ordered.pop_if(|_| spares_origin);

@@ -51,8 +51,11 @@ impl Flights {
 
     /// Completes when this node's present fetch of the image has ended, in whichever way.
     pub(crate) async fn ended(&self, id: &ImageId) {
-        let is_it = |flight: &&Flight| flight.stage.borrow().id.as_ref() == Some(id);
-        let stage = self.running().values().find(is_it).map(|f| f.stage.clone());
+        // The leader may name this node as a source before its own answer has arrived here.
+        let stage = self.running().iter().find_map(|(asked, flight)| {
+            let is_it = asked == id.as_str() || flight.stage.borrow().id.as_ref() == Some(id);
+            is_it.then(|| flight.stage.clone())
+        });
         if let Some(mut stage) = stage {
             while stage.changed().await.is_ok() {}
         }

@@ -16,7 +16,7 @@ use wire::pb::peers::request::Kind as Asked;
 use wire::pb::peers::{LayerSize, Offer, Reply, Request, Signal};
 
 /// The nodes that get one image from this node at a time, or wait for it. More would only share the same link.
-const RECEIVERS_PER_IMAGE: usize = 2;
+pub(crate) const RECEIVERS_PER_IMAGE: usize = 2;
 /// The uploads of all images at a time. With two, one large image would hold up all others.
 const MAX_UPLOADS: usize = 4;
 /// The connections at a time, which bounds memory and descriptors. Further ones wait in the kernel's queue.

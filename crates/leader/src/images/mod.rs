@@ -15,6 +15,8 @@ use store::Store;
 
 /// The most sources of each kind in one answer. More would not make a fetch faster or more likely to succeed.
 const MAX_SOURCES: usize = 8;
+/// The nodes to which one node sends an image at a time. The `peers` crate enforces it.
+const RECEIVERS: usize = 2;
 
 /// What a node reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -141,7 +143,7 @@ impl Directory {
     }
 
     /// The ID of an image and its sources: holders, then nodes that began to fetch before the asker. The latest come
-    /// first, which takes the load off the origin.
+    /// first, which takes the load off the origin. The last fetcher is the asker's parent in a binary tree.
     ///
     /// # Errors
     /// See [`NoSources`].
@@ -183,11 +185,19 @@ impl Directory {
                 fetchers.push((*since, source(true)));
             }
         }
-        let latest = |mut sources: Vec<(u64, Source)>| {
-            sources.sort_by_key(|it| Reverse(it.0));
-            sources.into_iter().take(MAX_SOURCES).map(|it| it.1)
-        };
-        Ok((id, latest(holders).chain(latest(fetchers)).collect()))
+        // Until a holder has reported, nodes that waited for each other would only take the wrong places in the tree.
+        if holders.is_empty() {
+            return Ok((id, Vec::new()));
+        }
+        holders.sort_by_key(|it| Reverse(it.0));
+        holders.truncate(MAX_SOURCES);
+        fetchers.sort_by_key(|it| it.0);
+        // The origin is spared if there are other holders.
+        let served_by_holders = RECEIVERS * (holders.len() - 1).max(1);
+        let parent = fetchers.len().saturating_sub(served_by_holders) / RECEIVERS;
+        let fetchers = fetchers.into_iter().skip(parent).take(MAX_SOURCES).rev();
+        let sources = holders.into_iter().chain(fetchers);
+        Ok((id, sources.map(|it| it.1).collect()))
     }
 
     /// The images that services name, or only the pinned one with this ID.

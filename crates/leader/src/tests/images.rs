@@ -144,6 +144,25 @@ fn the_latest_holder_comes_first_and_fetchers_form_no_cycle() {
 }
 
 #[test]
+fn nodes_that_ask_together_get_their_places_in_a_binary_tree() {
+    let mut case = Case::new();
+    case.assign(changed(&spec("web", Mode::Global), pin(ID)));
+    for node in &NODES[1..] {
+        assert_eq!(case.find(node, ID).unwrap(), ID, "nobody holds it");
+    }
+    case.holds("m1");
+    for (node, sources) in [
+        ("w4", "m1 w3? w2? w1?"),
+        ("w3", "m1 w2? w1? m2?"),
+        ("w2", "m1 w1? m2?"),
+        ("w1", "m1 m2?"),
+        ("m2", "m1"),
+    ] {
+        assert_eq!(case.find(node, ID).unwrap(), format!("{ID} {sources}"));
+    }
+}
+
+#[test]
 fn a_new_image_waits_for_its_copies_and_a_replacement_does_not() {
     let mut case = Case::new();
     case.assign(on("m1", "web", pin(ID)));

@@ -145,6 +145,7 @@ async fn a_sender_cannot_change_the_image_or_exceed_its_sizes() {
         ([gzip(&tar('x')), padding].concat(), size),
         (tar('y'), size),
         ([tar('x'), vec![0]].concat(), size),
+        ([tar('x'), vec![0]].concat(), size - 1),
         (gzip(&tar('x')), size / 2),
         (Vec::new(), 0),
     ] {
@@ -189,6 +190,28 @@ async fn two_copies_leave_the_origin_for_ten_nodes() {
         node.has(&id, "x");
     }
     assert_eq!(relay.layers(), 2);
+}
+
+#[tokio::test]
+async fn a_third_node_leaves_the_origin_to_the_two_that_asked_before_it() {
+    let swarm = Swarm::new();
+    let [origin, a, b, c] = ["origin", "a", "b", "c"].map(|name| swarm.node(name));
+    let id = origin.build("x");
+    swarm.fetch(&a, &id, &[&origin.source]).await.unwrap();
+    let relay = Relay::counting(&origin).await;
+    // The leader has not yet heard that `a` has the image.
+    let [a, b] = [&a, &b].map(|node| Source {
+        partial: true,
+        ..node.source.clone()
+    });
+    let sources = [&relay.source, &b, &a];
+    swarm.fetch(&c, &id, &sources).await.unwrap();
+    assert_eq!(relay.layers(), 0);
+
+    let late = swarm.node("late");
+    let sources = [&relay.source, &b, &b];
+    swarm.fetch(&late, &id, &sources).await.unwrap();
+    assert_eq!(relay.layers(), 1, "no other node could deliver");
 }
 
 #[tokio::test]
