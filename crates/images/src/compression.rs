@@ -9,7 +9,7 @@ use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 /// The number of bytes inspected: enough to recognize a tar.
-const HEAD: usize = 262;
+pub(crate) const HEAD: usize = 262;
 /// The position of a tar's magic number.
 const USTAR: std::ops::Range<usize> = 257..262;
 /// The read buffer size for compressed data, in bytes.
@@ -40,12 +40,17 @@ const OTHERS: [(&[u8], &str); 8] = [
 const ZIP: &str = "it is a zip archive, not a tar: unpack it and create a tar of its files";
 const CPIO: &str = "it is a cpio archive, not a tar: unpack it and create a tar of its files";
 
+/// Whether a stream that starts with these [`HEAD`] bytes is a tar, which [`decompress`] leaves as it is.
+pub(crate) fn is_tar(head: &[u8]) -> bool {
+    head.get(USTAR) == Some(b"ustar")
+}
+
 /// Returns a reader for the decompressed content of `reader`, which need not be compressed.
 pub(crate) fn decompress<R: Read>(reader: R) -> io::Result<Result<Decompressed<R>, Unsupported>> {
     let mut reader = Pushback::new(reader);
     let head = reader.peek(HEAD)?;
     // The name of a tar's first file could look like any of the magic numbers below.
-    if head.get(USTAR) == Some(b"ustar") {
+    if is_tar(head) {
         return Ok(Ok(Decompressed::Plain(reader)));
     }
     if let Some((_, what)) = OTHERS.iter().find(|(first, _)| head.starts_with(first)) {

@@ -9,6 +9,7 @@ mod shared;
 mod sources;
 mod tags;
 mod transfer;
+mod write_behind;
 
 use std::sync::Arc;
 

@@ -124,6 +124,7 @@ impl Store {
             file,
             temporary,
             hasher: Hasher::default(),
+            assumed: None,
             size: 0,
         })
     }
@@ -216,12 +217,20 @@ pub(crate) struct BlobWriter {
     file: File,
     temporary: Temporary,
     hasher: Hasher,
+    assumed: Option<Digest>,
     size: u64,
 }
 
 impl BlobWriter {
+    /// Turns off hashing, for a caller that verifies the same bytes against `digest` before it adopts the blob.
+    pub(crate) fn assume_digest(&mut self, digest: Digest) {
+        self.assumed = Some(digest);
+    }
+
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
-        self.hasher.update(bytes);
+        if self.assumed.is_none() {
+            self.hasher.update(bytes);
+        }
         self.size += bytes.len() as u64;
         self.file
             .write_all(bytes)
@@ -239,7 +248,7 @@ impl BlobWriter {
     /// Finishes a blob that will not be adopted, without a sync.
     pub(crate) fn finish_unsynced(self) -> ReceivedBlob {
         ReceivedBlob {
-            digest: self.hasher.finish(),
+            digest: self.assumed.unwrap_or_else(|| self.hasher.finish()),
             size: self.size,
             temporary: self.temporary,
         }

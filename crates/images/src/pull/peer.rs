@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +14,9 @@ use tokio::sync::mpsc;
 
 use super::layer::{DownloadReader, PIECES_AHEAD};
 use super::transfer::Fetched;
+use super::write_behind::WriteBehind;
 use crate::catalog::{Images, Inner, Naming, Origin};
+use crate::compression;
 use crate::digest::Digest;
 use crate::document::ConfigDocument;
 use crate::error::{LayerError, PullError, StoreError};
@@ -94,6 +96,10 @@ fn invalid(error: impl std::fmt::Display) -> ReceiveError {
     ReceiveError::Invalid(error.to_string())
 }
 
+fn broken(kind: io::ErrorKind) -> ReceiveError {
+    ReceiveError::Broken(kind.into())
+}
+
 /// An image that is being received, from one sender or several in turn. Nothing is visible before
 /// [`Incoming::finish`].
 pub struct Incoming {
@@ -103,6 +109,7 @@ pub struct Incoming {
     /// The layers that neither the store nor `fetched` has, by position.
     missing: BTreeMap<usize, LayerPlan>,
     fetched: Fetched,
+    behind: WriteBehind,
 }
 
 impl Images {
@@ -158,6 +165,7 @@ impl Incoming {
             config,
             missing,
             fetched: Fetched { staged, holds },
+            behind: WriteBehind::default(),
         })
     }
 
@@ -181,21 +189,27 @@ impl Incoming {
         let inner = self.inner.clone();
         let unpacking =
             blocking(move || unpack(&inner, DownloadReader::new(pieces, size.blob), size, &plan));
+        let (store, behind) = (&self.inner.store, &mut self.behind);
         let forwarding = async move {
             let (mut blob, mut left) = (std::pin::pin!(blob), size.blob);
             while left > 0 {
-                let piece = blob.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
+                let piece = blob
+                    .next()
+                    .await
+                    .ok_or(broken(io::ErrorKind::UnexpectedEof))?;
+                let piece = piece.map_err(ReceiveError::Broken)?;
                 let rest = left.checked_sub(piece.len() as u64);
-                left = rest.ok_or(io::ErrorKind::InvalidData)?;
+                left = rest.ok_or(broken(io::ErrorKind::InvalidData))?;
+                behind.note(store, piece.len()).await?;
                 if sender.send(piece).await.is_err() {
                     // The unpacking has failed, and returns the reason.
                     break;
                 }
             }
-            Ok::<_, io::Error>(())
+            Ok::<_, ReceiveError>(())
         };
         let (forwarded, unpacked) = tokio::join!(forwarding, unpacking);
-        forwarded.map_err(ReceiveError::Broken)?;
+        forwarded?;
         let (layer, hold) = unpacked?;
         self.fetched.staged.push(layer);
         self.fetched.holds.push(hold);
@@ -206,6 +220,7 @@ impl Incoming {
     /// Records the image, once no layer is missing. It gets no name, because a sender could claim any. Like a pulled
     /// image, it may be [collected](Images::collect).
     pub async fn finish(mut self) -> Result<(), ReceiveError> {
+        self.behind.wait().await?;
         let fetched = std::mem::take(&mut self.fetched);
         blocking(move || {
             let published = fetched.publish(&self.inner, std::slice::from_ref(&self.config));
@@ -239,7 +254,7 @@ impl Drop for Incoming {
 /// Stages a layer, and leaves its blob in the store under the returned hold.
 fn unpack(
     inner: &Inner,
-    blob: DownloadReader,
+    mut blob: DownloadReader,
     size: LayerSize,
     plan: &LayerPlan,
 ) -> Result<(StagedLayer, Hold), ReceiveError> {
@@ -261,7 +276,18 @@ fn unpack(
         TeeError::Store(error) => ReceiveError::Store(error),
         TeeError::Source(error) => ReceiveError::Broken(error),
     };
-    let mut tee = Tee::new(blob, store.new_blob()?);
+    let mut head = Vec::new();
+    let peeked = (&mut blob)
+        .take(compression::HEAD as u64)
+        .read_to_end(&mut head);
+    peeked.map_err(ReceiveError::Broken)?;
+    let is_plain = compression::is_tar(&head);
+    let mut writer = store.new_blob()?;
+    if is_plain {
+        // The unpacking hashes the same bytes, and the blob is kept only if all of them have this digest.
+        writer.assume_digest(plan.diff_id.clone());
+    }
+    let mut tee = Tee::new(head.as_slice().chain(blob), writer);
     // With one more byte, a tar that is longer than announced changes the digest.
     let unpacked = layers::unpack_at_most(store, &mut tee, size.tar.saturating_add(1));
     tee.check().map_err(of_tee)?;
@@ -277,6 +303,10 @@ fn unpack(
         return Err(invalid(format!(
             "layer {layer} is much larger than its content"
         )));
+    }
+    if is_plain && size.blob != tar {
+        let layer = plan.diff_id.short();
+        return Err(invalid(format!("layer {layer} is longer than its content")));
     }
     let blob = tee.drain().map_err(of_tee)?.finish()?;
     let hold = inner.holds.take([Held::Blob(blob.digest.clone())]);
