@@ -70,7 +70,7 @@ impl<O> Turn<'_, O> {
 }
 
 /// Milliseconds of processor time of the whole machine: clients and the kernel's threads count, too.
-fn busy() -> Result<f64> {
+pub(crate) fn busy() -> Result<f64> {
     let stat = std::fs::read_to_string("/proc/stat")?;
     let fields: Vec<&str> = stat.split_whitespace().collect();
     // User, nice, system, interrupts and soft ones.

@@ -1,6 +1,6 @@
 //! How long an image takes to reach many nodes: from one another, and from a registry.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::{registry, sh};
@@ -9,8 +9,9 @@ use cluster_tests::hosts::{Cluster, Host, eventually, rootfs_tar};
 use serde_json::json;
 
 use crate::calls::{LIMIT, parallel};
+use crate::measure::busy;
 
-/// The registry runs on `m1`, which is also the origin of the other image.
+/// The registry runs on `m1`, which is also the origin of the transfers between nodes.
 const REGISTRY: &str = "10.211.0.11:5000";
 
 #[derive(clap::Args)]
@@ -24,10 +25,56 @@ pub(crate) struct Options {
     /// Limit what each host sends to so many Mbit/s
     #[arg(long)]
     mbit: Option<u32>,
+    /// How often each way is measured
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    runs: u8,
 }
 
-/// The time between nodes includes creating the service and scheduling its tasks.
+#[derive(Clone, Copy)]
+enum Way {
+    /// Over plain HTTP. The push is not timed.
+    Registry,
+    /// The time includes creating the service and scheduling its tasks, which start while other nodes still fetch.
+    Nodes,
+}
+
+/// The figures of one run.
+struct Run {
+    seconds: f64,
+    /// Of the whole machine.
+    cpu_seconds: f64,
+    /// What the source has sent, divided by the image's size.
+    copies: f64,
+}
+
+/// Runs both ways in turn, so that a change in the machine's speed affects both.
 pub(crate) fn measure(options: &Options) -> Result<()> {
+    println!("{} MB to {} nodes", options.megabytes, options.nodes);
+    let mut ways = [
+        (Way::Registry, "from docker-registry", Vec::new()),
+        (Way::Nodes, "between nodes", Vec::new()),
+    ];
+    for _ in 0..options.runs {
+        for (way, name, times) in &mut ways {
+            let run = run(options, *way)?;
+            println!(
+                "{name}: {:.1} s, {:.1} s of CPU, {:.2} copies left the source",
+                run.seconds, run.cpu_seconds, run.copies
+            );
+            times.push(run.seconds);
+        }
+    }
+    let [pulls, transfers] = ways.map(|(_, _, mut times)| {
+        times.sort_by(f64::total_cmp);
+        times[times.len() / 2]
+    });
+    let ratio = transfers / pulls;
+    println!("medians: {transfers:.1} s against {pulls:.1} s, ratio {ratio:.2}");
+    Ok(())
+}
+
+/// Each run has a new cluster, so none finds the memory or the disk filled by another.
+fn run(options: &Options, way: Way) -> Result<Run> {
     let builder = Cluster::builder().workers(options.nodes).without_image();
     let cluster = builder
         .daemon_args(&["--insecure-registry", REGISTRY])
@@ -35,43 +82,44 @@ pub(crate) fn measure(options: &Options) -> Result<()> {
     let origin = cluster.host("m1");
     let workers: Vec<&Host> = cluster.workers().collect();
     let _registry = registry(origin, REGISTRY, json!({}))?;
-    let pushed = format!("{REGISTRY}/pushed:1");
-    import(origin, &pushed, options.megabytes)?;
-    sh(origin, &format!("starling push {pushed}"))?;
-    let id = import(origin, "built:1", options.megabytes)?;
-    let size = origin.api().get(&format!("/images/{id}/json"))?["Size"].as_f64();
+    let name = match way {
+        Way::Registry => format!("{REGISTRY}/pushed:1"),
+        Way::Nodes => "built:1".to_owned(),
+    };
+    let image = format!("/images/{}/json", import(origin, &name, options.megabytes)?);
+    let size = origin.api().get(&image)?["Size"].as_f64();
+    if matches!(way, Way::Registry) {
+        sh(origin, &format!("starling push {name}"))?;
+    }
     if let Some(mbit) = options.mbit {
         let limit =
             format!("tc qdisc add dev eth0 root tbf rate {mbit}mbit burst 256k latency 50ms");
         (cluster.hosts()).try_for_each(|host| sh(host, &limit).map(drop))?;
     }
-    let time = |what: &str, work: &dyn Fn() -> Result<()>| {
-        sh(origin, "sync")?;
-        let (before, began) = (sent(origin)?, Instant::now());
-        work()?;
-        let took = began.elapsed();
-        let copies = (sent(origin)? - before) / size.unwrap_or(f64::NAN);
-        println!("{what}: {took:.1?}, {copies:.2} copies left the source");
-        anyhow::Ok(took)
-    };
-    println!("{} MB to {} nodes", options.megabytes, options.nodes);
-    let pulls: Duration = time("from docker-registry", &|| {
-        let pull = |at: usize| workers[at].cli(&["pull", "-q", &pushed]);
-        parallel(workers.len(), workers.len(), pull).map(drop)
-    })?;
-    let transfers = time("between nodes", &|| {
-        Service::named("spread")
-            .with("/Mode", json!({"Global": {}}))
-            .with("/TaskTemplate/ContainerSpec/Image", json!("built:1"))
-            .constraint("node.role==worker")
-            .create(&origin.api())?;
-        workers.iter().try_for_each(|worker| {
-            let has = || worker.api().get(&format!("/images/{id}/json")).map(drop);
-            eventually(&format!("{} has the image", worker.name()), LIMIT, has)
-        })
-    })?;
-    println!("ratio: {:.2}", transfers.div_duration_f64(pulls));
-    Ok(())
+    sh(origin, "sync")?;
+    let (sent_before, busy_before, began) = (sent(origin)?, busy()?, Instant::now());
+    match way {
+        Way::Registry => {
+            let pull = |at: usize| workers[at].cli(&["pull", "-q", &name]);
+            parallel(workers.len(), workers.len(), pull)?;
+        }
+        Way::Nodes => {
+            Service::named("spread")
+                .with("/Mode", json!({"Global": {}}))
+                .with("/TaskTemplate/ContainerSpec/Image", json!(name))
+                .constraint("node.role==worker")
+                .create(&origin.api())?;
+        }
+    }
+    for worker in &workers {
+        let has = || worker.api().get(&image);
+        eventually(&format!("{} has the image", worker.name()), LIMIT, has)?;
+    }
+    Ok(Run {
+        seconds: began.elapsed().as_secs_f64(),
+        cpu_seconds: (busy()? - busy_before) / 1e3,
+        copies: (sent(origin)? - sent_before) / size.unwrap_or(f64::NAN),
+    })
 }
 
 /// Imports busybox with a file of random bytes, and returns the image's ID.
