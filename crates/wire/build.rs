@@ -64,11 +64,12 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 4] = [
+const FILES: [&str; 5] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
     "job_runs.proto",
+    "move_state.proto",
 ];
 /// The messages at which a search for new fields starts.
 const ROOTS: [(&str, &str); 6] = [

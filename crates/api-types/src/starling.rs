@@ -221,6 +221,31 @@ go_json! {
         service: String = "Service",
         /// Whether the node is the one that sent this response.
         local: bool = "Local",
+        /// The current or last move.
+        moved: Option<VolumeMove> = "Move" omitempty,
+        retired: Vec<RetiredCopy> = "Retired" omitempty,
+    }
+
+    /// A move of a claimed volume between two hosts.
+    pub struct VolumeMove {
+        id: String = "ID",
+        from: String = "From",
+        to: String = "To",
+        /// `waiting`, `copying`, `stopping`, `finishing`, `starting`, `done` or `failed`.
+        phase: String = "Phase",
+        /// The bytes that the current or last copy has received, of `total` if that is known.
+        bytes: u64 = "Bytes",
+        total: u64 = "Total",
+        /// Why it failed, or what is wrong although it is done.
+        error: String = "Error" omitempty,
+        /// The nanoseconds from the stop of the tasks until they ran on the target.
+        pause: i64 = "Pause" omitempty,
+    }
+
+    /// The copy that a move has left on its source, as a volume with another name.
+    pub struct RetiredCopy {
+        host: String = "Host",
+        volume: String = "Volume",
     }
 
     /// The response of `POST /volumes/{name}/import`.

@@ -1,5 +1,6 @@
 //! Volume claims, as `volume` and `node` show them.
 
+use crate::volume_move::summary;
 use api_types::starling::VolumeClaim;
 use api_types::volume::{Volume, VolumeList};
 use client::{Error, Result};
@@ -16,8 +17,11 @@ const CLAIMS: Layout = Layout {
         ("Status", "STATUS"),
         ("Service", "SERVICE"),
         ("NodeID", "NODE ID"),
+        ("Phase", "PHASE"),
+        ("Move", "MOVE"),
+        ("Retired", "RETIRED"),
     ],
-    table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}",
+    table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}",
 };
 
 const BOTH: Layout = Layout {
@@ -40,7 +44,15 @@ pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -
     let mut claims = ours.claims;
     claims.sort_by(|a, b| natural_order(&a.volume, &b.volume));
     let line = |claim: VolumeClaim| {
+        let retired = claim
+            .retired
+            .iter()
+            .map(|it| format!("{}:{}", it.host, it.volume));
+        let phase = claim.moved.as_ref().map(|it| it.phase.clone());
         row([
+            ("Phase", phase.unwrap_or_default().into()),
+            ("Move", summary(&claim).unwrap_or_default().into()),
+            ("Retired", Vec::from_iter(retired).join(",").into()),
             ("Name", claim.volume.into()),
             ("Host", claim.host.into()),
             ("Status", claim.status.into()),
@@ -53,7 +65,12 @@ pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -
 
 /// The default table of `volume ls`: this host's volumes, and the claimed ones of all hosts.
 pub(crate) fn table(volumes: &[Volume], claims: &[VolumeClaim]) -> Result<String> {
-    let is_claimed = |volume: &&Volume| claims.iter().any(|c| c.local && c.volume == volume.name);
+    let is_claimed = |volume: &&Volume| {
+        let is_retired = |c: &VolumeClaim| c.retired.iter().any(|it| it.volume == volume.name);
+        claims
+            .iter()
+            .any(|c| (c.local && c.volume == volume.name) || is_retired(c))
+    };
     let unclaimed = volumes.iter().filter(|volume| !is_claimed(volume));
     let unclaimed = unclaimed.map(|v| (v.driver.as_str(), v.name.as_str(), String::new()));
     let claimed = claims.iter().map(|claim| {
@@ -62,9 +79,22 @@ pub(crate) fn table(volumes: &[Volume], claims: &[VolumeClaim]) -> Result<String
             "ready" => format!("{service} on {host}"),
             status => format!("{service} on {host} ({status})"),
         };
-        ("local", claim.volume.as_str(), text)
+        let moving = summary(claim).map(|it| format!(", {it}"));
+        (
+            "local",
+            claim.volume.as_str(),
+            text + &moving.unwrap_or_default(),
+        )
     });
-    let mut lines: Vec<_> = unclaimed.chain(claimed).collect();
+    let retired = claims.iter().flat_map(|claim| &claim.retired);
+    let retired = retired.map(|it| {
+        (
+            "local",
+            it.volume.as_str(),
+            format!("retired on {}", it.host),
+        )
+    });
+    let mut lines: Vec<_> = unclaimed.chain(claimed).chain(retired).collect();
     lines.sort_by(|a, b| natural_order(a.1, b.1));
     let line = |(driver, name, claim): (&str, &str, String)| -> Row {
         row([
@@ -83,7 +113,7 @@ pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
     let claims = claims.into_iter().flat_map(|ours| ours.claims);
     for claim in claims.filter(|claim| claim.node_id == node) {
         session.console.line_err(format!(
-            "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again",
+            "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again or 'starling volume move' has moved it",
             claim.volume, claim.service, claim.host
         ));
     }

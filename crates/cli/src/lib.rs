@@ -18,6 +18,7 @@ mod usage;
 pub mod user;
 pub mod volume;
 mod volume_archive;
+pub mod volume_move;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use client::{Client, Environment, Error, Host, Result};

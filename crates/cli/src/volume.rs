@@ -1,6 +1,7 @@
 //! `volume`: manages this host's volumes and the swarm's volume claims.
 
 use crate::claims::{self, WITH_CLAIMS};
+use crate::volume_move::{self, MoveArgs};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
 use clap::{Args, Subcommand};
 use client::{Error, Result};
@@ -57,6 +58,11 @@ pub enum VolumeCommand {
     Import(crate::volume_archive::ImportArgs),
     /// Remove unused local volumes
     Prune(PruneArgs),
+    /// Move a claimed volume and its tasks to another node
+    #[command(
+        after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
+    )]
+    Move(MoveArgs),
     /// Release volume claims; tasks may then start on another host with an empty volume
     #[command(
         after_help = "Run this on a manager. The volume stays on its host, where 'volume rm' can then remove it.\n\nExample:\n  starling volume release data"
@@ -93,7 +99,8 @@ pub struct ListArgs {
     /// Only display volume names
     #[arg(short, long)]
     pub quiet: bool,
-    /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service and NodeID
+    /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service, NodeID, Phase, Move and
+    /// Retired
     #[arg(long)]
     pub cluster: bool,
 }
@@ -174,6 +181,7 @@ pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
                 .await
         }
         VolumeCommand::Prune(args) => prune(session, args).await,
+        VolumeCommand::Move(args) => volume_move::run(session, args).await,
         VolumeCommand::Release(args) => {
             session
                 .each(&args.names, async |session: &mut Session, name: &str| {

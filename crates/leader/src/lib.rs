@@ -16,6 +16,7 @@ mod leaving;
 mod liveness;
 mod loops;
 mod members;
+pub mod moves;
 mod plan;
 mod rebalance;
 pub mod recovery;
@@ -246,7 +247,11 @@ impl Leader {
 
     fn schedule_wake_up(&mut self, step: &mut Step<'_>) {
         // While a decision is in flight, its outcome triggers the next step.
-        let loops = [self.due.values().min().copied(), self.rebalance.due()];
+        let loops = [
+            self.due.values().min().copied(),
+            self.rebalance.due(),
+            self.loop_state.moves_due,
+        ];
         let loops = loops.into_iter().flatten().min();
         let loops = recovery::wait_until(step.view).or(loops);
         let loops = loops.filter(|_| !self.awaits_outcome());

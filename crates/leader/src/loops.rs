@@ -15,6 +15,8 @@ const MIN_CLOCK_STEP: Duration = Duration::from_millis(500);
 pub(crate) struct LoopState {
     pub(crate) scheduler: Scheduler,
     pub(crate) allocator: allocator::Memory,
+    /// When the first time limit of a move ends.
+    pub(crate) moves_due: Option<Timestamp>,
 }
 
 /// The changes that the loops propose, and when they must run again without an event.
@@ -113,6 +115,7 @@ impl Leader {
             return;
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);
+        self.dirty.claims |= self.loop_state.moves_due.is_some_and(|at| at <= step.now);
         if self.dirty.is_empty() {
             self.rebalance(step);
             return;
@@ -134,6 +137,11 @@ impl Leader {
         self.dirty.services.extend(decided.postponed);
         for changes in decided.proposals {
             self.propose_decision(step, changes);
+        }
+        let moves = crate::moves::decide(step.view, step.now);
+        self.loop_state.moves_due = moves.wake;
+        for change in moves.changes {
+            self.propose_decision(step, vec![change]);
         }
         if (dirty.everything || dirty.cluster || !dirty.nodes.is_empty())
             && let Some(change) = crate::rotation::advance(step.view)

@@ -133,11 +133,25 @@ pub fn adopt(
         }
     }
     let claims = has.claims.iter().filter(|_| view.claims_are_on());
-    for claim in claims.filter(|claim| view.claim(&claim.volume).is_none()) {
-        changes.push(Change::CreateClaim(Box::new(Claim {
+    for claim in claims {
+        if let Some(known) = view.claim(&claim.volume) {
+            // Only a claim from before the restore gives way, and only to one that was moved away from it.
+            let was_moved = claim
+                .retired
+                .iter()
+                .any(|it| it.mark == known.task.as_str());
+            if !was_moved || known.meta.version > epoch || known.moving().is_some() {
+                continue;
+            }
+            let volume = claim.volume.clone();
+            changes.push(Change::RemoveClaim { volume });
+        }
+        let mut claim = Claim {
             node: node.clone(),
             ..Claim::clone(claim)
-        })));
+        };
+        claim.restore();
+        changes.push(Change::CreateClaim(Box::new(claim)));
     }
     changes.push(Change::Recovery(RecoveryChange::AdoptTask(Box::new(task))));
     Some(changes)

@@ -19,6 +19,7 @@ mod roles;
 mod server;
 mod standalone_containers;
 pub mod tunnel;
+mod volume_moves;
 
 pub use connector::{Connector, connect_with, is_local};
 pub use control::forward::{control as control_client, membership as membership_client};
@@ -28,3 +29,4 @@ pub use manager::{End, Manager, ManagerConfig};
 pub use membership::change_address_at;
 pub use server::{ListenError, listen};
 pub use standalone_containers::StandaloneContainerClient;
+pub use volume_moves::MoveOrders;

@@ -20,6 +20,7 @@ use crate::roles;
 use crate::server::NodeServer;
 use crate::standalone_containers::StandaloneContainerService;
 use crate::tunnel::{self, TunnelBroker};
+use crate::volume_moves::{OrderBoard, VolumeMovesService};
 use consensus::{Halt, Leadership, Member, Raft};
 use leader::Limits;
 use model::control::{ControlError, Found, Query, WriteRequest, Written};
@@ -43,6 +44,7 @@ use wire::pb::image_directory::image_directory_server::ImageDirectoryServer;
 use wire::pb::logs::logs_server::LogsServer;
 use wire::pb::membership::membership_server::MembershipServer;
 use wire::pb::tunnel::tunnel_server::TunnelServer;
+use wire::pb::volume_moves::volume_moves_server::VolumeMovesServer;
 
 /// A running manager: a member of the Raft group with its node server. Cheap to clone.
 #[derive(Clone)]
@@ -67,6 +69,7 @@ struct Running {
     driver: JoinHandle<()>,
     roles: JoinHandle<()>,
     images: JoinHandle<()>,
+    moves: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -159,21 +162,24 @@ impl Manager {
         let manager = Manager {
             inner: Arc::new(inner),
         };
-        let routes = manager.routes(&authorizer);
+        let board = OrderBoard::default();
+        let routes = manager.routes(&authorizer, board.clone());
         let server = NodeServer::start(listener, credentials, authorizer, routes);
         let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
         let images = tokio::spawn(Arc::clone(&here.images).run());
+        let moves = tokio::spawn(board.run(Arc::clone(&here.machine)));
         let roles = tokio::spawn(roles::reconcile(here, node));
         *manager.inner.running.lock().await = Some(Running {
             server,
             driver,
             roles,
             images,
+            moves,
         });
         Ok(manager)
     }
 
-    fn routes(&self, authorizer: &Authorizer) -> Routes {
+    fn routes(&self, authorizer: &Authorizer, board: OrderBoard) -> Routes {
         let inner = &*self.inner;
         let LocalControl {
             machine,
@@ -227,6 +233,11 @@ impl Manager {
             raft: raft.clone(),
             images,
         };
+        let moves = VolumeMovesService {
+            authorizer: authorizer.clone(),
+            here: inner.here.clone(),
+            board,
+        };
         let logs = LogsService {
             authorizer,
             raft: raft.clone(),
@@ -240,6 +251,7 @@ impl Manager {
             .add_service(MembershipServer::new(inner.membership.clone()))
             .add_service(logs)
             .add_service(ImageDirectoryServer::new(images))
+            .add_service(VolumeMovesServer::new(moves))
             .add_service(GuestsServer::new(standalone_containers))
             .add_service(TunnelServer::from_arc(Arc::clone(&inner.tunnels)))
     }
@@ -434,6 +446,7 @@ impl Manager {
             server,
             driver,
             roles,
+            moves,
             images,
         }) = running
         else {
@@ -441,6 +454,7 @@ impl Manager {
         };
         roles.abort();
         images.abort();
+        moves.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

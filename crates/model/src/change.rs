@@ -309,6 +309,8 @@ pub enum Change {
         /// Refused unless the claim was created for this task.
         task: TaskId,
     },
+    /// A step of a move of claimed volumes.
+    Move(crate::moves::MoveChange),
     /// Releases a claim. The volume stays.
     RemoveClaim {
         /// The volume.

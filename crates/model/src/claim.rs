@@ -2,6 +2,7 @@
 //! volume on another node.
 
 use crate::container::{Mount, MountKind};
+use crate::moves::{Leftover, Move};
 use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
 use notation::template::{Value, service};
 
@@ -17,16 +18,22 @@ pub struct Claim {
     pub volume: String,
     /// Written by the store.
     pub meta: Meta,
-    /// The node that has the volume. Written once.
+    /// The node that has the volume. Written at creation and by the switch of a move, like `host` and `task`.
     pub node: NodeId,
-    /// The node's host name when the claim was created, kept in case the node is removed. Written once.
+    /// The node's host name at that time, kept in case the node is removed.
     pub host: String,
     /// The name of the service that the claim was created for. Written once.
     pub service: String,
-    /// The task that the claim was created for. The volume is marked with this ID. Written once.
+    /// The volume's mark: the ID of the task that the claim was created for, or of the last move that switched it.
     pub task: TaskId,
     /// Written by the orchestrator.
     pub state: ClaimState,
+    /// Its current or last move. Written by the steps of moves, like the two lists.
+    pub moved: Option<Box<Move>>,
+    /// The copies that former nodes keep, until an operator removes them.
+    pub retired: Vec<Leftover>,
+    /// The copies that the targets of failed moves may delete, newest first.
+    pub discarded: Vec<Leftover>,
 }
 
 /// The known state of a claimed volume.
@@ -51,6 +58,9 @@ impl Claim {
             service: task.service_name.to_string(),
             task: task.id.clone(),
             state,
+            moved: None,
+            retired: Vec::new(),
+            discarded: Vec::new(),
         }
     }
 }
@@ -88,7 +98,12 @@ impl Task {
 impl ServiceSpec {
     /// As [`Task::local_volumes`], for the first slot of the service `id`.
     pub fn local_volumes(&self, id: &ServiceId) -> Vec<LocalVolume> {
-        let slot = u64::from(!self.mode.is_global());
+        self.volumes_of_slot(id, 1)
+    }
+
+    /// As [`Task::local_volumes`], for a slot of the service `id`.
+    pub fn volumes_of_slot(&self, id: &ServiceId, slot: u64) -> Vec<LocalVolume> {
+        let slot = if self.mode.is_global() { 0 } else { slot };
         let owner = (id, self.name.as_str(), &self.labels);
         local_volumes(&self.task.container.mounts, owner, slot)
     }

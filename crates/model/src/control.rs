@@ -161,6 +161,17 @@ pub enum Write {
         /// A random ID, for [`crate::Claim::task`].
         mark: crate::TaskId,
     },
+    /// Begins to move a claimed volume, with those that share a task with it. Answers [`Written::Done`].
+    MoveVolume {
+        /// Its name.
+        volume: String,
+        /// The node that gets it; the scheduler chooses one when absent.
+        target: Option<NodeId>,
+        /// The nodes that the scheduler must not choose.
+        avoid: Vec<NodeId>,
+    },
+    /// Cancels the move of the volume with this name. Answers [`Written::Done`].
+    CancelMove(String),
 }
 
 /// The answer to a [`Write`] that was committed.

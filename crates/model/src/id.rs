@@ -90,6 +90,8 @@ ids! {
     SecretOrConfigId;
     /// A network.
     NetworkId;
+    /// A move of claimed volumes.
+    MoveId;
 }
 
 #[cfg(test)]

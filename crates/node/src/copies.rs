@@ -1,5 +1,6 @@
 //! This node's part in the directory of images: it reports what it holds, and makes the copies that the leader orders.
 
+mod prefetch;
 mod pull;
 
 use crate::transfers::Fetcher;

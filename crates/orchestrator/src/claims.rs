@@ -1,7 +1,7 @@
 //! Claims for tasks that are already placed. The scheduler creates the claims of a first placement.
 
 use crate::plan::{PlacementState, ServicePlan};
-use model::{Change, Claim, ClaimState, Service, Task, TaskState};
+use model::{Change, Claim, ClaimState, Service, Task, TaskState, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
@@ -33,6 +33,28 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
         }
     }
     plan.decision.changes.extend(changes);
+}
+
+/// Until when a move has kept one of the service's tasks from running, if one has.
+pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
+    let tasks = plan
+        .slots
+        .values()
+        .flatten()
+        .filter_map(|m| m.task.as_ref());
+    let volumes = tasks
+        .filter(|task| task.is_wanted())
+        .flat_map(|task| task.local_volumes());
+    let ends = volumes.filter_map(|volume| {
+        let claim = plan.view.claim(&volume.name)?;
+        let it = claim.moved.as_ref().filter(|it| it.stopped_at.is_some())?;
+        Some(if claim.is_paused() {
+            plan.now
+        } else {
+            it.since
+        })
+    });
+    ends.max()
 }
 
 /// Whether the node received the claim with the task and has created the task's container.

@@ -84,7 +84,7 @@ pub(crate) enum PlacementState {
     None,
     /// On a node that keeps it.
     Held,
-    /// On a node that is being drained: it must leave immediately.
+    /// On a node that is being drained, or with a volume that is paused for a move: it must leave immediately.
     Draining,
     /// On a node that is being drained gradually: it leaves when its turn comes.
     Leaving,
@@ -106,6 +106,9 @@ fn placement_of(now: Timestamp, view: &Store, service: &Service, task: &Task) ->
                 true => PlacementState::Silent,
                 false => PlacementState::Lost,
             }
+        }
+        Some(_) if task.may_run() && view.claims_held_by(task).iter().any(|it| it.is_paused()) => {
+            PlacementState::Draining
         }
         // The host stops its tasks, whatever the node's availability is.
         Some(node) if node.status.away == Away::Host => PlacementState::Draining,

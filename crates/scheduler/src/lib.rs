@@ -18,6 +18,7 @@ mod index;
 mod journal;
 mod labels;
 mod marks;
+mod moves;
 mod order;
 mod place;
 mod ports;
@@ -27,6 +28,7 @@ mod search;
 mod standing;
 mod tree;
 
+pub use moves::{Mounter, choose_target, incoming_volumes, misfit, mounters, tied_volumes};
 pub use place::next_chance;
 pub use rebalance::rebalance;
 

@@ -3,6 +3,7 @@
 mod backup;
 mod claim;
 mod cluster;
+mod moves;
 mod network;
 mod node;
 mod secret_or_config;
@@ -210,6 +211,7 @@ impl Run<'_> {
             Change::CreateClaim(_) | Change::MarkClaim { .. } | Change::RemoveClaim { .. } => {
                 self.change_claim(change)
             }
+            Change::Move(change) => self.change_move(change),
             // These are not objects; see `Store::remember`.
             Change::RaiseFormat { .. } | Change::Audit(_) => Ok(()),
         }

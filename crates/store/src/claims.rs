@@ -15,6 +15,9 @@ impl Tables {
     }
 
     pub(crate) fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
+        if let Some(why) = claim.objection_of_move() {
+            return Some(why);
+        }
         let node = self.nodes.get(&claim.node);
         let node = node.filter(|node| node.status.state != NodeState::Down)?;
         let task = self
@@ -36,12 +39,32 @@ impl Tables {
             "service {service} has a task with volume {volume} on {host}: stop or remove the service first"
         ))
     }
+
+    /// Whether a task on the claim's node may have a process that mounts the volume.
+    pub(crate) fn is_in_use(&self, claim: &Claim) -> bool {
+        self.tasks.values().any(|task| uses(task, claim))
+    }
+}
+
+fn uses(task: &Task, claim: &Claim) -> bool {
+    task.holds_resources()
+        && task.node.as_ref() == Some(&claim.node)
+        && task
+            .local_volumes()
+            .iter()
+            .any(|it| it.name == claim.volume)
 }
 
 impl Store {
     /// Why a claim cannot be released now: a task that is assigned with the volume would use it without a claim.
     pub fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
         self.tables.why_not_releasable(claim)
+    }
+
+    /// The tasks on the claim's node that mount the volume and have not ended.
+    pub fn tasks_using<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = &'a Task> {
+        let tasks = self.tasks_on_node(&claim.node).map(AsRef::as_ref);
+        tasks.filter(move |task| uses(task, claim))
     }
 
     /// Whether tasks stay with their local volumes in this cluster.

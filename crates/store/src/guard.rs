@@ -353,6 +353,10 @@ impl Tables {
             self.claims_of(task).iter().all(|c| c.node == node.id),
             "a task can only be assigned to the node that has its claimed volume",
         )?;
+        ensure(
+            !self.claims_of(task).iter().any(|c| c.is_paused()),
+            "a task cannot be assigned while its volume is paused for a move",
+        )?;
         let on_node = self.indexes.nodes.get(&node.id);
         let mut usage = on_node.map(|n| n.usage).unwrap_or_default();
         let mut in_use = on_node.map(|n| n.generic.clone()).unwrap_or_default();

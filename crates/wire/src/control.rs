@@ -136,6 +136,16 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
         Write::User(write) => Kind::User(write.as_ref().into()),
         Write::RemoveToken { name } => Kind::RemoveToken(name.clone()),
         Write::ReleaseClaim(volume) => Kind::ReleaseClaim(volume.clone()),
+        Write::MoveVolume {
+            volume,
+            target,
+            avoid,
+        } => Kind::MoveVolume(pb::MoveVolume {
+            volume: volume.clone(),
+            target: target.as_ref().map(ToString::to_string),
+            avoid: avoid.iter().map(ToString::to_string).collect(),
+        }),
+        Write::CancelMove(volume) => Kind::CancelMove(volume.clone()),
     }
 }
 
@@ -211,6 +221,12 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
         Kind::User(write) => Write::User(Box::new(write.try_into()?)),
         Kind::RemoveToken(name) => Write::RemoveToken { name },
         Kind::ReleaseClaim(volume) => Write::ReleaseClaim(volume),
+        Kind::MoveVolume(it) => Write::MoveVolume {
+            volume: it.volume,
+            target: it.target.map(Into::into),
+            avoid: it.avoid.into_iter().map(Into::into).collect(),
+        },
+        Kind::CancelMove(volume) => Write::CancelMove(volume),
     })
 }
 

@@ -13,6 +13,7 @@ mod error;
 pub mod facts;
 pub mod log;
 pub mod logs;
+mod moves;
 mod redacted;
 mod template;
 
@@ -70,5 +71,9 @@ pub mod pb {
     /// Tunnels to a node's API (`tunnel.proto`).
     pub mod tunnel {
         tonic::include_proto!("starling.tunnel");
+    }
+    /// Orders and reports for moves of volumes (`volume_moves.proto`).
+    pub mod volume_moves {
+        tonic::include_proto!("starling.volume_moves");
     }
 }

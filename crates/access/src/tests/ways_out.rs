@@ -404,6 +404,12 @@ fn removal_of_foreign_objects_and_writes_to_the_swarm() {
         },
         Write::Rebalance(Vec::new()),
         Write::ReleaseClaim("shop_data".into()),
+        Write::MoveVolume {
+            volume: "shop_data".into(),
+            target: None,
+            avoid: Vec::new(),
+        },
+        Write::CancelMove("shop_data".into()),
         Write::RemoveNode {
             id: "n1".into(),
             force: true,

@@ -4,7 +4,7 @@ use super::system::CLUSTER_WAIT;
 use crate::body::{self, Body};
 use crate::router::Call;
 use crate::{Api, ApiError};
-use api_types::starling::VolumeClaim;
+use api_types::starling::{RetiredCopy, VolumeClaim};
 use http::{Response, StatusCode};
 use model::claim::{self, CLAIM_LABEL};
 use model::control::{ControlError, Found, Query, Selector, Write};
@@ -50,6 +50,11 @@ pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
             status: status.into(),
             service: claim.service.clone(),
             local: claim.node.as_str() == here,
+            moved: claim.moved.as_deref().map(super::moves::shown),
+            retired: Vec::from_iter(claim.retired.iter().map(|copy| RetiredCopy {
+                host: copy.host.clone(),
+                volume: copy.name(&claim.volume),
+            })),
         }
     };
     Ok(found.claims.iter().map(|claim| shown(claim)).collect())

@@ -18,6 +18,7 @@ pub(crate) mod life;
 pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod missing;
+pub(crate) mod moves;
 pub(crate) mod network_endpoints;
 mod network_members;
 pub(crate) mod networks;

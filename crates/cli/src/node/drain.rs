@@ -38,6 +38,14 @@ impl DrainArgs {
 }
 
 pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()> {
+    // The nodes stay active meanwhile, so that a task can restart there if its move fails.
+    if args.move_volumes {
+        let mut ids = Vec::new();
+        for name in &args.nodes {
+            ids.push(read(session, name).await?.id);
+        }
+        crate::volume_move::empty(session, &ids).await?;
+    }
     let mut drained: Vec<(String, Node)> = Vec::new();
     let result = session
         .each(&args.nodes, async |session: &mut Session, name: &str| {

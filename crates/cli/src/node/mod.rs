@@ -134,6 +134,9 @@ pub struct DrainArgs {
     /// Whether a task stops before or after its replacement starts (default stop-first)
     #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
     pub order: Option<String>,
+    /// First move the nodes' claimed volumes to other nodes; drain only if all have moved
+    #[arg(long, conflicts_with = "dry_run")]
+    pub move_volumes: bool,
     /// Maximum time to wait, e.g. 10m (default: no limit)
     #[arg(long, value_name = "DURATION", value_parser = notation::units::parse_positive_duration, requires = "wait")]
     pub timeout: Option<i64>,

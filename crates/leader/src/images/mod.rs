@@ -114,7 +114,7 @@ impl Directory {
             .map(String::as_str)
     }
 
-    /// The images that a node's tasks and orders entitle it to, each with its ID if that is known.
+    /// The images that a node's tasks, incoming volumes and orders entitle it to, each with its ID if that is known.
     fn needs<'a>(
         &'a self,
         view: &'a Store,
@@ -123,13 +123,19 @@ impl Directory {
     ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
         let tasks = view.tasks_on_node(node);
         let tasks = tasks.filter(|task| task.holds_resources());
-        let of_tasks = tasks.filter_map(move |task| {
-            let image = task.spec.exact_image()?;
-            if task.spec.image_pin.is_some() {
+        let mut specs: Vec<_> = tasks.map(|task| (&task.service, &task.spec)).collect();
+        let incoming = scheduler::incoming_volumes(view, node);
+        if !incoming.is_empty() {
+            let mounters = scheduler::mounters(view, &incoming).into_iter();
+            specs.extend(mounters.map(|it| (&it.service.id, &it.spec.task)));
+        }
+        let of_tasks = specs.into_iter().filter_map(move |(service, spec)| {
+            let image = spec.exact_image()?;
+            if spec.image_pin.is_some() {
                 return Some((image, Some(image)));
             }
             // Otherwise a service could get another one's private image without credentials, just by naming it.
-            let service = view.service(&task.service)?;
+            let service = view.service(service)?;
             (service.spec.shares_image() && self.has_run(view, &service.id, image))
                 .then(|| (image, self.id_of(view, image, node)))
         });

@@ -117,6 +117,8 @@ impl Subject {
             | Write::Backup(_)
             | Write::ClaimVolume { .. }
             | Write::ReleaseClaim(_)
+            | Write::MoveVolume { .. }
+            | Write::CancelMove(_)
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)
             | Write::RemoveNode { .. }

@@ -77,6 +77,8 @@ fn describe(view: &Store, write: &Write) -> Option<(String, String)> {
         Write::CreateToken { name, .. } => ("swarm", "create_token", name.clone()),
         Write::RemoveToken { name } => ("swarm", "remove_token", name.clone()),
         Write::ReleaseClaim(volume) => ("volume", "release_claim", volume.clone()),
+        Write::MoveVolume { volume, .. } => ("volume", "move", volume.clone()),
+        Write::CancelMove(volume) => ("volume", "cancel_move", volume.clone()),
         Write::UpdateCluster { .. } => ("swarm", "update", String::new()),
         Write::RotateCa { .. } => ("swarm", "rotate_ca", String::new()),
         Write::User(write) => {

@@ -62,6 +62,9 @@ pub(super) fn create(
             return precondition(format!("volume {volume} is claimed on {}", claim.host));
         }
         None => vec![Change::CreateClaim(Box::new(Claim {
+            moved: None,
+            retired: Vec::new(),
+            discarded: Vec::new(),
             volume,
             meta: model::Meta::default(),
             node,

@@ -3,6 +3,7 @@
 mod audit;
 mod claims;
 pub(crate) mod cluster;
+mod moves;
 mod networks;
 mod nodes;
 mod secrets_and_configs;
@@ -223,6 +224,8 @@ fn names_no_version(write: &Write) -> bool {
             | Write::RotateCa { .. }
             | Write::RemoveToken { .. }
             | Write::RestartTasks(_)
+            | Write::MoveVolume { .. }
+            | Write::CancelMove(_)
             | Write::Rebalance(_)
     )
 }
@@ -275,5 +278,11 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         Write::ClaimVolume { volume, node, mark } => claims::create(context, volume, node, mark),
         Write::RemoveToken { name } => tokens::remove(context, &name),
         Write::ReleaseClaim(volume) => claims::release(context, volume),
+        Write::MoveVolume {
+            volume,
+            target,
+            avoid,
+        } => moves::begin(context, &volume, target.as_ref(), &avoid),
+        Write::CancelMove(volume) => moves::cancel(context, &volume),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{canary, config, outdated_slots};
 use crate::plan::{Member, ServicePlan};
-use crate::{Context, fallback, words};
+use crate::{Context, claims, fallback, words};
 use model::service::{FailureAction, RevisionCause, UpdateConfig, UpdateState, UpdateStatus};
 use model::{Change, Service, Task, TaskId, TaskState, Timestamp};
 use std::sync::Arc;
@@ -166,7 +166,8 @@ fn overdue(
     }
     // A slot that moves, is added, or ended after running gets its own deadline.
     let first = waiting.iter().map(|(since, _)| *since).min();
-    let due = status.progressed_at.max(first)? + deadline + pauses;
+    let resumed = claims::paused_until(plan);
+    let due = status.progressed_at.max(first).max(resumed)? + deadline + pauses;
     if due > ctx.now {
         plan.wake_at(due);
         return None;

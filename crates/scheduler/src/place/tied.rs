@@ -194,6 +194,13 @@ impl<'a> Placer<'a> {
             let why = format!("it needs {} too; release one of them", place(other));
             return Err(waits(&why));
         }
+        if let Some(it) = claims
+            .iter()
+            .find(|it| it.is_paused())
+            .and_then(|it| it.moving())
+        {
+            return Err(waits(&format!("it is being moved to {}", it.to)));
+        }
         let Some((no, host)) = self.host(&claim.node) else {
             return Err(waits(&format!(
                 "the node was removed; 'starling volume release {}' lets the task start elsewhere, without the data",

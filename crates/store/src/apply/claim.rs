@@ -42,14 +42,18 @@ impl Run<'_> {
     }
 
     /// Removes all claims. Once they are not enforced, they would soon name the wrong nodes.
-    pub(super) fn remove_all_claims(&mut self) {
+    pub(super) fn remove_all_claims(&mut self) -> Result<(), Refusal> {
         let volumes: Vec<String> = self.tables.claims.keys().cloned().collect();
         for volume in &volumes {
+            if let Some(why) = self.known_claim(volume)?.objection_of_move() {
+                return Err(Refusal::NotNow(why));
+            }
             self.remove::<Claim>(volume);
         }
+        Ok(())
     }
 
-    fn known_claim(&self, volume: &str) -> Result<Claim, Refusal> {
+    pub(super) fn known_claim(&self, volume: &str) -> Result<Claim, Refusal> {
         let claim = self.tables.claims.get(volume);
         let claim = claim.ok_or_else(|| not_found(KIND, volume))?;
         Ok(Claim::clone(claim))

@@ -34,7 +34,7 @@ impl Run<'_> {
                 self.write_spec(&mut new.meta);
                 self.put(new);
                 if !spec.volume_claims {
-                    self.remove_all_claims();
+                    self.remove_all_claims()?;
                 }
             }
             Change::SetUsers { if_version, users } => {

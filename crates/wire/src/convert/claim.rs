@@ -17,6 +17,9 @@ impl From<&Claim> for pb::Claim {
             service: claim.service.clone(),
             task: claim.task.as_str().into(),
             state: claim.state.to_wire(),
+            moved: claim.moved.as_deref().map(Into::into),
+            retired: claim.retired.iter().map(Into::into).collect(),
+            discarded: claim.discarded.iter().map(Into::into).collect(),
         }
     }
 }
@@ -32,6 +35,9 @@ impl TryFrom<pb::Claim> for Claim {
             service: claim.service,
             task: claim.task.into(),
             state: Enumeration::from_wire(claim.state)?,
+            moved: super::maybe(claim.moved)?.map(Box::new),
+            retired: claim.retired.into_iter().map(Into::into).collect(),
+            discarded: claim.discarded.into_iter().map(Into::into).collect(),
         })
     }
 }

@@ -33,6 +33,11 @@ enumerations! {
     "the state of a claim": model::ClaimState, pb::ClaimState {
         New = New, Adopted = Adopted, Marked = Marked,
     }
+    "the phase of a move": model::moves::Phase, pb::MovePhase {
+        Waiting = Waiting, Copying = Copying, Stopping = Stopping, Finishing = Finishing, Starting = Starting,
+        Done = Done, Failed = Failed,
+    }
+    "the pass of a move": model::moves::Pass, pb::MovePass { First = First, Last = Last }
     "the role of a user": model::actor::UserRole, pb::UserRole {
         Monitor = Monitor, Viewer = Viewer, Deployer = Deployer, Admin = Admin,
     }

@@ -218,6 +218,7 @@ fn write(change: &Change) -> Kind {
             task: task.as_str().into(),
         }),
         Change::RemoveClaim { volume } => Kind::RemoveClaim(volume.clone()),
+        Change::Move(change) => Kind::VolumeMove(change.into()),
         Change::RaiseFormat { format } => Kind::RaiseFormat(*format),
     }
 }
@@ -379,6 +380,7 @@ impl TryFrom<pb::Change> for Change {
                 task: mark.task.into(),
             }),
             Kind::RemoveClaim(volume) => Ok(Change::RemoveClaim { volume }),
+            Kind::VolumeMove(change) => Ok(Change::Move(change.try_into()?)),
             Kind::RaiseFormat(format) => Ok(Change::RaiseFormat { format }),
         }
     }

@@ -105,6 +105,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
             let (what, is_vital) = ("volume claims".into(), true);
             return Some(News { what, is_vital });
         }
+        Request::MoveVolume(_) | Request::CancelMove(_) => {
+            let (what, is_vital) = ("moves of volumes".into(), true);
+            return (format < FORMAT_WITH_CLAIMS).then_some(News { what, is_vital });
+        }
         Request::PromoteService(_) => {
             let (what, is_vital) = ("canaries".into(), true);
             return (format < model::canary::FORMAT_WITH_CANARIES)

@@ -59,6 +59,7 @@ fn change() -> BoxedStrategy<Change> {
         audit_record().prop_map(Change::Audit),
         (text(), id()).prop_map(|(volume, task)| Change::MarkClaim { volume, task }),
         text().prop_map(|volume| Change::RemoveClaim { volume }),
+        move_change().prop_map(Change::Move),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
         (id(), standalone_container()).prop_map(|(network, standalone_container)| {
@@ -288,6 +289,12 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
         rotate_ca(),
         text().prop_map(|name| Write::RemoveToken { name }),
         text().prop_map(Write::ReleaseClaim),
+        (text(), of(id()), vec(id(), 0..2)).prop_map(|(volume, target, avoid)| Write::MoveVolume {
+            volume,
+            target,
+            avoid
+        }),
+        text().prop_map(Write::CancelMove),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
         (id(), any::<u64>(), service_spec()).prop_map(|(id, version, spec)| {
             Write::UpdateService {
@@ -510,4 +517,13 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
             digest,
         })
         .boxed()
+}
+
+proptest! {
+    #[test]
+    fn orders_and_reports_of_moves_round_trip(orders in move_orders(), report in move_report()) {
+        use wire::pb::volume_moves as pb;
+        prop_assert_eq!(model::moves::Orders::try_from(pb::Orders::from(&orders)).unwrap(), orders);
+        prop_assert_eq!(model::moves::Report::try_from(pb::Report::from(&report)).unwrap(), report);
+    }
 }

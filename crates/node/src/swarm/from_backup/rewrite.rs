@@ -84,6 +84,10 @@ pub(super) fn rewrite(
             network.standalone_containers.clear();
         }
     }
+    claims
+        .iter_mut()
+        .map(Arc::make_mut)
+        .for_each(model::Claim::restore);
     // These may have been placed since. Their nodes report them, and the orchestrator creates the rest again.
     tasks.retain(|task| task.placed_on().is_some());
     // The records of keys stay, although a node may have replaced its key since. Without them, a key that was replaced

@@ -4,12 +4,14 @@
 
 pub mod backups;
 mod container;
+mod moves;
 mod networks;
 mod schedules;
 mod trust;
 mod users;
 
 pub use container::container_spec;
+pub use moves::{move_change, move_orders, move_report};
 pub use networks::*;
 pub use schedules::*;
 pub use trust::*;
@@ -603,7 +605,12 @@ pub fn node() -> BoxedStrategy<Node> {
 pub fn claim() -> impl Strategy<Value = Claim> {
     let states = vec![ClaimState::New, ClaimState::Adopted, ClaimState::Marked];
     let state = proptest::sample::select(states);
-    (text(), meta(), id(), text(), text(), id(), state).prop_map(|c| Claim {
+    let moves = (
+        of(moves::volume_move()),
+        moves::leftovers(),
+        moves::leftovers(),
+    );
+    (text(), meta(), id(), text(), text(), id(), state, moves).prop_map(|c| Claim {
         volume: c.0,
         meta: c.1,
         node: c.2,
@@ -611,6 +618,9 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         service: c.4,
         task: c.5,
         state: c.6,
+        moved: c.7.0,
+        retired: c.7.1,
+        discarded: c.7.2,
     })
 }
 

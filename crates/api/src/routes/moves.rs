@@ -1,0 +1,56 @@
+//! Moves of claimed volumes: beginning and canceling one, and how they are shown.
+
+use super::nodes;
+use crate::ApiError;
+use crate::body::{self, Body};
+use crate::router::Call;
+use api_types::IdResponse;
+use api_types::starling::VolumeMove;
+use http::{Response, StatusCode};
+use model::control::{Query, Write};
+use model::moves::Move;
+
+pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let target = match call.query.get("node") {
+        "" => None,
+        node => Some(nodes::find(&call.api, node).await?.node.id.clone()),
+    };
+    let mut avoid = Vec::new();
+    for node in call.query.all("avoid") {
+        avoid.push(nodes::find(&call.api, &node).await?.node.id.clone());
+    }
+    let write = Write::MoveVolume {
+        volume: volume.into(),
+        target,
+        avoid,
+    };
+    call.api.write(write).await?;
+    let claims = call.api.swarm.query(Query::Claims).await?.claims;
+    let claim = claims.iter().find(|claim| claim.volume == volume);
+    let Some(it) = claim.and_then(|claim| claim.moved.as_ref()) else {
+        return Err(ApiError::not_found(format!(
+            "volume {volume} has been released"
+        )));
+    };
+    let id = it.id.to_string();
+    Ok(body::json_with(StatusCode::ACCEPTED, &IdResponse { id }))
+}
+
+pub(crate) async fn cancel(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    call.api.write(Write::CancelMove(volume.into())).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) fn shown(it: &Move) -> VolumeMove {
+    let pause = it.pause().unwrap_or_default();
+    VolumeMove {
+        id: it.id.to_string(),
+        from: it.from.clone(),
+        to: it.to.clone(),
+        phase: it.phase.name().into(),
+        bytes: it.progress.bytes,
+        total: it.progress.total,
+        error: it.error.clone(),
+        pause: i64::try_from(pause.as_nanos()).unwrap_or(i64::MAX),
+    }
+}

@@ -1,0 +1,128 @@
+//! The orders that follow from the moves in the state, and the changes that follow from the nodes' reports.
+
+use model::moves::{Image, MoveChange, News, Order, Pass, Phase, Report, Source};
+use model::{Change, Claim, Meta, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use store::Store;
+
+/// The characters of a node's reason that are kept in the state. It may quote a path of any length.
+const MAX_REASON: usize = 1_000;
+
+/// The orders of all nodes that have any. `ports` has the port on which each node serves volumes.
+pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, Vec<Order>> {
+    let mut all: BTreeMap<NodeId, Vec<Order>> = BTreeMap::new();
+    let mut add = |node: &NodeId, order| all.entry(node.clone()).or_default().push(order);
+    for claim in view.claims() {
+        let Some(it) = &claim.moved else { continue };
+        let volume = || claim.volume.clone();
+        for copy in &claim.retired {
+            let retire = Order::Retire {
+                id: copy.id.clone(),
+                volume: volume(),
+                mark: copy.mark.clone(),
+                name: copy.name(&claim.volume),
+            };
+            add(&copy.node, retire);
+        }
+        for copy in &claim.discarded {
+            let (id, volume) = (copy.id.clone(), volume());
+            add(&copy.node, Order::Discard { id, volume });
+        }
+        if it.phase != Phase::Finishing {
+            let (volume, mark) = (volume(), claim.task.to_string());
+            add(&claim.node, Order::Own { volume, mark });
+        }
+        let Some(pass) = it.phase.pass() else {
+            continue;
+        };
+        let send = Order::Send {
+            id: it.id.clone(),
+            // Progress must not change the order.
+            claim: Arc::new(Claim {
+                meta: Meta::default(),
+                moved: None,
+                retired: Vec::new(),
+                discarded: Vec::new(),
+                ..Claim::clone(claim)
+            }),
+            target: it.target.clone(),
+            pass,
+        };
+        add(&claim.node, send);
+        let address = view
+            .node(&claim.node)
+            .and_then(|node| node.status.addr.parse().ok());
+        let addr = address.zip(ports.get(&claim.node));
+        let receive = Order::Receive {
+            id: it.id.clone(),
+            volume: volume(),
+            source: Source {
+                node: claim.node.clone(),
+                hostname: it.from.clone(),
+                addr: addr.map(|(address, port)| SocketAddr::new(address, *port)),
+            },
+            pass,
+            images: match pass {
+                Pass::First => images(view, volume()),
+                Pass::Last => Vec::new(),
+            },
+        };
+        add(&it.target, receive);
+    }
+    all
+}
+
+fn images(view: &Store, volume: String) -> Vec<Image> {
+    let mut images = Vec::new();
+    for mounter in scheduler::mounters(view, &BTreeSet::from([volume])) {
+        let spec = mounter.spec;
+        let image = Image {
+            reference: spec.task.container.image.clone(),
+            id: spec.task.pinned_id().map(str::to_owned),
+            registry_auth: spec.registry_auth.clone(),
+        };
+        if !images.contains(&image) {
+            images.push(image);
+        }
+    }
+    images
+}
+
+/// The change for a report of `node`, or `None` if it is stale or not that node's to make.
+pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
+    let Report { id, volume, news } = report;
+    let claim = view.claim(&volume)?;
+    let moving = claim.moving().filter(|it| it.id == id);
+    let copied = matches!(news, News::Copied { .. });
+    let change = match news {
+        News::Progress { pass, progress } | News::Copied { pass, progress } => {
+            moving
+                .filter(|it| it.target == *node && it.phase.pass() == Some(pass) && !it.copied)?;
+            MoveChange::Progress {
+                id,
+                volume,
+                pass,
+                progress,
+                copied,
+            }
+        }
+        News::Failed(why) => {
+            let it = moving.filter(|it| [&it.target, &claim.node].contains(&node))?;
+            let host = if it.target == *node { &it.to } else { &it.from };
+            let printable = why.chars().map(|c| if c.is_control() { ' ' } else { c });
+            let why: String = printable.take(MAX_REASON).collect();
+            let (phase, error) = (Phase::Failed, format!("on {host}: {why}"));
+            MoveChange::Enter { id, phase, error }
+        }
+        News::Gone => {
+            claim
+                .retired
+                .iter()
+                .find(|copy| copy.id == id && copy.node == *node)?;
+            MoveChange::Forget { id, volume }
+        }
+    };
+    Some(Change::Move(change))
+}

@@ -1,0 +1,112 @@
+//! Requests to move a volume, and to cancel a move.
+
+use super::{Planned, Rejected, RequestContext, not_found, precondition};
+use crate::moves::{absence, must_keep_running, unavailability};
+use model::control::{ControlError, Written};
+use model::moves::{MoveChange, Phase};
+use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState};
+use std::collections::BTreeSet;
+use store::Store;
+
+fn known_claim<'a>(view: &'a Store, volume: &str) -> Result<&'a Claim, Rejected> {
+    let hint = match view.claims_are_on() {
+        true => "'starling volume ls --cluster' lists the volumes that can be moved",
+        false => "run 'starling swarm update --volume-claims' first",
+    };
+    let missing = || {
+        Rejected(ControlError::NotFound(format!(
+            "volume {volume} has no claim: {hint}"
+        )))
+    };
+    view.claim(volume).map(AsRef::as_ref).ok_or_else(missing)
+}
+
+fn refuse_if(why: Option<String>) -> Result<(), Rejected> {
+    why.map_or(Ok(()), precondition)
+}
+
+pub(super) fn begin(
+    context: &mut RequestContext<'_>,
+    volume: &str,
+    target: Option<&NodeId>,
+    avoid: &[NodeId],
+) -> Planned {
+    let view = context.view;
+    let claim = known_claim(view, volume)?;
+    if let Some(it) = claim.moving()
+        && target.map_or(!avoid.contains(&it.target), |target| *target == it.target)
+    {
+        return Ok((Vec::new(), Written::Done));
+    }
+    let Some(source) = view.node(&claim.node) else {
+        return precondition(format!(
+            "node {}, which has the volume, was removed",
+            claim.host
+        ));
+    };
+    let volumes = scheduler::tied_volumes(view, claim);
+    for tied in volumes.iter().filter_map(|name| view.claim(name)) {
+        let name = &tied.volume;
+        refuse_if(tied.objection_of_move())?;
+        refuse_if((tied.state == ClaimState::New).then(|| {
+            format!("no task has used volume {name} yet: wait for its task, or run 'starling volume release {name}'")
+        }))?;
+    }
+    refuse_if(absence(source).or_else(|| must_keep_running(view, &volumes, source)))?;
+    let target = match target {
+        Some(id) if *id == source.id => {
+            return precondition(format!(
+                "volume {volume} is already on {}",
+                source.hostname()
+            ));
+        }
+        Some(id) => {
+            let Some(node) = view.node(id) else {
+                return not_found("node", id.as_str());
+            };
+            let incoming = scheduler::incoming_volumes(view, id);
+            let all: BTreeSet<String> = volumes.union(&incoming).cloned().collect();
+            refuse_if(unsuited(node).or_else(|| scheduler::misfit(view, &all, node)))?;
+            id.clone()
+        }
+        None => {
+            let is_other = |node: &&Node| node.id != source.id && !avoid.contains(&node.id);
+            let nodes = view.nodes().map(AsRef::as_ref).filter(is_other);
+            let nodes = nodes.filter(|node| unsuited(node).is_none());
+            match scheduler::choose_target(view, &volumes, nodes) {
+                Ok(node) => node.id.clone(),
+                Err(why) => return precondition(why),
+            }
+        }
+    };
+    let (id, volumes) = (MoveId::generate(context.ids), Vec::from_iter(volumes));
+    let begin = MoveChange::Begin {
+        id,
+        volumes,
+        target,
+    };
+    Ok((vec![Change::Move(begin)], Written::Done))
+}
+
+/// Why a node cannot take any volume now, if it cannot.
+fn unsuited(node: &Node) -> Option<String> {
+    let is_away = node.status.state != NodeState::Ready;
+    let away = || is_away.then(|| format!("node {} is not ready", node.hostname()));
+    absence(node).or_else(|| unavailability(node)).or_else(away)
+}
+
+pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
+    let claim = known_claim(context.view, volume)?;
+    let Some(it) = claim.moving() else {
+        return precondition(format!(
+            "volume {volume} is not being moved: it is on {}",
+            claim.host
+        ));
+    };
+    let fail = MoveChange::Enter {
+        id: it.id.clone(),
+        phase: Phase::Failed,
+        error: "the move was canceled".into(),
+    };
+    Ok((vec![Change::Move(fail)], Written::Done))
+}

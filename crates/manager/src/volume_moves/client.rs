@@ -1,0 +1,49 @@
+//! The calls of a node to the leader about moves of volumes.
+
+use crate::Connector;
+use model::moves::{Orders, Report};
+use tonic::transport::Channel;
+use tonic::{Status, Streaming};
+use wire::pb::volume_moves as pb;
+use wire::pb::volume_moves::volume_moves_client::VolumeMovesClient;
+
+/// The orders of one leader for this node.
+pub struct MoveOrders(Streaming<pb::Orders>);
+
+impl MoveOrders {
+    /// The next complete list, or `None` once the manager no longer leads. Cancel-safe.
+    ///
+    /// # Errors
+    /// Fails if the connection breaks, or if this version does not understand an order.
+    pub async fn next(&mut self) -> Result<Option<Orders>, Status> {
+        let orders = self.0.message().await?.map(Orders::try_from).transpose();
+        orders.map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl Connector {
+    async fn moves(&self, leader: &str) -> Result<VolumeMovesClient<Channel>, Status> {
+        let channel = self.session_channel(leader).await;
+        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(VolumeMovesClient::new(channel))
+    }
+
+    /// Tells the leader the port on which this node serves volumes, and returns its orders.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    pub async fn follow_moves(&self, leader: &str, port: u16) -> Result<MoveOrders, Status> {
+        let hello = pb::Hello { port: port.into() };
+        let orders = self.moves(leader).await?.follow(hello).await?;
+        Ok(MoveOrders(orders.into_inner()))
+    }
+
+    /// Returns once the report is committed, or is known to be stale.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead. The report may have been committed.
+    pub async fn report_move(&self, leader: &str, report: &Report) -> Result<(), Status> {
+        let mut moves = self.moves(leader).await?;
+        moves.tell(pb::Report::from(report)).await.map(drop)
+    }
+}

@@ -1,0 +1,149 @@
+//! Sends the orders for moves of volumes to the nodes, and commits their reports. [`leader::moves`] makes the decisions.
+
+mod client;
+
+pub use client::MoveOrders;
+
+use crate::auth::Authorizer;
+use crate::control::LocalControl;
+use crate::control::forward::NOT_LEADING;
+use crate::driver::ProposalError;
+use crate::machine::Machine;
+use model::NodeId;
+use model::moves::{Order, Orders, Report};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use store::Event;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+use wire::pb::volume_moves as pb;
+
+/// The pause after each computation of the orders, which reads all claims. Changes during it are merged.
+const ORDERS_PAUSE: Duration = Duration::from_millis(10);
+
+/// The orders of all nodes, and the log index that they reflect.
+type AllOrders = (u64, BTreeMap<NodeId, Vec<Order>>);
+
+/// Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct OrderBoard {
+    /// The port of each node that has called.
+    ports: watch::Sender<BTreeMap<NodeId, u16>>,
+    orders: watch::Sender<Arc<AllOrders>>,
+}
+
+impl OrderBoard {
+    /// Keeps the orders up to date. On a follower, no node calls and nothing is computed.
+    pub(crate) async fn run(self, machine: Arc<Machine>) {
+        let (mut events, mut ports) = (machine.events(), self.ports.subscribe());
+        ports.mark_changed();
+        let concerns =
+            |event: &Event| matches!(event, Event::Claim(_) | Event::Service(_) | Event::Node(_));
+        loop {
+            let matters = tokio::select! {
+                _ = ports.changed() => true,
+                // After a lag, anything may have changed.
+                batch = events.recv() => batch.map_or(true, |it| it.events.iter().any(concerns)),
+            };
+            if !matters || self.orders.receiver_count() == 0 {
+                continue;
+            }
+            events = events.resubscribe();
+            let orders = {
+                let view = machine.view();
+                (
+                    view.index(),
+                    leader::moves::orders(&view, &ports.borrow_and_update()),
+                )
+            };
+            self.orders.send_replace(Arc::new(orders));
+            tokio::time::sleep(ORDERS_PAUSE).await;
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct VolumeMovesService {
+    pub(crate) authorizer: Authorizer,
+    pub(crate) here: LocalControl,
+    pub(crate) board: OrderBoard,
+}
+
+impl VolumeMovesService {
+    fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
+        let node = self.authorizer.node(request)?;
+        let leads = self.here.raft.leadership().borrow().is_leader;
+        match leads {
+            true => Ok(node),
+            false => Err(Status::unavailable(NOT_LEADING)),
+        }
+    }
+
+    async fn serve(
+        self,
+        node: NodeId,
+        port: u16,
+        outbound: mpsc::Sender<Result<pb::Orders, Status>>,
+    ) {
+        // The orders that exist now may be from an earlier term. The port causes new ones.
+        let mut all = self.board.orders.subscribe();
+        self.board.ports.send_modify(|ports| {
+            ports.insert(node.clone(), port);
+        });
+        let write = async {
+            let mut last = None;
+            while all.changed().await.is_ok() {
+                let now = Arc::clone(&all.borrow_and_update());
+                let own = Orders {
+                    index: now.0,
+                    orders: now.1.get(&node).cloned().unwrap_or_default(),
+                };
+                let is_new = last.as_ref() != Some(&own.orders);
+                if is_new && outbound.send(Ok((&own).into())).await.is_err() {
+                    return;
+                }
+                last = Some(own.orders);
+            }
+        };
+        let mut leadership = self.here.raft.leadership();
+        let deposed = async { drop(leadership.wait_for(|it| !it.is_leader).await) };
+        tokio::select! {
+            () = write => {}
+            () = outbound.closed() => {}
+            () = deposed => {}
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
+    type FollowStream = ReceiverStream<Result<pb::Orders, Status>>;
+
+    async fn follow(
+        &self,
+        request: Request<pb::Hello>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let node = self.caller(&request)?;
+        let port = u16::try_from(request.into_inner().port).unwrap_or(0);
+        let (outbound, receiver) = mpsc::channel(1);
+        tokio::spawn(self.clone().serve(node, port, outbound));
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn tell(&self, request: Request<pb::Report>) -> Result<Response<pb::Told>, Status> {
+        let node = self.caller(&request)?;
+        let report = Report::try_from(request.into_inner());
+        let report = report.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let change = leader::moves::report(&self.here.machine.view(), &node, report);
+        let Some(change) = change else {
+            return Ok(Response::new(pb::Told {}));
+        };
+        match self.here.driver.propose(vec![change]).await {
+            // The store refuses a report that has become stale.
+            Ok(()) | Err(ProposalError::Refused(_)) => Ok(Response::new(pb::Told {})),
+            Err(ProposalError::Lost) => Err(Status::unavailable(NOT_LEADING)),
+        }
+    }
+}

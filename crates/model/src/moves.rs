@@ -1,0 +1,332 @@
+//! Moves of claimed volumes between nodes: their replicated state, the orders for the nodes, and the nodes' reports.
+//!
+//! The target copies the volume while its tasks run, and again after they have stopped. One change then gives the claim
+//! to the target, with the move's ID as its mark. Until that change, a failure leaves the claim as it was.
+
+use crate::service::RegistryAuth;
+use crate::{Claim, MoveId, NodeId, Timestamp};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The characters of a move's ID in the name of a retired copy.
+const NAME_SUFFIX: usize = 8;
+/// The characters of the volume's name in the name of a retired copy, which must fit a directory entry of 255 bytes.
+const NAME_PREFIX: usize = 230;
+
+/// The current or last move of a volume. Volumes that share a task move together, with the same ID and phase.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// Its ID.
+    pub id: MoveId,
+    /// The node that gets the volume.
+    pub target: NodeId,
+    /// The host name of the source when the move was requested.
+    pub from: String,
+    /// The host name of the target when the move was requested.
+    pub to: String,
+    /// How far it is.
+    pub phase: Phase,
+    /// The progress of the current or last pass.
+    pub progress: Progress,
+    /// Whether the target has completed that pass.
+    pub copied: bool,
+    /// When the phase or the progress last changed.
+    pub since: Timestamp,
+    /// When the tasks were told to stop; absent if none ran.
+    pub stopped_at: Option<Timestamp>,
+    /// Why it failed, or what is wrong after the switch.
+    pub error: String,
+}
+
+/// The phases of a move, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// Its nodes are busy with other moves.
+    Waiting,
+    /// The first pass, while the tasks run.
+    Copying,
+    /// The tasks are being stopped.
+    Stopping,
+    /// The last pass, which ends with a verified copy on the target's disk.
+    Finishing,
+    /// The claim is on the target, where the tasks are being started.
+    Starting,
+    /// The move has succeeded.
+    Done,
+    /// The move has ended before the switch.
+    Failed,
+}
+
+impl Phase {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Waiting => "waiting",
+            Phase::Copying => "copying",
+            Phase::Stopping => "stopping",
+            Phase::Finishing => "finishing",
+            Phase::Starting => "starting",
+            Phase::Done => "done",
+            Phase::Failed => "failed",
+        }
+    }
+
+    /// The pass that the nodes have orders for.
+    pub fn pass(self) -> Option<Pass> {
+        match self {
+            Phase::Copying | Phase::Stopping => Some(Pass::First),
+            Phase::Finishing => Some(Pass::Last),
+            _ => None,
+        }
+    }
+}
+
+impl Move {
+    /// Whether it can still fail: the claim has not been switched.
+    pub fn is_under_way(&self) -> bool {
+        self.phase < Phase::Starting
+    }
+
+    /// How long the tasks did not run, once they run on the target.
+    pub fn pause(&self) -> Option<Duration> {
+        let has_ended = self.phase == Phase::Done && self.error.is_empty();
+        let stopped_at = self.stopped_at.filter(|_| has_ended)?;
+        Some(self.since.since(stopped_at))
+    }
+}
+
+/// A copy of the volume that a move has left on a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leftover {
+    /// The move.
+    pub id: MoveId,
+    /// The node.
+    pub node: NodeId,
+    /// Its host name.
+    pub host: String,
+    /// The claim's mark before the move.
+    pub mark: String,
+}
+
+impl Leftover {
+    /// The name that the former source gives its copy of `volume`.
+    pub fn name(&self, volume: &str) -> String {
+        let volume: String = volume.chars().take(NAME_PREFIX).collect();
+        let suffix: String = self.id.as_str().chars().rev().take(NAME_SUFFIX).collect();
+        format!("{volume}.retired-{suffix}")
+    }
+}
+
+impl Claim {
+    /// Its move, until the switch or the failure.
+    pub fn moving(&self) -> Option<&Move> {
+        self.moved.as_deref().filter(|it| it.is_under_way())
+    }
+
+    /// Whether no task may use the volume, because of a move.
+    pub fn is_paused(&self) -> bool {
+        self.moving().is_some_and(|it| it.phase >= Phase::Stopping)
+    }
+
+    /// Why the claim can be neither released nor moved again, while it is being moved.
+    pub fn objection_of_move(&self) -> Option<String> {
+        let (volume, to) = (&self.volume, &self.moving()?.to);
+        Some(format!(
+            "volume {volume} is being moved to {to}: wait for the move, or run 'starling volume move --cancel {volume}'"
+        ))
+    }
+
+    /// Prepares a claim from a backup or from a node for a restored swarm. A move that was under way may have switched
+    /// since, so the target gets no order to delete its copy.
+    pub fn restore(&mut self) {
+        self.discarded.clear();
+        if let Some(it) = self.moved.as_mut().filter(|it| it.is_under_way()) {
+            it.phase = Phase::Failed;
+            it.error = "the swarm was restored from a backup".into();
+        }
+    }
+}
+
+/// A step of a move. Each names the move, so a late one is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MoveChange {
+    /// Begins the move of claims that are on one node. Refused if one of them is being moved.
+    Begin {
+        /// The new move.
+        id: MoveId,
+        /// Its volumes.
+        volumes: Vec<String>,
+        /// The node that gets them.
+        target: NodeId,
+    },
+    /// Records the target's progress with one volume. Refused unless the move is in that pass.
+    Progress {
+        /// The move.
+        id: MoveId,
+        /// The volume.
+        volume: String,
+        /// The pass.
+        pass: Pass,
+        /// How far it is.
+        progress: Progress,
+        /// Whether it is complete.
+        copied: bool,
+    },
+    /// Takes all volumes of the move to the next phase, or to [`Phase::Failed`]. Refused unless its conditions hold.
+    /// [`Phase::Starting`] switches the claims.
+    Enter {
+        /// The move.
+        id: MoveId,
+        /// The new phase.
+        phase: Phase,
+        /// See [`Move::error`].
+        error: String,
+    },
+    /// Records that the retired copy of this move no longer exists.
+    Forget {
+        /// The move.
+        id: MoveId,
+        /// The volume.
+        volume: String,
+    },
+}
+
+/// The two copies of a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pass {
+    /// While tasks may write.
+    First,
+    /// After they have stopped.
+    Last,
+}
+
+/// How far a pass is. Any change shows that the target is working.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The bytes received.
+    pub bytes: u64,
+    /// The bytes to receive; 0 if unknown.
+    pub total: u64,
+    /// A counter of other work, such as entries compared and bytes hashed.
+    pub checked: u64,
+}
+
+/// All that a node has to do for moves. Each list replaces the one before.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Orders {
+    /// The log index of the state that it reflects. A node never follows an older list after a newer one.
+    pub index: u64,
+    /// The orders. For each volume, those about earlier moves come first.
+    pub orders: Vec<Order>,
+}
+
+/// An order, which may be repeated any number of times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Serve the claimed volume to `target` only.
+    Send {
+        /// The move.
+        id: MoveId,
+        /// The claim, without its moves.
+        claim: Arc<Claim>,
+        /// The node that may read the volume.
+        target: NodeId,
+        /// The latest pass that may be served.
+        pass: Pass,
+    },
+    /// Copy the volume into a staging directory. After the last pass, verify and seal that copy.
+    Receive {
+        /// The move.
+        id: MoveId,
+        /// The volume.
+        volume: String,
+        /// The node that has it.
+        source: Source,
+        /// The pass to make.
+        pass: Pass,
+        /// The images to get before the first pass is complete.
+        images: Vec<Image>,
+    },
+    /// The claim is on this node: install the sealed copy whose move has the ID `mark`, or keep the volume with that mark.
+    Own {
+        /// The volume.
+        volume: String,
+        /// The claim's mark.
+        mark: String,
+    },
+    /// The move has failed: delete its copy. Nothing else deletes a sealed copy.
+    Discard {
+        /// The move.
+        id: MoveId,
+        /// The volume.
+        volume: String,
+    },
+    /// The volume has moved away: if it has this mark here, rename it.
+    Retire {
+        /// The move.
+        id: MoveId,
+        /// The volume.
+        volume: String,
+        /// The claim's former mark.
+        mark: String,
+        /// The name of the retired copy.
+        name: String,
+    },
+}
+
+/// The node from which a volume is copied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// Its ID, which its certificate has as a name.
+    pub node: NodeId,
+    /// Its name, for messages.
+    pub hostname: String,
+    /// Where it serves; absent until it has called this leader.
+    pub addr: Option<SocketAddr>,
+}
+
+/// The image of a task that mounts a moving volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Image {
+    /// As in the service's spec.
+    pub reference: String,
+    /// The ID of a pinned image.
+    pub id: Option<String>,
+    /// The service's credentials for the registry.
+    pub registry_auth: Option<RegistryAuth>,
+}
+
+/// What a node tells the leader about an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The move.
+    pub id: MoveId,
+    /// The volume.
+    pub volume: String,
+    /// What has happened.
+    pub news: News,
+}
+
+/// The content of a [`Report`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum News {
+    /// The target is working on a pass.
+    Progress {
+        /// The pass.
+        pass: Pass,
+        /// How far it is.
+        progress: Progress,
+    },
+    /// The target has completed a pass.
+    Copied {
+        /// The pass.
+        pass: Pass,
+        /// Its totals.
+        progress: Progress,
+    },
+    /// The source or the target cannot continue, for this reason.
+    Failed(String),
+    /// The retired copy no longer exists.
+    Gone,
+}

@@ -1,0 +1,162 @@
+//! Moves of volumes: which volumes must move together, and which nodes can run the tasks that mount them.
+
+use crate::explain::{Tally, refusal};
+use crate::filter::{Demand, Filter, NodeWithUsage};
+use crate::ports;
+use model::{Claim, Node, NodeId, Service, ServiceSpec, SlotKey};
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// A slot of a service that mounts local volumes. It need not have a task: the service may be stopped or scheduled.
+pub struct Mounter<'a> {
+    /// The service.
+    pub service: &'a Service,
+    /// The spec of its next task.
+    pub spec: &'a ServiceSpec,
+    volumes: BTreeSet<String>,
+    /// Whether it has a task on some node, whose reservations move with it.
+    is_placed: bool,
+    demand: Demand<'a>,
+}
+
+/// The slots that mount one of `volumes`, those without a task first.
+pub fn mounters<'a>(view: &'a Store, volumes: &BTreeSet<String>) -> Vec<Mounter<'a>> {
+    let mut found = all_mounters(view);
+    found.retain(|it| !it.volumes.is_disjoint(volumes));
+    found.sort_by_key(|it| it.is_placed);
+    found
+}
+
+fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
+    let mut found = Vec::new();
+    for service in view.services() {
+        let has_volumes = |spec: &ServiceSpec| !spec.local_volumes(&service.id).is_empty();
+        if !service.specs_in_use().any(|spec| has_volumes(spec)) {
+            continue;
+        }
+        let spec: &ServiceSpec = service.in_force().map_or(&service.spec, |(spec, _)| spec);
+        let total = spec
+            .completions()
+            .map_or(spec.replicas(), |(_, total)| total);
+        let mut slots: BTreeSet<u64> = (1..=total.max(spec.stopped.unwrap_or(0)).max(1)).collect();
+        slots.extend(view.tasks_of_service(&service.id).map(|task| task.slot));
+        for slot in slots {
+            let tasks = view.tasks_in_slot(&service.id, &SlotKey::Replica(slot));
+            let tasks = || {
+                tasks
+                    .iter()
+                    .filter(|task| task.is_wanted() && task.may_run())
+            };
+            let specs = service.specs_in_use();
+            let volumes = specs.flat_map(|spec| spec.volumes_of_slot(&service.id, slot));
+            let volumes = volumes.chain(tasks().flat_map(|task| task.local_volumes()));
+            found.push(Mounter {
+                service,
+                spec,
+                volumes: volumes.map(|volume| volume.name).collect(),
+                is_placed: tasks().any(|task| task.holds_resources()),
+                demand: Demand::new(&spec.task, spec.endpoint.as_ref()),
+            });
+        }
+    }
+    found
+}
+
+/// The claim's volume, and the claimed volumes on its node that share a task with it, directly or through others.
+pub fn tied_volumes(view: &Store, claim: &Claim) -> BTreeSet<String> {
+    let is_there = |name: &String| view.claim(name).is_some_and(|it| it.node == claim.node);
+    let mut left = all_mounters(view);
+    let mut tied = BTreeSet::from([claim.volume.clone()]);
+    while let Some(at) = left.iter().position(|it| !it.volumes.is_disjoint(&tied)) {
+        tied.extend(left.swap_remove(at).volumes.into_iter().filter(is_there));
+    }
+    tied
+}
+
+/// The volumes that are on their way to a node.
+pub fn incoming_volumes(view: &Store, node: &NodeId) -> BTreeSet<String> {
+    let claims = view.claims();
+    let incoming = claims.filter(|claim| claim.moving().is_some_and(|it| it.target == *node));
+    incoming.map(|claim| claim.volume.clone()).collect()
+}
+
+/// Passes the first of `mounters` that `node` could not run, beside the ones before it, to `refused`.
+fn try_node<'m, E>(
+    view: &Store,
+    mounters: impl Iterator<Item = &'m Mounter<'m>>,
+    node: &Node,
+    refused: impl FnOnce(&'m Mounter<'m>, Filter, &NodeWithUsage<'_>) -> E,
+) -> Result<(), E> {
+    let mut reserved = view.node_usage(&node.id).reserved;
+    let mut generic = view.generic_use(&node.id).cloned().unwrap_or_default();
+    let (mut added, mut added_ports) = (BTreeMap::new(), Vec::new());
+    for mounter in mounters {
+        let (service, demand) = (&mounter.service.id, &mounter.demand);
+        let added: &mut u64 = added.entry(service).or_default();
+        let seen = NodeWithUsage {
+            node,
+            reserved,
+            generic: Some(&generic),
+            of_service: view.active_on(service, &node.id) + *added,
+            ports_taken: ports::taken(view, &node.id, &demand.ports)
+                || demand.ports.iter().any(|port| added_ports.contains(port)),
+        };
+        if let Some(filter) = demand.refused_by(&seen) {
+            return Err(refused(mounter, filter, &seen));
+        }
+        if mounter.is_placed {
+            let given = demand.claim(node, Some(&generic)).unwrap_or_default();
+            generic.add(&given);
+            reserved.nano_cpus += demand.asked.nano_cpus;
+            reserved.memory_bytes += demand.asked.memory_bytes;
+            added_ports.extend(demand.ports.iter().copied());
+            *added += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Why `node` could not run the tasks that mount `volumes`, if it could not.
+pub fn misfit(view: &Store, volumes: &BTreeSet<String>, node: &Node) -> Option<String> {
+    let mounters = mounters(view, volumes);
+    let explained = try_node(view, mounters.iter(), node, |mounter, filter, seen| {
+        let (service, host) = (&mounter.spec.name, node.hostname());
+        let why = refusal(filter, &mounter.demand, seen);
+        format!("service {service} cannot run on {host}: {why}")
+    });
+    explained.err()
+}
+
+/// The best of `candidates` for `volumes`: with the fewest incoming volumes and tasks of the same services, then with
+/// the fewest tasks.
+///
+/// # Errors
+/// Explains why none can run the tasks that mount them, beside those that are already on their way there.
+pub fn choose_target<'a>(
+    view: &'a Store,
+    volumes: &BTreeSet<String>,
+    candidates: impl Iterator<Item = &'a Node>,
+) -> Result<&'a Node, String> {
+    let mut all = all_mounters(view);
+    all.sort_by_key(|it| it.is_placed);
+    let own = all.iter().filter(|it| !it.volumes.is_disjoint(volumes));
+    let services: BTreeSet<_> = own.map(|it| &it.service.id).collect();
+    let mut tally = Tally::default();
+    let mut fitting = Vec::new();
+    for node in candidates {
+        let incoming = incoming_volumes(view, &node.id);
+        let comes = |it: &&Mounter<'_>| {
+            !it.volumes.is_disjoint(volumes) || (it.is_placed && !it.volumes.is_disjoint(&incoming))
+        };
+        let tried = try_node(view, all.iter().filter(comes), node, |it, filter, seen| {
+            tally.add(filter, &it.demand, seen);
+        });
+        if tried.is_ok() {
+            let same: u64 = services.iter().map(|id| view.active_on(id, &node.id)).sum();
+            let tasks = view.node_usage(&node.id).active;
+            fitting.push(((same + incoming.len() as u64, tasks, &node.id), node));
+        }
+    }
+    let best = fitting.into_iter().min_by_key(|(rank, _)| *rank);
+    best.map(|(_, node)| node).ok_or_else(|| tally.explain())
+}

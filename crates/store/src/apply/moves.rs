@@ -1,0 +1,142 @@
+//! The steps of a volume's move. The conditions here keep a stale decision or report from switching a claim.
+
+use super::Run;
+use crate::guard::ensure;
+use model::moves::{Leftover, Move, MoveChange, Phase, Progress};
+use model::{Claim, ClaimState, MoveId, NodeId, Refusal};
+
+/// The failed moves of one volume whose targets are still told to delete their copies. A target that is away for more
+/// failures keeps its copy.
+const MAX_DISCARDED: usize = 8;
+
+impl Run<'_> {
+    pub(super) fn change_move(&mut self, change: &MoveChange) -> Result<(), Refusal> {
+        match change {
+            MoveChange::Begin {
+                id,
+                volumes,
+                target,
+            } => self.begin_move(id, volumes, target),
+            MoveChange::Progress {
+                id,
+                volume,
+                pass,
+                progress,
+                copied,
+            } => {
+                let mut claim = self.known_claim(volume)?;
+                let is_open =
+                    |it: &&mut Move| it.id == *id && it.phase.pass() == Some(*pass) && !it.copied;
+                let it = claim.moved.as_deref_mut().filter(is_open);
+                let it = it.ok_or(Refusal::Invariant("the move is not in that pass"))?;
+                ensure(
+                    *copied || it.progress != *progress,
+                    "the move has not progressed",
+                )?;
+                (it.progress, it.copied, it.since) = (*progress, *copied, self.at);
+                self.put(claim);
+                Ok(())
+            }
+            MoveChange::Enter { id, phase, error } => {
+                let claims = self.tables.claims.values();
+                let claims =
+                    claims.filter(|claim| claim.moved.as_ref().is_some_and(|it| it.id == *id));
+                let claims: Vec<Claim> = claims.map(|claim| Claim::clone(claim)).collect();
+                ensure(!claims.is_empty(), "the move no longer exists")?;
+                claims
+                    .into_iter()
+                    .try_for_each(|claim| self.enter_phase(claim, *phase, error))
+            }
+            MoveChange::Forget { id, volume } => {
+                let mut claim = self.known_claim(volume)?;
+                claim.retired.retain(|copy| copy.id != *id);
+                self.put(claim);
+                Ok(())
+            }
+        }
+    }
+
+    fn begin_move(
+        &mut self,
+        id: &MoveId,
+        volumes: &[String],
+        target: &NodeId,
+    ) -> Result<(), Refusal> {
+        let target = self.tables.known_node(target)?;
+        let mut first = None;
+        for volume in volumes {
+            let mut claim = self.known_claim(volume)?;
+            let source = self.tables.known_node(&claim.node)?;
+            ensure(
+                claim.moving().is_none(),
+                "the volume is already being moved",
+            )?;
+            ensure(
+                claim.state != ClaimState::New,
+                "the volume has not been created",
+            )?;
+            ensure(
+                source.id != target.id && *first.get_or_insert(source.id.clone()) == source.id,
+                "a move needs one source and another target",
+            )?;
+            claim.moved = Some(Box::new(Move {
+                id: id.clone(),
+                target: target.id.clone(),
+                from: source.hostname().into(),
+                to: target.hostname().into(),
+                phase: Phase::Waiting,
+                progress: Progress::default(),
+                copied: false,
+                since: self.at,
+                stopped_at: None,
+                error: String::new(),
+            }));
+            self.put(claim);
+        }
+        Ok(())
+    }
+
+    fn enter_phase(&mut self, mut claim: Claim, phase: Phase, error: &str) -> Result<(), Refusal> {
+        let Some(mut it) = claim.moved.take() else {
+            return Ok(());
+        };
+        let is_in_use = self.tables.is_in_use(&claim);
+        let is_next = match (it.phase, phase) {
+            (Phase::Waiting, Phase::Copying) | (Phase::Starting, Phase::Done) => true,
+            (Phase::Copying, Phase::Stopping) => it.copied,
+            (Phase::Stopping, Phase::Finishing) => !is_in_use,
+            (Phase::Finishing, Phase::Starting) => it.copied && !is_in_use,
+            (_, Phase::Failed) => it.is_under_way(),
+            _ => false,
+        };
+        ensure(is_next, "the move cannot enter that phase")?;
+        let leftover = |node: &NodeId, host: &str| Leftover {
+            id: it.id.clone(),
+            node: node.clone(),
+            host: host.into(),
+            mark: claim.task.to_string(),
+        };
+        match phase {
+            Phase::Stopping => it.stopped_at = is_in_use.then_some(self.at),
+            Phase::Finishing => (it.progress, it.copied) = (Progress::default(), false),
+            Phase::Starting => {
+                self.tables.known_node(&it.target)?;
+                let retired = leftover(&claim.node, &it.from);
+                claim.retired.push(retired);
+                (claim.node, claim.host) = (it.target.clone(), it.to.clone());
+                (claim.task, claim.state) = (it.id.as_str().into(), ClaimState::Marked);
+                self.write_spec(&mut claim.meta);
+            }
+            Phase::Failed if it.phase != Phase::Waiting => {
+                let discarded = leftover(&it.target, &it.to);
+                claim.discarded.insert(0, discarded);
+                claim.discarded.truncate(MAX_DISCARDED);
+            }
+            _ => {}
+        }
+        (it.phase, it.since, it.error) = (phase, self.at, error.into());
+        claim.moved = Some(it);
+        self.put(claim);
+        Ok(())
+    }
+}

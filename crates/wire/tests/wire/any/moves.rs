@@ -1,0 +1,147 @@
+//! Moves of volumes.
+
+use super::{claim, id, registry_auth, text, texts, time};
+use model::moves::*;
+use proptest::collection::vec;
+use proptest::option::of;
+use proptest::prelude::*;
+use proptest::sample::select;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+fn phase() -> impl Strategy<Value = Phase> {
+    use Phase::*;
+    select(vec![
+        Waiting, Copying, Stopping, Finishing, Starting, Done, Failed,
+    ])
+}
+
+fn pass() -> impl Strategy<Value = Pass> {
+    select(vec![Pass::First, Pass::Last])
+}
+
+fn progress() -> impl Strategy<Value = Progress> {
+    any::<[u64; 3]>().prop_map(|[bytes, total, checked]| Progress {
+        bytes,
+        total,
+        checked,
+    })
+}
+
+pub fn volume_move() -> BoxedStrategy<Box<Move>> {
+    let names = (id(), id(), text(), text(), text());
+    (
+        names,
+        phase(),
+        progress(),
+        any::<bool>(),
+        time(),
+        of(time()),
+    )
+        .prop_map(|(names, phase, progress, copied, since, stopped_at)| {
+            let (id, target, from, to, error) = names;
+            Box::new(Move {
+                id,
+                target,
+                from,
+                to,
+                phase,
+                progress,
+                copied,
+                since,
+                stopped_at,
+                error,
+            })
+        })
+        .boxed()
+}
+
+pub fn leftovers() -> BoxedStrategy<Vec<Leftover>> {
+    let one = (id(), id(), text(), text());
+    vec(
+        one.prop_map(|(id, node, host, mark)| Leftover {
+            id,
+            node,
+            host,
+            mark,
+        }),
+        0..2,
+    )
+    .boxed()
+}
+
+pub fn move_change() -> BoxedStrategy<MoveChange> {
+    prop_oneof![
+        (id(), texts(), id()).prop_map(|(id, volumes, target)| MoveChange::Begin {
+            id,
+            volumes,
+            target
+        }),
+        (id(), text(), pass(), progress(), any::<bool>()).prop_map(|it| MoveChange::Progress {
+            id: it.0,
+            volume: it.1,
+            pass: it.2,
+            progress: it.3,
+            copied: it.4,
+        }),
+        (id(), phase(), text()).prop_map(|(id, phase, error)| MoveChange::Enter {
+            id,
+            phase,
+            error
+        }),
+        (id(), text()).prop_map(|(id, volume)| MoveChange::Forget { id, volume }),
+    ]
+    .boxed()
+}
+
+pub fn move_orders() -> BoxedStrategy<Orders> {
+    let addr = any::<([u8; 4], u16)>().prop_map(SocketAddr::from);
+    let source = (id(), text(), of(addr)).prop_map(|(node, hostname, addr)| Source {
+        node,
+        hostname,
+        addr,
+    });
+    let image = (text(), of(text()), of(registry_auth())).prop_map(|it| Image {
+        reference: it.0,
+        id: it.1,
+        registry_auth: it.2,
+    });
+    let order = prop_oneof![
+        (id(), claim(), id(), pass()).prop_map(|it| Order::Send {
+            id: it.0,
+            claim: Arc::new(it.1),
+            target: it.2,
+            pass: it.3,
+        }),
+        (id(), text(), source, pass(), vec(image, 0..2)).prop_map(|it| Order::Receive {
+            id: it.0,
+            volume: it.1,
+            source: it.2,
+            pass: it.3,
+            images: it.4,
+        }),
+        (text(), text()).prop_map(|(volume, mark)| Order::Own { volume, mark }),
+        (id(), text()).prop_map(|(id, volume)| Order::Discard { id, volume }),
+        (id(), text(), text(), text()).prop_map(|it| Order::Retire {
+            id: it.0,
+            volume: it.1,
+            mark: it.2,
+            name: it.3,
+        }),
+    ];
+    (any::<u64>(), vec(order, 0..3))
+        .prop_map(|(index, orders)| Orders { index, orders })
+        .boxed()
+}
+
+pub fn move_report() -> BoxedStrategy<Report> {
+    let news = prop_oneof![
+        (pass(), progress()).prop_map(|(pass, progress)| News::Progress { pass, progress }),
+        (pass(), progress()).prop_map(|(pass, progress)| News::Copied { pass, progress }),
+        text().prop_map(News::Failed),
+        Just(News::Gone),
+    ];
+    (id(), text(), news)
+        .prop_map(|(id, volume, news)| Report { id, volume, news })
+        .boxed()
+}
