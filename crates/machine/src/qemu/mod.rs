@@ -37,6 +37,9 @@ const BASE: &str = "base.img";
 /// Exists once the first boot is on the disk. Until then the disk has nothing to keep, and cloud-init would not repeat the
 /// steps whose results a power cut lost.
 const BOOTED: &str = "booted";
+/// Succeeds once the first boot is on the disk. cloud-init may restart sshd until it has finished.
+const SETTLE: &str =
+    "[ -e /run/cloud-init/result.json ] || { echo cloud-init has not finished >&2; exit 1; }; sync";
 
 /// The settings of a virtual machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -171,19 +174,16 @@ pub(crate) async fn await_login(
     machine: &Machine,
     vm: &Vm,
 ) -> Result<()> {
+    let is_new = !has_booted(machine)?;
     let is_up = async || -> Result<bool> {
         if !process::is_running(&machine.directory)? {
             return Ok(false);
         }
-        let login = vm.login.run("true").await;
+        let login = vm.login.run(if is_new { SETTLE } else { "true" }).await;
         login.map(|_| true).map_err(Error::from)
     };
     let why = match progress.quietly("it has booted", is_up).await {
-        Ok(true) if has_booted(machine)? => return Ok(()),
-        Ok(true) => {
-            vm.login.run("sync").await?;
-            return machine.write(BOOTED, "");
-        }
+        Ok(true) => return machine.write(BOOTED, ""),
         Ok(false) => "the virtual machine was powered off".to_owned(),
         Err(err) => err.to_string(),
     };
