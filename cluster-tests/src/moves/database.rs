@@ -92,6 +92,10 @@ impl Database {
         eventually("PostgreSQL answers", DEADLINE, || {
             database.query("select 1")
         })?;
+        // They would be a quarter of each copy.
+        database.query("update pg_database set datistemplate = false")?;
+        database.query("drop database template0")?;
+        database.query("drop database template1")?;
         database.client(&format!("pgbench -i -q -I dtGvp -s {scale}"))?;
         database
             .query("alter table pgbench_history add run int, add client int, add number int")?;

@@ -113,6 +113,13 @@ impl Load<'_> {
     /// Moves the volume from `w1` to `w2`, whose disk gets full when the task is already stopping.
     pub fn full_disk_at_last_copy(&self) -> Result<()> {
         let held = Held::at(self.database, Step::Stopping)?;
+        let import = format!("volume import --force {VOLUME}");
+        let archive = self.database.archive().display().to_string();
+        eventually("a moving volume is not replaced", DEADLINE, || {
+            let refusal = held.leader.cli_refuses(&import, &[&archive])?;
+            ensure!(refusal.contains("is being moved"), "{refusal}");
+            Ok(())
+        })?;
         fill(held.target, 0)?;
         held.release()?;
         self.fails_for_lack_of_space(held.source, held.target)

@@ -47,7 +47,7 @@ impl<'a> Held<'a> {
         database.cli(&format!("volume move --detach {VOLUME} {}", target.name()))?;
         match step {
             Step::Copying => held.wait_for_copy("copying")?,
-            Step::Starting => held.wait_for_task("start", "done")?,
+            Step::Starting => held.wait_for_task("start", "starting")?,
             _ => {
                 held.wait_for_task("stop", "stopping")?;
                 let file = format!("data/volumes/{VOLUME}/_data/growth");

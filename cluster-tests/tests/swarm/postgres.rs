@@ -57,7 +57,7 @@ fn lose_and_restore(database: &Database) -> Result<()> {
     database.cli(&export)?;
     sh(worker, &format!("rm -r data/volumes/{VOLUME}"))?;
     database.cli(&import)?;
-    database.cli(&format!("service start {SERVICE}"))?;
+    database.cli(&format!("service start --detach {SERVICE}"))?;
     let audit = worker.api().get("/audit")?.to_string();
     ensure!(
         audit.contains("volume.export") && audit.contains("volume.import"),

@@ -32,6 +32,10 @@ impl Destination {
         {
             return Ok(None);
         }
+        if !local.control_available {
+            let text = "--node works only on a manager: run the command there, or without --node on the volume's host";
+            return Err(ApiError::bad_request(text));
+        }
         let mut claim = None;
         if !ignores_claim {
             let found = call.api.swarm.query(Query::Claims).await.map_err(|error| {
@@ -89,6 +93,9 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
     let (api, host) = (call.api.clone(), to.node.hostname());
     let mut is_to_be_claimed = false;
     if let Some(claim) = &to.claim {
+        if let Some(objection) = claim.objection_of_move() {
+            return Err(conflict(objection));
+        }
         if claim.node != to.node.id {
             return Err(conflict(format!(
                 "volume {name} is claimed on {}, so no task would use it on {host}: omit --node, or run 'starling volume release {name}' first",
