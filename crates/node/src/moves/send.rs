@@ -81,22 +81,22 @@ impl Grants {
         });
         Ok(())
     }
+}
 
-    async fn admit(
-        &self,
-        node: &NodeId,
-        key: &Key,
-    ) -> Option<(watch::Receiver<Pass>, OwnedSemaphorePermit)> {
-        let mut granted = self.granted.subscribe();
-        let (pass, turn) = {
-            let is_granted =
-                |all: &BTreeMap<Key, Grant>| all.get(key).is_some_and(|it| it.target == *node);
-            let all = granted.wait_for(is_granted).await.ok()?;
-            let grant = all.get(key)?;
-            (grant.pass.subscribe(), Arc::clone(&grant.turn))
-        };
-        Some((pass, turn.acquire_owned().await.ok()?))
-    }
+/// Waits until `node` has a grant for `key`, and no other connection uses it.
+async fn admit(
+    mut granted: watch::Receiver<BTreeMap<Key, Grant>>,
+    node: &NodeId,
+    key: &Key,
+) -> Option<(watch::Receiver<Pass>, OwnedSemaphorePermit)> {
+    let (pass, turn) = {
+        let is_granted =
+            |all: &BTreeMap<Key, Grant>| all.get(key).is_some_and(|it| it.target == *node);
+        let all = granted.wait_for(is_granted).await.ok()?;
+        let grant = all.get(key)?;
+        (grant.pass.subscribe(), Arc::clone(&grant.turn))
+    };
+    Some((pass, turn.acquire_owned().await.ok()?))
 }
 
 #[async_trait]
@@ -108,7 +108,7 @@ impl VolumeSource for Grants {
         volume: &str,
     ) -> Result<tokio::net::UnixStream, String> {
         let key: Key = (id.to_owned().into(), volume.to_owned());
-        let admitted = timeout(ORDER_WAIT, self.admit(node, &key)).await;
+        let admitted = timeout(ORDER_WAIT, admit(self.granted.subscribe(), node, &key)).await;
         let (mut pass, turn) = (admitted.ok().flatten())
             .ok_or("it has no order to send the volume to this node, or is sending it already")?;
         let (socket, relayed) = socket_pair().map_err(|error| error.to_string())?;
@@ -135,5 +135,37 @@ impl VolumeSource for Grants {
             let _ = socket.shutdown(Shutdown::Both);
         });
         Ok(relayed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn a_volume_is_served_only_to_the_target_of_its_move() {
+        let key = |id: &str, volume: &str| -> Key { (id.to_owned().into(), volume.into()) };
+        let grant = Grant {
+            target: "target".into(),
+            pass: watch::Sender::new(Pass::First),
+            turn: Arc::new(Semaphore::new(1)),
+        };
+        let granted = watch::Sender::new(BTreeMap::from([(key("move1", "data"), grant)]));
+        let ask = |node: &str, id, volume| {
+            let (node, key) = (NodeId::from(node), key(id, volume));
+            admit(granted.subscribe(), &node, &key)
+                .now_or_never()
+                .flatten()
+        };
+        assert!(ask("other", "move1", "data").is_none());
+        assert!(ask("target", "move2", "data").is_none());
+        assert!(ask("target", "move1", "logs").is_none());
+        let (pass, turn) = ask("target", "move1", "data").unwrap();
+        assert!(ask("target", "move1", "data").is_none(), "one at a time");
+        drop(turn);
+        granted.send_modify(BTreeMap::clear);
+        assert!(pass.has_changed().is_err(), "the transfer sees the end");
+        assert!(ask("target", "move1", "data").is_none());
     }
 }

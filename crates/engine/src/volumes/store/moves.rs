@@ -99,7 +99,7 @@ impl Store {
         };
         copy.map_or(Ok(()), |copy| {
             Err(VolumeError::Invalid(format!(
-                "the volume {name} is being moved to this host: wait until the move has ended. If this host has left that swarm, the copy is in {}: take what you need and delete it",
+                "the volume {name} is being moved to this host: wait until the move has ended. If no move is under way, the copy is in {}: take what you need and delete it",
                 copy.path().display()
             )))
         })
@@ -111,7 +111,7 @@ impl Store {
             return Ok(());
         }
         Err(VolumeError::Invalid(format!(
-            "the volume {name} is being moved to another host: wait until the move has ended. If this host has left that swarm, delete {} to use data that may be outdated",
+            "the volume {name} is being moved to another host: wait until the move has ended. If this host is not in that swarm any more, delete {} to use data that may be outdated",
             marker.display()
         )))
     }
