@@ -60,10 +60,10 @@ fn transition(step: &Step<'_>, old: &Service, new: &Service) -> Result<(), &'sta
     {
         return Err("its history is wrong about its promotion");
     }
-    if cause == Some(RevisionCause::FailedUpdate) && is_unpromoted(old, &new.spec) {
-        return Err("it was rolled back to a spec that was not promoted");
-    }
     if old.spec_version != new.spec_version {
+        if cause == Some(RevisionCause::FailedUpdate) && is_unpromoted(old, &new.spec) {
+            return Err("it was rolled back to a spec that was not promoted");
+        }
         let stable = old.serving_spec();
         let needs_canaries = cause == Some(RevisionCause::Update)
             && new.spec.update_canary > 0
