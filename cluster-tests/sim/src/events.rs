@@ -80,6 +80,10 @@ pub(super) enum Event {
     },
     /// The leader gives a node its desired role.
     FollowRole { host: Id },
+    /// The operator and the hosts work on moves of volumes.
+    MoveTick,
+    /// A report about a move reaches the leader.
+    MoveReport(Box<(model::NodeId, model::moves::Report)>),
     /// A fault is injected.
     Fault,
     /// A partition heals, or a slow network is fast again.

@@ -170,6 +170,7 @@ impl World {
         if lacks {
             self.fail(|| format!("host {host} starts {id} without its secrets"));
         }
+        self.check_volume_at_start(host, id);
         self.hosts[host].started.insert(id.clone());
         self.trace(|| format!("host {host} runs {id}"));
         let works = image.starts_with(JOB_IMAGE);

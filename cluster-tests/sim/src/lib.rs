@@ -19,6 +19,7 @@ mod faults;
 mod host;
 mod log;
 mod manager;
+mod moves;
 mod network;
 mod plans;
 mod rng;
@@ -114,6 +115,10 @@ pub struct Summary {
     pub adopted: u64,
     /// Volume claims that were released.
     pub released: u64,
+    /// Volume claims that a move has switched.
+    pub moved: u64,
+    /// Moves that failed after their tasks were told to stop.
+    pub unmoved: u64,
     /// Runs that a schedule started.
     pub scheduled: u64,
     /// Times of a schedule that were recorded as skipped.
@@ -154,6 +159,8 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.claimed += other.claimed;
         self.adopted += other.adopted;
         self.released += other.released;
+        self.moved += other.moved;
+        self.unmoved += other.unmoved;
         self.scheduled += other.scheduled;
         self.skipped += other.skipped;
         self.mistaken += other.mistaken;

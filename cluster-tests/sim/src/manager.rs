@@ -57,7 +57,7 @@ impl Manager {
 }
 
 impl World {
-    fn clock_of(&self, manager: Id) -> Timestamp {
+    pub(super) fn clock_of(&self, manager: Id) -> Timestamp {
         Timestamp(self.now.0 + self.managers[manager].skew)
     }
 

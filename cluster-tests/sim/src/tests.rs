@@ -48,6 +48,8 @@ fn assert_all_events_occurred(total: &Summary) {
         total.claimed,
         total.adopted,
         total.released,
+        total.moved,
+        total.unmoved,
         total.scheduled,
         total.skipped,
         total.mistaken,

@@ -7,6 +7,7 @@ use super::faults::Faults;
 use super::host::Host;
 use super::log::Log;
 use super::manager::Manager;
+use super::moves::Moves;
 use super::network::Network;
 use super::plans::DryRun;
 use super::rng::Rng;
@@ -45,6 +46,7 @@ pub(super) struct World {
     pub(super) sessions: Vec<Session>,
     pub(super) clients: Clients,
     pub(super) faults: Faults,
+    pub(super) moves: Moves,
     pub(super) checker: Checker,
     pub(super) calm: bool,
     pub(super) summary: Summary,
@@ -79,6 +81,7 @@ impl World {
             sessions: Vec::new(),
             clients: Clients::default(),
             faults: Faults::default(),
+            moves: Moves::new(seed),
             checker: Checker::default(),
             calm: false,
             summary: Summary::default(),
@@ -178,6 +181,7 @@ impl World {
         }
         self.plan_hops(self.seed);
         self.plan_slow_hosts(self.seed);
+        self.plan_moves(self.seed);
         self.after(Duration::from_secs(2), Event::NextRequest);
         self.after(Duration::from_secs(5), Event::Fault);
         self.at(START + CALM, Event::Calm);
@@ -321,6 +325,8 @@ impl World {
                 number,
             } => self.health_check(host, boot, task, started, number),
             Event::FollowRole { host } => self.follow_role(host),
+            Event::MoveTick => self.move_tick(),
+            Event::MoveReport(report) => self.move_report(*report),
             Event::Fault => self.fault(),
             Event::Heal { number } => self.heal(number),
             Event::SwitchPartition { host, number } => self.switch_partition(host, number),

@@ -9,6 +9,7 @@ mod canary;
 mod command_lines;
 mod deployers;
 mod doctor;
+mod drain_volumes;
 mod durability;
 mod faults;
 mod five_managers;

@@ -9,7 +9,7 @@ pub(super) fn check(step: &Step<'_>) -> CheckResult {
     let by_operator = |change: &Change| {
         matches!(
             change,
-            Change::RemoveClaim { .. } | Change::UpdateCluster { .. }
+            Change::RemoveClaim { .. } | Change::UpdateCluster { .. } | Change::Move(_)
         )
     };
     for event in step.events {
@@ -61,6 +61,12 @@ fn volume(task: &Task) -> Option<String> {
 /// The node that has a task's claimed volume.
 pub(super) fn claimed_node<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeId> {
     Some(&view.claim(&volume(task)?)?.node)
+}
+
+/// Whether a move has paused the task's volume, or had when the leader decided.
+pub(super) fn is_paused(step: &Step<'_>, task: &Task) -> bool {
+    let claim = volume(task).and_then(|name| step.view.claim(&name));
+    claim.is_some_and(|it| it.is_paused() || (it.moved.is_some() && step.is_fresh(it.meta.changed)))
 }
 
 fn check_assigned_to_claim(step: &Step<'_>, task: &Task) -> CheckResult {

@@ -37,6 +37,9 @@ impl Deadlines {
         for event in step.events {
             match event {
                 Event::Node(_) => self.disturbed = step.now,
+                Event::Claim(Changed { old: Some(old), .. }) if old.moved.is_some() => {
+                    self.disturbed = step.now
+                }
                 Event::Service(Changed { id, new: None, .. }) => {
                     self.services.remove(id);
                 }
@@ -88,6 +91,10 @@ impl Deadlines {
     }
 
     pub(super) fn overdue(&self, view: &Store, now: Timestamp) -> CheckResult {
+        // The pause of a move does not count against a deadline.
+        if view.claims().any(|claim| claim.is_paused()) {
+            return Ok(());
+        }
         for (id, progress) in &self.services {
             let Some(service) = view.service(id) else {
                 continue;

@@ -86,7 +86,10 @@ fn begins(step: &Step<'_>, task: &Task) -> CheckResult {
 fn live_slots(step: &Step<'_>, service: &Service) -> Vec<SlotKey> {
     let is_live = |task: &Arc<Task>| {
         let state = task.status.state;
-        let healthy = || task.placed_on().is_some_and(|node| step.is_healthy(node));
+        let healthy = || {
+            task.placed_on().is_some_and(|node| step.is_healthy(node))
+                && !super::claims::is_paused(step, task)
+        };
         (task.is_wanted() && !state.is_terminal())
             || (!state.is_terminal() && healthy() && !step.is_fresh(task.meta.changed))
     };

@@ -191,6 +191,11 @@ impl World {
                 self.check_slow_host(old, new);
             }
             match event {
+                Event::Claim(Changed {
+                    old: Some(old),
+                    new: Some(new),
+                    ..
+                }) => self.check_move(old, new),
                 Event::Node(Changed { id, new: None, .. }) => self.node_was_removed(id),
                 Event::Node(Changed {
                     id,

@@ -119,6 +119,7 @@ fn replaces_healthy_task(step: &Step<'_>, new: &Task) -> bool {
         let node = task.placed_on().and_then(|id| step.view.node(id));
         task.id != new.id
             && task.status.state == TaskState::Running
+            && !super::claims::is_paused(step, task)
             && (should_run(task.desired) || asked_to_stop_now(task))
             && node.is_some_and(|node| {
                 step.is_healthy(&node.id) && suits(step.view, service, task, node)

@@ -81,6 +81,7 @@ impl Schedules {
         let overlaps = tasks.any(|task| {
             task.may_run()
                 && task.placed_on().is_some_and(|node| step.is_healthy(node))
+                && !super::claims::is_paused(step, task)
                 && task.is_wanted()
         });
         ensure(!(forbids && overlaps), "a run started during the last one")

@@ -77,6 +77,7 @@ impl Updates {
         let well = old.status.state == TaskState::Running
             && new.status.state == TaskState::Running
             && !step.is_fresh(old.meta.changed)
+            && !super::claims::is_paused(step, old)
             && old.node.as_ref().is_some_and(|node| step.is_healthy(node));
         let Some(service) = step.view.service(&old.service) else {
             return Ok(false);

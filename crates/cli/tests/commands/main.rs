@@ -6,6 +6,7 @@ mod containers;
 mod daemon;
 mod flags;
 mod machines;
+mod moves;
 mod nodes;
 mod registry;
 mod services;

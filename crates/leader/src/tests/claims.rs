@@ -9,7 +9,7 @@ use model::{Availability, ClaimState};
 
 const LONG: Duration = Duration::from_secs(10);
 
-fn mounting(spec: &ServiceSpec, source: &str, read_only: bool) -> ServiceSpec {
+pub(super) fn mounting(spec: &ServiceSpec, source: &str, read_only: bool) -> ServiceSpec {
     changed(spec, |task| {
         task.container.mounts.push(Mount {
             kind: MountKind::Volume(None),
@@ -21,7 +21,7 @@ fn mounting(spec: &ServiceSpec, source: &str, read_only: bool) -> ServiceSpec {
     })
 }
 
-fn on(spec: &ServiceSpec, node: &str) -> ServiceSpec {
+pub(super) fn on(spec: &ServiceSpec, node: &str) -> ServiceSpec {
     changed(spec, |task| {
         task.placement = Some(Placement {
             constraints: vec![format!("node.id=={node}")],
@@ -30,12 +30,12 @@ fn on(spec: &ServiceSpec, node: &str) -> ServiceSpec {
     })
 }
 
-fn db(replicas: u64) -> ServiceSpec {
+pub(super) fn db(replicas: u64) -> ServiceSpec {
     mounting(&replicated("db", replicas), "data", false)
 }
 
 /// Three nodes, and `db` with its volume on `a`.
-fn harness_with_db() -> (Harness, ServiceId) {
+pub(super) fn harness_with_db() -> (Harness, ServiceId) {
     let mut harness = Harness::new(&["a", "b", "c"]);
     harness.set_volume_claims(true).unwrap();
     let id = harness.start(db(1));
@@ -44,7 +44,7 @@ fn harness_with_db() -> (Harness, ServiceId) {
 }
 
 impl Harness {
-    fn set_volume_claims(&mut self, on: bool) -> Result<Written, ControlError> {
+    pub(super) fn set_volume_claims(&mut self, on: bool) -> Result<Written, ControlError> {
         let cluster = self.store.cluster().unwrap();
         self.execute(Write::UpdateCluster {
             version: cluster.meta.version,
@@ -77,18 +77,18 @@ impl Harness {
         silence.unwrap_or_else(|| task.status.error.clone())
     }
 
-    fn cut_off(&mut self, node: &str) {
+    pub(super) fn cut_off(&mut self, node: &str) {
         self.agents.get_mut(node).unwrap().silent = true;
         self.advance(LONG);
         assert_eq!(self.state(node), NodeState::Down);
     }
 
-    fn reconnect(&mut self, node: &str) {
+    pub(super) fn reconnect(&mut self, node: &str) {
         self.agents.get_mut(node).unwrap().silent = false;
         self.connect(&node.into());
     }
 
-    fn set_availability(&mut self, node: &str, availability: Availability) {
+    pub(super) fn set_availability(&mut self, node: &str, availability: Availability) {
         let node = self.store.node(&node.into()).unwrap();
         let spec = NodeSpec {
             availability,
@@ -104,7 +104,7 @@ impl Harness {
         self.settle();
     }
 
-    fn release(&mut self) -> Result<Written, ControlError> {
+    pub(super) fn release(&mut self) -> Result<Written, ControlError> {
         let answer = self.execute(Write::ReleaseClaim("data".into()));
         self.settle();
         answer

@@ -8,6 +8,7 @@ mod deployers;
 mod facts;
 mod images;
 mod liveness;
+mod moves;
 mod plan;
 mod rebalance;
 mod recovery;

@@ -25,7 +25,7 @@ fn inventory(store: &Store, node: &NodeId) -> Inventory {
             registry_auth: None,
             attachments: task.attachments.clone(),
             ports: Vec::new(),
-            claims: Vec::new(),
+            claims: store.claims_held_by(task).into_iter().cloned().collect(),
         };
         (task.id.clone(), (has, task.status.clone()))
     });
@@ -208,4 +208,23 @@ fn a_host_keeps_its_network_facts_until_all_nodes_are_heard() {
     h.update(&web, facts::web(3)).unwrap();
     h.advance(Duration::from_secs(30));
     assert_eq!(served(&h).len(), 3);
+}
+
+#[test]
+fn a_claim_follows_a_volume_that_has_moved_since_the_backup() {
+    let (mut h, id) = super::claims::harness_with_db();
+    let reader = super::claims::mounting(&replicated("reader", 1), "data", true);
+    let reader = h.start(reader);
+    let backup = h.store.snapshot();
+    h.execute(Write::RemoveService(reader)).unwrap();
+    h.settle();
+    h.move_data_to("b");
+    let before = h.running(&id);
+    let lost = h.restore(backup);
+    for node in ["b", "a", "c"] {
+        h.come_back(&lost, node);
+    }
+    let (claim, moved) = (h.store.claim("data").unwrap(), lost.claim("data").unwrap());
+    assert_eq!((&claim.node, &claim.task), (&moved.node, &moved.task));
+    assert_eq!(h.running(&id), before);
 }
