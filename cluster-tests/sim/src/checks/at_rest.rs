@@ -416,6 +416,10 @@ impl AtRest<'_> {
         let moves = self.service.spec.auto_rebalance && task.replace.is_some();
         match self.task_outcome(slot, other, tasks) {
             Ok(rest @ (SlotOutcome::Blocked | SlotOutcome::Waits)) => Ok(rest),
+            // A prepared successor takes over only when the parallelism allows another slot to be out of service.
+            _ if other.status.state == TaskState::Ready && self.another_is_held_up(slot) => {
+                Ok(SlotOutcome::Blocked)
+            }
             _ if self.is_paused() || moves => Ok(SlotOutcome::Blocked),
             _ => Err(format!(
                 "slot {slot} has two tasks: {} {:?} {:?} and {} {:?} {:?}",
