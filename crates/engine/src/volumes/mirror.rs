@@ -2,7 +2,7 @@
 //!
 //! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous
 //! pass. Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after
-//! writing. They compare them for each file, so a pass needs no round trip. That takes about 100 bytes of memory for
+//! writing. They compare them for each file, so a pass needs no round trip. That takes about 150 bytes of memory for
 //! each file, and 0.4 MB for each GB.
 //!
 //! Neither the tree nor the stream is trusted. Both sides open one name at a time, without following symlinks or
