@@ -43,12 +43,25 @@ async fn begin(session: &Session, volume: &str, query: &[(&str, &str)]) -> Resul
     Ok(begun.id)
 }
 
+/// A refusal of the leader, without the prefix that Docker's clients expect.
+fn reason(message: &str) -> &str {
+    message.split_once(" desc = ").map_or(message, |(_, it)| it)
+}
+
 pub(crate) async fn run(session: &mut Session, args: &MoveArgs) -> Result<()> {
     let Some(node) = &args.node else {
         session.client.delete(&path(&args.name)?, &[]).await?;
         return session.console.line(&args.name);
     };
-    let id = begin(session, &args.name, &[("node", node)]).await?;
+    let id = match begin(session, &args.name, &[("node", node)]).await {
+        Err(Error::Api { message, .. }) if message.contains("= FailedPrecondition") => {
+            let (volume, why) = (&args.name, reason(&message));
+            return Err(Error::Failed(format!(
+                "cannot move {volume} to {node}: {why}"
+            )));
+        }
+        begun => begun?,
+    };
     if args.detach {
         return session.console.line(&args.name);
     }
@@ -80,7 +93,7 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
             match begin(session, &volume, &avoid).await {
                 Ok(id) => drop(moves.insert(volume, id)),
                 Err(Error::Api { message, .. }) => {
-                    let failure = format!("cannot move {volume}: {message}");
+                    let failure = format!("cannot move {volume}: {}", reason(&message));
                     failures.insert(volume, failure);
                 }
                 Err(error) => return Err(error),

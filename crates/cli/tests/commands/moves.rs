@@ -94,7 +94,10 @@ fn a_drain_names_the_volume_that_fits_nowhere_and_leaves_the_node_active() {
                 node = "n2";
                 json(r#"{"ID":"m-data"}"#)
             }
-            _ => error(400, "no suitable node"),
+            _ => error(
+                400,
+                "rpc error: code = FailedPrecondition desc = no suitable node",
+            ),
         }
     });
     let cmd = run(&daemon, &["node", "drain", "--move-volumes", "w1"]);
