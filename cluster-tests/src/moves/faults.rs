@@ -32,17 +32,17 @@ pub enum Step {
     Starting,
 }
 
-/// The daemon that is killed.
+/// What is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
-    /// The source's, which starts again at once.
+    /// The source's daemon, which starts again at once.
     Source,
-    /// The target's, which starts again at once.
+    /// The target's daemon, which starts again at once.
     Target,
-    /// The source's, which stays away until its node is down.
-    SourceForLong,
-    /// The target's, which stays away until its node is down.
-    TargetForLong,
+    /// The source's daemon, supervisor and containers. They stay away until the node is down.
+    AllOfSource,
+    /// The same on the target.
+    AllOfTarget,
     /// The leader, which stays away until the move has ended.
     Leader,
 }
@@ -66,15 +66,18 @@ impl Load<'_> {
         let cluster = &self.database.cluster;
         let held = Held::at(self.database, step)?;
         let host = match victim {
-            Victim::Source | Victim::SourceForLong => held.source,
-            Victim::Target | Victim::TargetForLong => held.target,
+            Victim::Source | Victim::AllOfSource => held.source,
+            Victim::Target | Victim::AllOfTarget => held.target,
             Victim::Leader => held.leader,
         };
-        host.kill_daemon()?;
+        match victim {
+            Victim::AllOfSource | Victim::AllOfTarget => host.kill_all()?,
+            _ => host.kill_daemon()?,
+        }
         held.release()?;
         match victim {
             Victim::Source | Victim::Target => {}
-            Victim::SourceForLong | Victim::TargetForLong => {
+            Victim::AllOfSource | Victim::AllOfTarget => {
                 eventually("the node is down", self.database.limit, || {
                     let nodes = cluster.nodes()?;
                     let status = &nodes.get(host.name()).context("it is not listed")?["Status"];

@@ -15,8 +15,8 @@ const STEPS: [Step; 5] = [
 const VICTIMS: [Victim; 5] = [
     Victim::Source,
     Victim::Target,
-    Victim::SourceForLong,
-    Victim::TargetForLong,
+    Victim::AllOfSource,
+    Victim::AllOfTarget,
     Victim::Leader,
 ];
 /// Transactions per second of the matrix, which leave the CPU to the daemons.
