@@ -8,6 +8,7 @@ mod flags;
 mod machines;
 mod moves;
 mod nodes;
+mod output;
 mod registry;
 mod services;
 mod slots;
@@ -16,27 +17,8 @@ mod waits;
 use client::Environment;
 use commands::console::Console;
 use daemon::{Daemon, MockResponse, Request, error, json, start};
-use std::io::{self, Write};
+use output::Output;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-
-#[derive(Clone, Default)]
-struct Output(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Output {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Output {
-    fn text(&self) -> String {
-        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
-    }
-}
 
 struct RunResult {
     code: i32,

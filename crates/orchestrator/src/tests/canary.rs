@@ -223,7 +223,7 @@ fn a_rejected_canary_is_never_the_rollback_target() {
 #[test]
 fn a_failed_return_to_the_stable_spec_pauses() {
     let mut world = held(|s| s.update = config(|c| c.failure_action = FailureAction::Rollback));
-    // The revision before the stable one is no target either.
+    // The rollback must not go to the revision before the stable one either.
     promote(&mut world);
     world.update(|s| image(s, "v3"));
     assert_awaits(&mut world, "v3 v2 v2");
