@@ -3,9 +3,13 @@
 use crate::explain::{Tally, refusal};
 use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::ports;
-use model::{Claim, Node, NodeId, Service, ServiceSpec, SlotKey};
+use model::{Claim, Node, NodeId, Service, ServiceSpec, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
+
+/// The slots of one service that are examined although they have no task. A job may have a million, and each pass over
+/// the moves expands their volumes' names.
+const MAX_EMPTY_SLOTS: u64 = 1_000;
 
 /// A slot of a service that mounts local volumes. It need not have a task: the service may be stopped or scheduled.
 pub struct Mounter<'a> {
@@ -13,7 +17,8 @@ pub struct Mounter<'a> {
     pub service: &'a Service,
     /// The spec of its next task.
     pub spec: &'a ServiceSpec,
-    volumes: BTreeSet<String>,
+    /// The names of its local volumes.
+    pub volumes: BTreeSet<String>,
     /// Whether it has a task on some node, whose reservations move with it.
     is_placed: bool,
     demand: Demand<'a>,
@@ -30,18 +35,29 @@ pub fn mounters<'a>(view: &'a Store, volumes: &BTreeSet<String>) -> Vec<Mounter<
 fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
     let mut found = Vec::new();
     for service in view.services() {
-        let has_volumes = |spec: &ServiceSpec| !spec.local_volumes(&service.id).is_empty();
-        if !service.specs_in_use().any(|spec| has_volumes(spec)) {
+        let specs = service.specs_in_use();
+        let first = Vec::from_iter(specs.flat_map(|spec| spec.local_volumes(&service.id)));
+        if first.is_empty() {
             continue;
         }
         let spec: &ServiceSpec = service.in_force().map_or(&service.spec, |(spec, _)| spec);
         let total = spec
             .completions()
             .map_or(spec.replicas(), |(_, total)| total);
-        let mut slots: BTreeSet<u64> = (1..=total.max(spec.stopped.unwrap_or(0)).max(1)).collect();
+        let last = match first.iter().any(|volume| volume.per_slot) {
+            true => total.max(spec.stopped.unwrap_or(0)),
+            false => 1,
+        };
+        let mut slots: BTreeSet<u64> = (1..=last.clamp(1, MAX_EMPTY_SLOTS)).collect();
         slots.extend(view.tasks_of_service(&service.id).map(|task| task.slot));
         for slot in slots {
             let tasks = view.tasks_in_slot(&service.id, &SlotKey::Replica(slot));
+            let canary = service.canary.as_ref();
+            let stable = canary.filter(|it| tasks.last().is_none_or(|t| t.spec_version < it.since));
+            let spec: &ServiceSpec = stable.map_or(spec, |canary| &canary.stable);
+            let is_placed = tasks.iter().any(|task| {
+                (task.is_wanted() && task.holds_resources()) || is_stopped_by_move(view, task)
+            });
             let tasks = || {
                 tasks
                     .iter()
@@ -54,12 +70,19 @@ fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
                 service,
                 spec,
                 volumes: volumes.map(|volume| volume.name).collect(),
-                is_placed: tasks().any(|task| task.holds_resources()),
+                is_placed,
                 demand: Demand::new(&spec.task, spec.endpoint.as_ref()),
             });
         }
     }
     found
+}
+
+/// Whether the task was on its node when a move that is still under way stopped the tasks of one of its volumes.
+fn is_stopped_by_move(view: &Store, task: &Task) -> bool {
+    let claims = view.claims_held_by(task);
+    let mut stops = claims.iter().filter_map(|it| it.moving()?.stopped_at);
+    stops.any(|at| task.may_run() || task.status.applied_at >= at)
 }
 
 /// The claim's volume, and the claimed volumes on its node that share a task with it, directly or through others.

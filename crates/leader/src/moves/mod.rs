@@ -7,10 +7,13 @@ mod orders;
 
 pub use orders::{orders, report};
 
+use model::container::MountKind;
 use model::moves::{Move, MoveChange, Phase};
 use model::node::Away;
+use model::service::UpdateState;
 use model::{
-    Availability, Change, Claim, MoveId, Node, NodeId, NodeState, Task, TaskState, Timestamp,
+    Availability, Change, Claim, DesiredState, MoveId, Node, NodeId, NodeState, Task, TaskState,
+    Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -120,12 +123,45 @@ pub(crate) fn unavailability(node: &Node) -> Option<String> {
     ))
 }
 
-/// Why the tasks that mount `volumes` must not be stopped, if they must not.
+/// Whether the task's successor would get the spec of an update that has failed.
+fn is_spared_by_update(view: &Store, task: &Task, node: &Node) -> bool {
+    view.service(&task.service).is_some_and(|service| {
+        let state = service.update_status.as_ref().map(|it| it.state);
+        matches!(
+            state,
+            Some(UpdateState::Paused | UpdateState::RollbackPaused)
+        ) && service.canary.is_none()
+            && service.hold.is_none()
+            && orchestrator::dirty::is_dirty(service, task, Some(node))
+    })
+}
+
+/// Names a task on `source` that mounts one of `volumes` without following its claim, so that no move stops it.
+fn unclaimed_use(view: &Store, volumes: &BTreeSet<String>, source: &Node) -> Option<String> {
+    let tasks = view.tasks_on_node(&source.id);
+    let mut tasks = tasks.filter(|task| task.is_wanted() && task.holds_resources());
+    tasks.find_map(|task| {
+        let mount = task.spec.container.mounts.iter().find(|mount| {
+            matches!(mount.kind, MountKind::Volume(_))
+                && volumes.contains(&mount.source)
+                && task.local_volumes().iter().all(|it| it.name != mount.source)
+        })?;
+        let (service, volume, host) = (&task.service_name, &mount.source, source.hostname());
+        Some(format!(
+            "service {service} mounts volume {volume} on {host} and does not follow its claim: stop the service first"
+        ))
+    })
+}
+
+/// Why the tasks that mount `volumes` must not or cannot be stopped, if so.
 pub(crate) fn must_keep_running(
     view: &Store,
     volumes: &BTreeSet<String>,
     source: &Node,
 ) -> Option<String> {
+    if let Some(why) = unclaimed_use(view, volumes, source) {
+        return Some(why);
+    }
     let claims = volumes.iter().filter_map(|name| view.claim(name));
     let tasks: Vec<&Task> = claims.flat_map(|claim| view.tasks_using(claim)).collect();
     let mut wanted = tasks.into_iter().filter(|task| task.is_wanted());
@@ -134,6 +170,11 @@ pub(crate) fn must_keep_running(
         if view.is_frozen(&task.service) {
             return Some(format!(
                 "service {service} is frozen since the restore: update it first"
+            ));
+        }
+        if is_spared_by_update(view, task, source) {
+            return Some(format!(
+                "service {service} would restart with its paused update: complete the update or roll it back first"
             ));
         }
         let why =
@@ -178,6 +219,7 @@ impl Group<'_> {
         };
         let is_copied = moves().all(|it| it.copied) && target.status.state == NodeState::Ready;
         let running = || self.claims.iter().flat_map(|claim| view.tasks_using(claim));
+        let is_job = |task: &Task| task.desired == DesiredState::Complete;
         let stalled = |time: Duration| {
             let error = format!("the copy made no progress for {} s", time.as_secs());
             limit(time, Phase::Failed, error)
@@ -188,6 +230,8 @@ impl Group<'_> {
         };
         match it.phase {
             Phase::Waiting if has_turn => enter(Phase::Copying),
+            // A job that is stopped starts again from the beginning.
+            Phase::Copying if is_copied && running().any(is_job) => Next::Wait,
             Phase::Copying if is_copied => if_fit(Phase::Stopping),
             Phase::Copying => stalled(COPY_LIMIT),
             Phase::Stopping => {

@@ -2,6 +2,7 @@
 
 use model::moves::{Image, MoveChange, News, Order, Pass, Phase, Report, Source};
 use model::{Change, Claim, Meta, NodeId};
+use scheduler::Mounter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,6 +15,15 @@ const MAX_REASON: usize = 1_000;
 pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, Vec<Order>> {
     let mut all: BTreeMap<NodeId, Vec<Order>> = BTreeMap::new();
     let mut add = |node: &NodeId, order| all.entry(node.clone()).or_default().push(order);
+    let is_copying =
+        |claim: &&Arc<Claim>| claim.moving().and_then(|it| it.phase.pass()) == Some(Pass::First);
+    let copying = view.claims().filter(is_copying);
+    let copying = BTreeSet::from_iter(copying.map(|claim| claim.volume.clone()));
+    let mounters = match copying.is_empty() {
+        true => Vec::new(),
+        false => scheduler::mounters(view, &copying),
+    };
+    let epoch = view.recovery().map_or(0, |it| it.epoch);
     for claim in view.claims() {
         let Some(it) = &claim.moved else { continue };
         let volume = || claim.volume.clone();
@@ -30,7 +40,9 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
             let (id, volume) = (copy.id.clone(), volume());
             add(&copy.node, Order::Discard { id, volume });
         }
-        if it.phase != Phase::Finishing {
+        // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
+        // has stopped the tasks can tell whether that copy has become the volume.
+        if !claim.is_paused() && claim.meta.changed >= epoch {
             let (volume, mark) = (volume(), claim.task.to_string());
             add(&claim.node, Order::Own { volume, mark });
         }
@@ -65,7 +77,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
             },
             pass,
             images: match pass {
-                Pass::First => images(view, volume()),
+                Pass::First => images(&mounters, &claim.volume),
                 Pass::Last => Vec::new(),
             },
         };
@@ -74,9 +86,9 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
     all
 }
 
-fn images(view: &Store, volume: String) -> Vec<Image> {
+fn images(mounters: &[Mounter<'_>], volume: &str) -> Vec<Image> {
     let mut images = Vec::new();
-    for mounter in scheduler::mounters(view, &BTreeSet::from([volume])) {
+    for mounter in mounters.iter().filter(|it| it.volumes.contains(volume)) {
         let spec = mounter.spec;
         let image = Image {
             reference: spec.task.container.image.clone(),
