@@ -7,10 +7,11 @@
 use super::{Leader, Step};
 use model::assignment::{AssignedTask, Inventory};
 use model::backup::RecoveryChange;
+use model::moves::Phase;
 use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
 use model::{
-    Change, Claim, DesiredState, Meta, Mode, NodeId, NodeState, Service, ServiceSpec, Task,
+    Change, Claim, DesiredState, Meta, Mode, Node, NodeId, NodeState, Service, ServiceSpec, Task,
     TaskSpec, TaskState, TaskStatus, Timestamp, validate,
 };
 use std::collections::BTreeSet;
@@ -132,29 +133,86 @@ pub fn adopt(
             changes.extend(why.map(|why| freeze(service, why)));
         }
     }
-    let claims = has.claims.iter().filter(|_| view.claims_are_on());
-    for claim in claims {
-        if let Some(known) = view.claim(&claim.volume) {
-            // Only a claim from before the restore gives way, and only to one that was moved away from it.
-            let was_moved = claim
-                .retired
-                .iter()
-                .any(|it| it.mark == known.task.as_str());
-            if !was_moved || known.meta.version > epoch || known.moving().is_some() {
-                continue;
-            }
-            let volume = claim.volume.clone();
-            changes.push(Change::RemoveClaim { volume });
+    // The claims come first, so that a reason above replaces theirs for a freeze.
+    let mut all = Vec::new();
+    let volumes = task.local_volumes();
+    for claim in has.claims.iter().filter(|_| view.claims_are_on()) {
+        if volumes.iter().any(|it| it.name == claim.volume) {
+            all.extend(adopt_claim(view, node, claim, epoch)?);
         }
-        let mut claim = Claim {
-            node: node.clone(),
-            ..Claim::clone(claim)
-        };
-        claim.restore();
-        changes.push(Change::CreateClaim(Box::new(claim)));
     }
-    changes.push(Change::Recovery(RecoveryChange::AdoptTask(Box::new(task))));
+    all.extend(changes);
+    all.push(Change::Recovery(RecoveryChange::AdoptTask(Box::new(task))));
+    Some(all)
+}
+
+/// The changes that adopt a claim which `node` got with a task, or `None` if another node is using the volume.
+fn adopt_claim(view: &Store, node: &NodeId, has: &Claim, epoch: u64) -> Option<Vec<Change>> {
+    let mut changes = Vec::new();
+    let mut claim = Claim {
+        node: node.clone(),
+        // These are orders for other nodes.
+        retired: Vec::new(),
+        ..has.clone()
+    };
+    if let Some(known) = view.claim(&has.volume) {
+        // Only a claim from before the restore gives way, and only to one that was moved later.
+        let was_moved =
+            has.moved.is_some() && has.task != known.task && has.meta.version > known.meta.version;
+        if !was_moved || known.meta.version > epoch || known.moving().is_some() {
+            return Some(changes);
+        }
+        for task in view.tasks_using(known).filter(|task| task.is_wanted()) {
+            if task.status.state == TaskState::Running && !is_unconfirmed(view, task) {
+                return None;
+            }
+            changes.push(dismiss(task));
+        }
+        let volume = has.volume.clone();
+        if known.node != *node {
+            changes.extend(freeze_mounters(view, &volume, view.node(node)?.hostname()));
+        }
+        changes.push(Change::RemoveClaim { volume });
+        claim.retired.clone_from(&known.retired);
+    }
+    claim.restore();
+    // A task keeps the claim as it was at its assignment.
+    if let Some(it) = claim
+        .moved
+        .as_mut()
+        .filter(|it| it.phase == Phase::Starting)
+    {
+        (it.phase, it.stopped_at) = (Phase::Done, None);
+    }
+    changes.push(Change::CreateClaim(Box::new(claim)));
     Some(changes)
+}
+
+/// Only the node says that the volume has moved to it, so it gets no further tasks and secrets until the operator agrees.
+fn freeze_mounters(view: &Store, volume: &str, host: &str) -> Vec<Change> {
+    let mounters = scheduler::mounters(view, &BTreeSet::from([volume.to_owned()]));
+    let mut seen = BTreeSet::new();
+    let services = mounters.iter().map(|it| it.service);
+    let services = services.filter(|it| !view.is_frozen(&it.id) && seen.insert(it.id.clone()));
+    let frozen = services.map(|service| {
+        let name = &service.spec.name;
+        let why = format!(
+            "{host} reports that volume {volume} was moved there after the backup, and service {name} may have changed too"
+        );
+        freeze(service, why)
+    });
+    frozen.collect()
+}
+
+/// Whether the task is known only from the backup: its node has not told that it still has it.
+fn is_unconfirmed(view: &Store, task: &Task) -> bool {
+    view.recovery().is_some_and(|recovery| {
+        let is_silent = |id: &NodeId| {
+            let is_down = |node: &Arc<Node>| node.status.state == NodeState::Down;
+            recovery.unheard.contains(id) || view.node(id).is_none_or(is_down)
+        };
+        task.meta.version < recovery.epoch && task.node.iter().all(is_silent)
+    })
 }
 
 fn freeze(service: &Service, why: String) -> Change {
@@ -259,14 +317,7 @@ fn number_spec(view: &Store, task: &mut Task, epoch: u64) {
 /// Ends the tasks of the backup that `task` has succeeded, in its slot or at its addresses. Returns `None` if something
 /// else has the slot or an address, such as a task that another node has confirmed.
 fn make_room(view: &Store, task: &Task, now: Timestamp) -> Option<Vec<Change>> {
-    let recovery = view.recovery()?;
-    let is_unconfirmed = |id: &NodeId| {
-        let node = view.node(id);
-        recovery.unheard.contains(id) || node.is_none_or(|it| it.status.state == NodeState::Down)
-    };
-    let is_older = |other: &&Arc<Task>| {
-        other.meta.version < recovery.epoch && other.node.iter().all(is_unconfirmed)
-    };
+    let is_older = |other: &&Arc<Task>| is_unconfirmed(view, other);
     let slot = view.tasks_in_slot(&task.service, &task.slot_key());
     let runs = |other: &&Arc<Task>| other.is_wanted() && other.status.state == TaskState::Running;
     if !slot.iter().filter(runs).all(|other| is_older(&other)) {

@@ -39,8 +39,9 @@ impl Run<'_> {
             }
             MoveChange::Enter { id, phase, error } => {
                 let claims = self.tables.claims.values();
-                let claims =
-                    claims.filter(|claim| claim.moved.as_ref().is_some_and(|it| it.id == *id));
+                // After a restore, the claims of one move may come from different times.
+                let is_open = |it: &Move| it.id == *id && it.phase < Phase::Done;
+                let claims = claims.filter(|claim| claim.moved.as_deref().is_some_and(is_open));
                 let claims: Vec<Claim> = claims.map(|claim| Claim::clone(claim)).collect();
                 ensure(!claims.is_empty(), "the move no longer exists")?;
                 claims
