@@ -115,7 +115,7 @@ impl Leader {
             return;
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);
-        self.dirty.claims |= self.loop_state.moves_due.is_some_and(|at| at <= step.now);
+        self.dirty.moves |= self.loop_state.moves_due.is_some_and(|at| at <= step.now);
         if self.dirty.is_empty() {
             self.rebalance(step);
             return;

@@ -42,7 +42,8 @@ impl Tables {
 
     /// Whether a task on the claim's node may have a process that mounts the volume.
     pub(crate) fn is_in_use(&self, claim: &Claim) -> bool {
-        self.tasks.values().any(|task| uses(task, claim))
+        let node = self.indexes.nodes.get(&claim.node);
+        node.is_some_and(|node| node.tasks.values().any(|task| uses(task, claim)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The objects that a control loop must check again: a hint that is collected from events.
 
 use crate::{Changed, Event};
-use model::{NodeId, ServiceId, Task, TaskId};
+use model::{Claim, NodeId, ServiceId, Task, TaskId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -22,6 +22,8 @@ pub struct Dirty {
     pub tasks: BTreeSet<TaskId>,
     /// A volume claim changed.
     pub claims: bool,
+    /// A move of a volume has progressed or reached a time limit, which affects no task.
+    pub moves: bool,
     /// A task freed capacity on some node, so a pending task may now fit.
     pub room: bool,
 }
@@ -50,6 +52,7 @@ impl Dirty {
         self.everything |= other.everything;
         self.cluster |= other.cluster;
         self.claims |= other.claims;
+        self.moves |= other.moves;
         self.room |= other.room;
         self.services.extend(other.services);
         self.nodes.extend(other.nodes);
@@ -70,6 +73,11 @@ impl Dirty {
             Event::SecretOrConfig(_) => {}
             // Tasks and services that wait for an address are retried when one may be free.
             Event::Network(_) => self.room = true,
+            Event::Claim(Changed {
+                old: Some(old),
+                new: Some(new),
+                ..
+            }) if is_progress(old, new) => self.moves = true,
             // A claim affects the tasks on its node, and those that wait for a node.
             Event::Claim(Changed { old, new, .. }) => {
                 self.claims = true;
@@ -85,6 +93,12 @@ impl Dirty {
             }
         }
     }
+}
+
+/// Whether a claim has changed only within one phase of a move, as it does every second during a copy.
+fn is_progress(old: &Claim, new: &Claim) -> bool {
+    let moves = old.moving().zip(new.moving());
+    old.state == new.state && moves.is_some_and(|(old, new)| old.phase == new.phase)
 }
 
 /// A measure of what a task occupies on its node. It decreases when the task releases its resources or stops counting
