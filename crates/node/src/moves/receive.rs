@@ -61,6 +61,23 @@ fn copied(pass: Pass, transfer: &Transfer) -> News {
     News::Copied { pass, progress }
 }
 
+/// Runs a step of the first pass. If the last pass is ordered meanwhile, an earlier daemon has reported the first one.
+/// Its copy is gone, and the tasks must not stay stopped while the whole volume is copied again.
+async fn unless_last<T>(
+    order: &watch::Receiver<Ordered>,
+    step: impl Future<Output = T>,
+) -> io::Result<T> {
+    let mut order = order.clone();
+    let last = async { drop(order.wait_for(|it| it.1 == Pass::Last).await) };
+    tokio::select! {
+        biased;
+        () = last => Err(io::Error::other(
+            "the daemon was restarted and has lost the first copy: start the move again",
+        )),
+        done = step => Ok(done),
+    }
+}
+
 impl Moves {
     pub(super) fn receiving(
         &self,
@@ -103,23 +120,18 @@ impl Moves {
         if blocking(&self.engine, has_copy).await? {
             return Ok(());
         }
-        let pass = order.borrow().1;
-        if pass == Pass::First {
-            let fetched = self.copies.prefetch(images).await;
-            fetched.map_err(io::Error::other)?;
-        }
-        let connection = self.connect(key, &order).await?;
+        let fetched = unless_last(&order, self.copies.prefetch(images)).await?;
+        fetched.map_err(io::Error::other)?;
+        let connection = unless_last(&order, self.connect(key, &order)).await??;
         let (socket, relayed) = socket_pair()?;
         let mut relay = AbortOnDropHandle::new(tokio::spawn(connection.relay(relayed)));
         let ((id, volume), shared) = (key.clone(), Arc::clone(transfer));
         let begin = move |engine: &Engine| {
             let incoming = engine.receive_volume(id.as_str(), &volume, socket, shared)?;
-            match pass {
-                Pass::First => incoming.copy(),
-                Pass::Last => Ok(incoming),
-            }
+            incoming.copy()
         };
-        let incoming = self.with_progress(key, pass, transfer, begin).await?;
+        let first = self.with_progress(key, Pass::First, transfer, begin);
+        let incoming = unless_last(&order, first).await??;
         let last = async { drop(order.wait_for(|it| it.1 == Pass::Last).await) };
         tokio::select! {
             biased;
@@ -127,10 +139,8 @@ impl Moves {
             () = self.repeat(key, copied(Pass::First, transfer)) => {}
             _ = &mut relay => return Err(io::Error::other("the connection to the source host was lost")),
         }
-        if pass == Pass::First {
-            transfer.bytes.store(0, Relaxed);
-            transfer.total.store(0, Relaxed);
-        }
+        transfer.bytes.store(0, Relaxed);
+        transfer.total.store(0, Relaxed);
         let finish = move |_: &Engine| incoming.finish();
         self.with_progress(key, Pass::Last, transfer, finish).await
     }
@@ -193,5 +203,27 @@ impl Moves {
                 () = report => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_first_pass_never_runs_while_the_last_one_is_ordered() {
+        let source = Source {
+            node: "a".into(),
+            hostname: "a".into(),
+            addr: None,
+        };
+        let (ordered, order) = watch::channel((source, Pass::First));
+        assert_eq!(unless_last(&order, async { 1 }).await.unwrap(), 1);
+        let overtaken = async {
+            ordered.send_modify(|it| it.1 = Pass::Last);
+            std::future::pending::<()>().await;
+        };
+        assert!(unless_last(&order, overtaken).await.is_err());
+        assert!(unless_last(&order, async {}).await.is_err());
     }
 }
