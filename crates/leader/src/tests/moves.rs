@@ -1,5 +1,8 @@
 //! Moves of volumes. The tests play the part of the nodes that copy.
 
+mod restored;
+mod services;
+
 use super::claims::{db, harness_with_db, mounting, on};
 use super::*;
 use crate::moves::{MOVES_PER_NODE, PAUSE_LIMIT, orders, report};

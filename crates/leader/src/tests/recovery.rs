@@ -6,11 +6,11 @@ use model::assignment::Inventory;
 use model::backup::{Recovery, RecoveryChange};
 use model::snapshot::Snapshot;
 
-const EPOCH: u64 = 1 << 40;
+pub(super) const EPOCH: u64 = 1 << 40;
 const WAIT: Duration = Duration::from_secs(120);
 
 /// The running tasks of a node, as its agent tells them.
-fn inventory(store: &Store, node: &NodeId) -> Inventory {
+pub(super) fn inventory(store: &Store, node: &NodeId) -> Inventory {
     let running = store.tasks_on_node(node).filter(|task| task.may_run());
     let tasks = running.map(|task| {
         let has = AssignedTask {
@@ -35,7 +35,7 @@ fn inventory(store: &Store, node: &NodeId) -> Inventory {
 
 impl Harness {
     /// Replaces the state with `backup`, and returns the one that was lost.
-    fn restore(&mut self, mut backup: Snapshot) -> Store {
+    pub(super) fn restore(&mut self, mut backup: Snapshot) -> Store {
         self.step(Input::LostLeadership);
         let nodes: BTreeSet<NodeId> = backup.nodes.iter().map(|it| it.id.clone()).collect();
         backup.index = EPOCH;
@@ -52,7 +52,7 @@ impl Harness {
         lost
     }
 
-    fn come_back(&mut self, lost: &Store, node: &str) {
+    pub(super) fn come_back(&mut self, lost: &Store, node: &str) {
         let node = NodeId::from(node);
         let has = inventory(lost, &node);
         self.write(stopped_tasks(&self.store, &node, &has, self.now));
