@@ -67,6 +67,6 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
         }
     };
     Err(ExecError::permanent(format!(
-        "the claimed volume {volume} on host {host} {problem}: restore it with 'starling volume import' on a manager, or release it with 'starling volume release {volume}'"
+        "the claimed volume {volume} on host {host} {problem}: restore it with 'starling volume import' on a manager, or release it with 'starling volume release {volume}'. If it was moved after the backup from which this swarm was restored, constrain the service to its new host before the release"
     )))
 }
