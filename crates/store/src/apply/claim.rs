@@ -31,12 +31,7 @@ impl Run<'_> {
                 self.put(new);
             }
             Change::RemoveClaim { volume } => {
-                let claim = self.known_claim(volume)?;
-                // A restored claim gives way to a later move, although the backup still has tasks on its node.
-                let cluster = self.tables.known_cluster()?;
-                let recovery = cluster.backups.recovery.as_ref();
-                let is_restored = recovery.is_some_and(|it| claim.meta.version <= it.epoch);
-                if !is_restored && let Some(why) = self.tables.why_not_releasable(&claim) {
+                if let Some(why) = self.tables.why_not_releasable(&self.known_claim(volume)?) {
                     return Err(Refusal::NotNow(why));
                 }
                 self.remove::<Claim>(volume);
