@@ -108,6 +108,7 @@ fn entry(stat: Stat) -> Entry {
             .into_iter()
             .map(|(name, value)| (name.into(), value.into()))
             .collect(),
+        acls: [None, None],
         sparse: None,
     }
 }

@@ -2,8 +2,8 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
-use bzip2::bufread::MultiBzDecoder;
-use flate2::bufread::MultiGzDecoder;
+use bzip2::bufread::BzDecoder;
+use flate2::bufread::GzDecoder;
 use lzma_rust2::XzReader;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
@@ -67,9 +67,19 @@ pub(crate) fn decompress<R: Read>(reader: R) -> io::Result<Result<Decompressed<R
     }
     let reader = BufReader::with_capacity(BUFFER, reader);
     Ok(Ok(if gzip {
-        Decompressed::Gzip(Box::new(MultiGzDecoder::new(reader)))
+        Decompressed::Gzip(Box::new(Parts::new(
+            reader,
+            GzDecoder::new,
+            GzDecoder::get_mut,
+            GzDecoder::into_inner,
+        )))
     } else if bzip2 {
-        Decompressed::Bzip2(Box::new(MultiBzDecoder::new(reader)))
+        Decompressed::Bzip2(Box::new(Parts::new(
+            reader,
+            BzDecoder::new,
+            BzDecoder::get_mut,
+            BzDecoder::into_inner,
+        )))
     } else if xz {
         Decompressed::Xz(Box::new(XzReader::new_mem_limit(reader, true, MAX_XZ_KIB)))
     } else {
@@ -77,11 +87,13 @@ pub(crate) fn decompress<R: Read>(reader: R) -> io::Result<Result<Decompressed<R
     }))
 }
 
+type Source<R> = BufReader<Pushback<R>>;
+
 /// The content of a stream.
 pub(crate) enum Decompressed<R: Read> {
     Plain(Pushback<R>),
-    Gzip(Box<MultiGzDecoder<BufReader<Pushback<R>>>>),
-    Bzip2(Box<MultiBzDecoder<BufReader<Pushback<R>>>>),
+    Gzip(Box<Parts<GzDecoder<Source<R>>, Source<R>>>),
+    Bzip2(Box<Parts<BzDecoder<Source<R>>, Source<R>>>),
     Xz(Box<XzReader<BufReader<Pushback<R>>>>),
     Zstd(Box<Zstd<Pushback<R>>>),
 }
@@ -103,6 +115,51 @@ impl<R: Read> Read for Decompressed<R> {
                 .map_err(|error| io::Error::new(error.kind(), format!("xz: {error}"))),
             Self::Zstd(reader) => reader.read(buffer),
         }
+    }
+}
+
+/// Skips padding, and returns whether anything follows. bsdtar pads even compressed output if it goes to a pipe.
+pub(crate) fn skip_zeros(source: &mut impl BufRead) -> io::Result<bool> {
+    loop {
+        let bytes = source.fill_buf()?;
+        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+        if zeros == 0 {
+            return Ok(!bytes.is_empty());
+        }
+        source.consume(zeros);
+    }
+}
+
+/// Reads consecutive gzip or bzip2 streams. The libraries' own readers for that fail at padding.
+pub(crate) struct Parts<D, S> {
+    decoder: Option<D>,
+    open: fn(S) -> D,
+    source: fn(&mut D) -> &mut S,
+    close: fn(D) -> S,
+}
+
+impl<D, S> Parts<D, S> {
+    fn new(first: S, open: fn(S) -> D, source: fn(&mut D) -> &mut S, close: fn(D) -> S) -> Self {
+        let decoder = Some(open(first));
+        Self {
+            decoder,
+            open,
+            source,
+            close,
+        }
+    }
+}
+
+impl<D: Read, S: BufRead> Read for Parts<D, S> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(decoder) = &mut self.decoder {
+            let count = decoder.read(buffer)?;
+            if count > 0 || buffer.is_empty() || !skip_zeros((self.source)(decoder))? {
+                return Ok(count);
+            }
+            self.decoder = self.decoder.take().map(self.close).map(self.open);
+        }
+        Ok(0)
     }
 }
 
@@ -161,7 +218,7 @@ impl<R: Read> Zstd<R> {
 
     /// Advances to the next frame with content. Returns false at the end of the stream.
     fn next_frame(&mut self) -> io::Result<bool> {
-        while !self.source.fill_buf()?.is_empty() {
+        while skip_zeros(&mut self.source)? {
             match self.decoder.reset(&mut self.source) {
                 Ok(()) => {
                     self.inside = true;

@@ -44,6 +44,8 @@ pub struct Entry {
     pub device: (u32, u32),
     /// Extended attributes: names and values.
     pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The access ACL and the default ACL as text, which is how bsdtar and `tar --acls` store them.
+    pub acls: [Option<Vec<u8>>; 2],
     /// Where the data goes in a sparse file: offsets and lengths. None for a file without holes.
     pub sparse: Option<Vec<Chunk>>,
 }
@@ -74,6 +76,7 @@ pub struct TarReader<R> {
     globals: Records,
     /// Whether the empty blocks that end an archive were read.
     has_ended: bool,
+    has_members: bool,
 }
 
 /// Opens a tar that may be compressed.
@@ -102,6 +105,7 @@ impl<R: Read> TarReader<R> {
             padding: 0,
             globals: Records::default(),
             has_ended: false,
+            has_members: false,
         }
     }
 
@@ -114,14 +118,24 @@ impl<R: Read> TarReader<R> {
     /// where a compression has its checksum.
     ///
     /// # Errors
-    /// Fails if the archive has no end marker, or the rest of the stream is damaged.
-    pub fn finish(mut self) -> io::Result<()> {
+    /// Fails if the archive has no end marker or no member, or the rest of the stream is damaged or not padding.
+    pub fn finish(self) -> io::Result<()> {
         if !self.has_ended {
             return Err(corrupt(
                 "it is empty or truncated: its end marker is missing",
             ));
         }
-        io::copy(&mut self.inner, &mut io::sink()).map(drop)
+        // A disk image begins with zeros too, and a `tar` that found none of its files writes nothing else.
+        if !self.has_members {
+            return Err(corrupt("it has no members: check the command that made it"));
+        }
+        let mut rest = io::BufReader::new(self.inner);
+        match crate::compression::skip_zeros(&mut rest)? {
+            true => Err(corrupt(
+                "there is data after its end marker: it is damaged, or several archives in one",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Returns the next member, or `None` at the end. Unread data of the previous member is skipped.
@@ -197,8 +211,11 @@ impl<R: Read> TarReader<R> {
             size: stored,
             device: header.device()?,
             xattrs: records.xattrs(),
+            acls: [b"SCHILY.acl.access".as_slice(), b"SCHILY.acl.default"]
+                .map(|key| records.get(key).map(<[u8]>::to_vec)),
             sparse: None,
         };
+        self.has_members = true;
         self.begin_data(stored)?;
         sparse::apply(self, header, &records, &mut entry)?;
         Ok(entry)

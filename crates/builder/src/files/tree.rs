@@ -65,6 +65,7 @@ impl Node {
             size: 0,
             device: (0, 0),
             xattrs: Vec::new(),
+            acls: [None, None],
             sparse: None,
         })
     }
