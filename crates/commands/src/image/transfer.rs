@@ -107,7 +107,9 @@ async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
             .map_err(failed)?;
         return copy(answer, &mut file, path).await;
     }
-    let mut temporary = PathBuf::from(path).into_os_string();
+    // The rename must not replace a link, such as `/dev/stdout`.
+    let path = &std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
+    let mut temporary = path.clone().into_os_string();
     temporary.push(format!(".{}.tmp", std::process::id()));
     let temporary = PathBuf::from(temporary);
     let mut file = std::fs::OpenOptions::new()
