@@ -1,6 +1,7 @@
 //! Access to a container's file system: `cp`, `export`, `diff`, `commit` and sizes.
 
 mod archive;
+mod attributes;
 mod changes;
 mod commit;
 mod extract;

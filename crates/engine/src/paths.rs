@@ -97,6 +97,23 @@ impl Paths {
         self.incoming.clone()
     }
 
+    /// Fails if `staged` could not become a volume by a rename.
+    pub(crate) fn check_beside_volumes(&self, staged: &Path) -> io::Result<()> {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+        // A bind mount has the device of its source, and a Btrfs subvolume the mount of its parent.
+        let place = |path: &Path| {
+            statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID)
+                .map(|it| (it.stx_mnt_id, it.stx_dev_major, it.stx_dev_minor))
+        };
+        if place(staged)? == place(&self.volumes)? {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "{} is not on the file system of the data root, so no volume can be put there in one step: keep the whole data root on one file system",
+            self.volumes.display()
+        )))
+    }
+
     /// Where volume subpaths are temporarily mounted. Only empty mount points may be deleted below it.
     pub(crate) fn mounts(&self) -> PathBuf {
         self.mounts.clone()

@@ -5,6 +5,7 @@ use super::extract::Extraction;
 use super::pack::{Member, Tar};
 use super::view::Scope;
 use super::walk::{Node, Walk, is_kernel_fs};
+use crate::config::MountKind;
 use crate::container::Container;
 use crate::engine::Engine;
 use crate::events::ContainerAction;
@@ -134,7 +135,14 @@ impl Engine {
         );
         let user = Some(container.record().process.user.clone());
         let user = user.filter(|user| how.for_its_user && !user.is_empty());
+        let record = container.record();
+        let mounts = record.config.mounts.iter().filter(|it| !it.read_only);
+        let uploads = Vec::from_iter(mounts.filter_map(|mount| match &mount.kind {
+            MountKind::Volume(volume) => self.0.volumes.begin_upload(&volume.name),
+            _ => None,
+        }));
         self.with_view(&container, Scope::WithMounts, move |view| {
+            let _uploads = uploads;
             let owner = user.map(|user| view.user(&user)).transpose();
             let extraction = Extraction {
                 root: view.root(),

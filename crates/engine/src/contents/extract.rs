@@ -2,6 +2,7 @@
 //! when unpacking a layer, files are never modified by name, only through a descriptor whose file type was checked.
 
 use super::FilesError;
+use super::attributes::{self, ACLS};
 use super::volume::VOLUME_ATTRIBUTES;
 use super::walk::{MAX_DEPTH, Node, is_kernel_fs, too_deep};
 use crate::volumes::KEPT_ATTRIBUTES;
@@ -20,8 +21,6 @@ use std::os::unix::fs::FileExt;
 
 /// Bytes per write, small enough to stay in the CPU cache.
 const BUFFER: usize = 256 << 10;
-/// The attributes that a new file inherits from the default ACL of its directory.
-const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 
 /// Where and how a tar is unpacked.
 pub(super) struct Extraction<'a> {
@@ -123,6 +122,10 @@ impl Extraction<'_> {
         entry: &Entry,
         fill: &mut impl FnMut(&File) -> Result<(), FilesError>,
     ) -> Result<(), FilesError> {
+        // A file that is given to tar twice becomes a link to itself.
+        if entry.kind == EntryKind::HardLink && below(&entry.link)? == below(&entry.name)? {
+            return Ok(());
+        }
         if let Some(old) = Node::at(parent, name)? {
             match (old.kind(), entry.kind) {
                 (FileType::Directory, EntryKind::Directory) => {
@@ -186,12 +189,14 @@ impl Extraction<'_> {
             }
             rustix::fs::chmod(&handle, Mode::from_raw_mode(entry.mode))?;
         }
-        let takes_attributes = node.kind().is_file() || node.kind().is_dir();
-        let prefixes: &[&[u8]] = match self.is_volume {
-            true => &VOLUME_ATTRIBUTES,
-            false => &KEPT_ATTRIBUTES,
+        let is_plain = node.kind().is_file() || node.kind().is_dir();
+        let (prefixes, xattrs): (&[&[u8]], _) = match self.is_volume {
+            true => (&VOLUME_ATTRIBUTES, &attributes::of(entry)?),
+            false => (&KEPT_ATTRIBUTES, &entry.xattrs),
         };
-        for (key, value) in &entry.xattrs {
+        for (key, value) in xattrs {
+            // The kernel allows no `user.` attribute on links, pipes and devices.
+            let takes_attributes = is_plain || (self.is_volume && !key.starts_with(b"user."));
             if takes_attributes && prefixes.iter().any(|kept| key.starts_with(kept)) {
                 match rustix::fs::setxattr(&handle, key.as_slice(), value, XattrFlags::empty()) {
                     Err(Errno::OPNOTSUPP) => {}

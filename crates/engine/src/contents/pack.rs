@@ -1,7 +1,7 @@
 //! Generates a tar lazily as it is read. A slow reader holds no thread, and file contents go straight into its buffer.
 
-use super::holes;
 use super::walk::{Node, is_kernel_fs};
+use super::{attributes, holes};
 use images::tarball::Chunk;
 use rustix::fs::FileType;
 use rustix::io::Errno;
@@ -34,7 +34,8 @@ pub(super) struct Tar {
     owners: Owners,
     /// Name prefixes of the extended attributes to include.
     attributes: &'static [&'static [u8]],
-    /// Whether holes and fractions of seconds are kept, which some clients of `cp` and `export` cannot read.
+    /// Whether holes, fractions of seconds and all attributes are kept, which some clients of `cp` and `export` cannot
+    /// read.
     is_exact: bool,
     /// The first name of each file that has hard links.
     first_names: BTreeMap<(u64, u64), Vec<u8>>,
@@ -97,8 +98,6 @@ impl Tar {
         if node.kind().is_dir() {
             name.push(b'/');
             records = self.attributes_of(node)?;
-        } else if node.kind().is_symlink() {
-            link = rustix::fs::readlinkat(&node.fd, "", Vec::new())?.into_bytes();
         } else if let Some(first) = self.earlier_name(&name, node) {
             header.set_entry_type(EntryType::Link);
             link = first;
@@ -118,6 +117,13 @@ impl Tar {
             header.set_size(map.len() as u64 + stored);
             self.content = Some(file.take(first));
             self.zeros = padding(stored);
+        } else {
+            if node.kind().is_symlink() {
+                link = rustix::fs::readlinkat(&node.fd, "", Vec::new())?.into_bytes();
+            }
+            if self.is_exact {
+                records = self.attributes_of(node)?;
+            }
         }
         if self.is_exact && (stat.st_mtime_nsec != 0 || stat.st_mtime < 0) {
             let nanos = i128::from(stat.st_mtime) * SECOND + i128::from(stat.st_mtime_nsec);
@@ -131,7 +137,7 @@ impl Tar {
     }
 
     fn earlier_name(&mut self, name: &[u8], node: &Node) -> Option<Vec<u8>> {
-        if node.stat.st_nlink < 2 {
+        if node.stat.st_nlink < 2 || (node.kind().is_symlink() && !self.is_exact) {
             return None;
         }
         let first = self.first_names.entry(node.identity());
@@ -147,14 +153,18 @@ impl Tar {
         };
         let mut records = Vec::new();
         for name in names.split(|byte| *byte == 0) {
+            let key = match self.is_exact {
+                true => attributes::escape(name),
+                false => name.to_vec(),
+            };
             // A record's key ends at the first `=`.
-            if name.contains(&b'=') || !self.attributes.iter().any(|kept| name.starts_with(kept)) {
+            if key.contains(&b'=') || !self.attributes.iter().any(|kept| name.starts_with(kept)) {
                 continue;
             }
             match rustix::fs::getxattr(&handle, name, &mut self.scratch[..]) {
                 Err(Errno::NODATA) => {}
                 length => records.push((
-                    [b"SCHILY.xattr.", name].concat(),
+                    [b"SCHILY.xattr.", &key[..]].concat(),
                     self.scratch[..length?].to_vec(),
                 )),
             }

@@ -63,6 +63,9 @@ impl Engine {
                 writers.join(", ")
             )));
         }
+        if !live {
+            self.0.volumes.check_no_upload(name)?;
+        }
         let tar = blocking(move || {
             let root = Node::of_host(&volume.mountpoint).map_err(|error| {
                 io::Error::other(format!(
@@ -115,23 +118,27 @@ impl Engine {
             if let Ok(view) = engine.volume(&volume) {
                 refuse_device(&view.volume)?;
             }
-            engine.0.volumes.check_replaceable(
+            let admitted = engine.0.volumes.check_replaceable(
                 &volume,
                 force,
                 &engine.running_with(&volume, false),
             )?;
             let staging = Staging(engine.clone(), engine.0.paths.begin_import()?);
+            engine.0.paths.check_beside_volumes(&staging.1)?;
             let old = engine.0.paths.volumes().join(&volume).join("_data");
             unpack(tar, &staging.1.join("_data"), &old)?;
-            Ok(staging)
+            Ok((staging, admitted))
         });
-        let (staging, name) = (staging.await?, name.to_owned());
+        let ((staging, admitted), name) = (staging.await?, name.to_owned());
         // A step of its own, which does not run if the caller has given up in the meantime.
         blocking(move || {
             let (engine, directory) = (&staging.0, &staging.1);
             // A remapped container's setuid files belong to the host's root; see `remap`.
             let is_private = engine.defaults().remap.is_some();
-            engine.0.volumes.replace(&name, directory, how, is_private)
+            engine
+                .0
+                .volumes
+                .replace(&name, &admitted, directory, how, is_private)
         })
         .await
     }

@@ -19,6 +19,7 @@ mod tests;
 pub(super) use frame::Frame;
 pub(super) use receive::Receiver;
 pub(super) use send::{Sender, measure, settle};
+pub(super) use stack::identity;
 
 use ring::digest::{Context, SHA256};
 use std::sync::atomic::{AtomicBool, AtomicU64};

@@ -57,6 +57,8 @@ pub(crate) struct Entry {
     busy: Mutex<()>,
     /// The running containers that keep its device mounted. They are added under `busy`.
     mounted_for: Mutex<BTreeSet<String>>,
+    /// Has a clone for each `cp` that may write to it. That needs no running container, and outlasts one.
+    uploads: Arc<()>,
 }
 
 #[derive(Default)]
@@ -453,6 +455,12 @@ impl Store {
         }
     }
 
+    /// Counts a `cp` as a writer of the volume until the result is dropped. Call it before the volume is mounted.
+    pub(crate) fn begin_upload(&self, name: &str) -> Option<Arc<()>> {
+        let index = lock(&self.index);
+        index.entries.get(name).map(|it| Arc::clone(&it.uploads))
+    }
+
     /// Registers a running container that an earlier daemon started.
     pub(crate) fn adopt(&self, names: impl Iterator<Item = String>, container: &str) {
         for name in names {
@@ -493,7 +501,12 @@ impl Entry {
             volume,
             busy: Mutex::default(),
             mounted_for: Mutex::default(),
+            uploads: Arc::default(),
         }
+    }
+
+    fn has_uploads(&self) -> bool {
+        Arc::strong_count(&self.uploads) > 1
     }
 
     fn is_in_use(&self) -> bool {

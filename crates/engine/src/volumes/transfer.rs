@@ -1,6 +1,7 @@
 //! Sends a volume to another host, and receives one, over a socket that the caller connects. Everything here blocks.
 //!
-//! The sender describes the volume. The receiver then asks for each pass of the [`mirror`] with one byte.
+//! The sender describes the volume. The receiver then asks for each pass of the [`mirror`] with one byte. After the last
+//! pass, one more `Leave` confirms that the tree was the volume from start to end.
 
 use super::mirror::{self, Frame, Receiver, Sender, Transfer};
 use super::{Volume, VolumeView};
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -39,6 +40,8 @@ pub struct IncomingVolume {
     id: String,
     volume: Volume,
     directory: PathBuf,
+    /// Opened before the writes, since `syncfs` reports only errors after that.
+    disk: File,
     stream: BufReader<UnixStream>,
     receiver: Receiver,
     transfer: Arc<Transfer>,
@@ -93,6 +96,11 @@ impl Engine {
                     mirror::settle(&root)?
                 };
                 sender.pass(&root, settled, is_last, &mut out)?;
+                if is_last {
+                    self.check_undisturbed(name, &volume.mountpoint, &root)?;
+                    Frame::Leave.write(&mut out)?;
+                    out.flush()?;
+                }
             }
             Ok(())
         };
@@ -101,6 +109,18 @@ impl Engine {
             let told = Frame::Failed(error.to_string()).write(&mut out);
             let _ = told.and_then(|()| out.flush());
         })
+    }
+
+    /// A volume that is being deleted looks like a smaller one, and so does a new volume of its name.
+    fn check_undisturbed(&self, name: &str, path: &Path, root: &File) -> io::Result<()> {
+        if self.is_leaving(name)?
+            && mirror::identity(&path.metadata()?) == mirror::identity(&root.metadata()?)
+        {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the volume {name} was removed, replaced or opened to containers during the last copy"
+        )))
     }
 
     /// Begins to receive the volume `name` for the move `id`.
@@ -135,10 +155,15 @@ impl Engine {
             disk::create_private_dir(&directory.join(name))?;
             File::open(directory.join(name))
         };
-        let receiver = make("_data").and_then(|root| Ok(Receiver::new(root, make(INODES)?)));
-        let receiver = receiver.inspect_err(|_| drop(rooted::remove_tree(&directory)));
+        let opened = make("_data").and_then(|root| {
+            self.0.paths.check_beside_volumes(&directory)?;
+            Ok((File::open(&directory)?, Receiver::new(root, make(INODES)?)))
+        });
+        let opened = opened.inspect_err(|_| drop(rooted::remove_tree(&directory)));
+        let (disk, receiver) = opened.map_err(explain)?;
         Ok(IncomingVolume {
-            receiver: receiver.map_err(explain)?,
+            receiver,
+            disk,
             engine: self.clone(),
             id: id.into(),
             // Options would let the sender mount any path of this host.
@@ -195,9 +220,12 @@ impl IncomingVolume {
         self.receiver
             .pass(&mut self.stream, is_last, &self.transfer)?;
         if is_last {
+            let Frame::Leave = Frame::read(&mut self.stream)? else {
+                return Err(io::Error::other("the source host sent invalid data"));
+            };
             rooted::remove_tree(&self.directory.join(INODES))?;
         }
-        Ok(rustix::fs::syncfs(File::open(&self.directory)?)?)
+        Ok(rustix::fs::syncfs(&self.disk)?)
     }
 }
 

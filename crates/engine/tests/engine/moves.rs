@@ -1,12 +1,15 @@
 //! A volume moves between two engines.
 
 use crate::support::Host;
+use engine::contents::{CopyIn, VolumeImport};
 use engine::{
     ContainerConfig, IncomingVolume, MountConfig, MountKind, Transfer, VolumeMark, VolumeMount,
     VolumeRequest,
 };
-use std::io;
+use rustix::mount::{MountFlags, UnmountFlags};
+use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use test_support::eventually;
@@ -46,6 +49,11 @@ fn refusal<T>(result: Result<T, impl ToString>) -> String {
     result.err().expect("a refusal").to_string()
 }
 
+async fn leave(host: &Host) {
+    let is_free = || host.engine().prepare_leaving("data", true).is_ok();
+    eventually("the volume is free", is_free).await;
+}
+
 async fn restart(host: &mut Host) {
     host.close();
     host.open().await;
@@ -59,7 +67,7 @@ async fn a_volume_moves_and_comes_back_through_restarts() {
     let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
     let incoming = incoming.copy().unwrap();
     a.run(using(&a, "second", "echo 2 >> /data/rows")).await;
-    a.engine().prepare_leaving("data", true).unwrap();
+    leave(&a).await;
     incoming.finish().unwrap();
     restart(&mut a).await;
     restart(&mut b).await;
@@ -89,6 +97,8 @@ async fn a_volume_moves_and_comes_back_through_restarts() {
     let mark = a.engine().volume_mark("data.old").unwrap();
     assert_eq!(mark, VolumeMark::Unmarked);
 
+    b.engine().remove("third", true).await.unwrap();
+    leave(&b).await;
     let back = begin(&b, &a, "move2", Arc::default()).unwrap();
     back.finish().unwrap();
     a.engine().install_copy("move2", "data").unwrap();
@@ -114,10 +124,7 @@ async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
         );
     }
     a.engine().remove("user", true).await.unwrap();
-    eventually("the volume is free", || {
-        a.engine().prepare_leaving("data", true).is_ok()
-    })
-    .await;
+    leave(&a).await;
     assert!(a.engine().prune_volumes(|_| true).await.names.is_empty());
 
     // The name is taken during the copy, and before the next one.
@@ -145,4 +152,80 @@ async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
     assert!(a.engine().is_leaving("data").unwrap());
     a.engine().cancel_leaving("data", "claim").unwrap();
     assert_eq!(a.run(using(&a, "again", "echo runs")).await.1, "runs\n");
+}
+
+#[tokio::test]
+async fn a_volume_that_is_replaced_after_the_grant_is_not_sealed() {
+    let (a, b) = (Host::new().await, Host::new().await);
+    a.engine().create_volume(request()).await.unwrap();
+    let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
+    leave(&a).await;
+    a.engine().remove_volume("data", false).await.unwrap();
+    a.engine().create_volume(request()).await.unwrap();
+    assert!(refusal(incoming.finish()).contains("was removed, replaced"));
+    assert!(!b.engine().has_copy("move1", "data").unwrap());
+
+    std::fs::write(a.path("data/volumes/data/filling"), "").unwrap();
+    assert!(refusal(a.engine().prepare_leaving("data", false)).contains("only a part"));
+}
+
+#[tokio::test]
+async fn an_upload_into_a_stopped_container_counts_as_a_writer() {
+    let host = Host::new().await;
+    let engine = host.engine().clone();
+    engine.create(using(&host, "idle", "true")).await.unwrap();
+    let (mut client, tar) = UnixStream::pair().unwrap();
+    let mut events = engine.volume_events();
+    let upload = engine.copy_in("idle", "/data", CopyIn::default(), tar);
+    let meanwhile = async {
+        while events.recv().await.unwrap().action != "unmount" {}
+        let import = engine.import_volume("data", VolumeImport::default(), io::empty());
+        for refused in [
+            refusal(engine.prepare_leaving("data", true)),
+            refusal(engine.export_volume("data", false).await),
+            refusal(import.await),
+        ] {
+            assert!(refused.contains("'cp' is writing"), "{refused}");
+        }
+        client.write_all(&[0; 1024]).unwrap();
+        drop(client);
+    };
+    let both = test_support::in_time("the upload", async { tokio::join!(upload, meanwhile) });
+    both.await.0.unwrap();
+    leave(&host).await;
+}
+
+/// A small file system in place of a host's volumes directory.
+struct SmallDisk(PathBuf);
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = rustix::mount::unmount(&self.0, UnmountFlags::DETACH);
+    }
+}
+
+#[tokio::test]
+async fn a_separate_disk_receives_nothing_and_a_full_one_retires() {
+    let (a, mut b) = (Host::new().await, Host::new().await);
+    let disk = SmallDisk(b.path("data/volumes"));
+    rustix::mount::mount("tmpfs", &disk.0, "tmpfs", MountFlags::empty(), c"size=1m").unwrap();
+    a.engine().create_volume(request()).await.unwrap();
+    let import = b
+        .engine()
+        .import_volume("data", VolumeImport::default(), io::empty());
+    for refused in [
+        refusal(import.await),
+        refusal(begin(&a, &b, "move1", Arc::default())),
+    ] {
+        assert!(refused.contains("is not on the file system"), "{refused}");
+    }
+
+    b.engine().create_volume(request()).await.unwrap();
+    b.engine().mark_volume("data", "claim").unwrap();
+    std::fs::write(disk.0.join("data/_data/rows"), vec![1; 2 << 20]).unwrap_err();
+    leave(&b).await;
+    assert!(b.engine().retire_volume("data", "claim", "old").unwrap());
+    restart(&mut b).await;
+    b.engine().volume("old").unwrap();
+    assert_eq!(b.engine().volume_mark("old").unwrap(), VolumeMark::Unmarked);
 }

@@ -17,7 +17,9 @@ const TREE: &str = r#"
     truncate -s 1G holes only-a-hole; echo middle | dd of=holes bs=1M seek=5 conv=notrunc status=none
     echo end | dd of="dir/holes-$long" bs=1M seek=64 status=none
     chown -h 3000000:70 dir/file link; chmod 4750 dir/file; touch -d '1960-01-01 00:00:00.25' empty
+    ln -P link same-link
     python3 -c "import os, struct
+os.setxattr('empty', 'user.a=%41', b'b'); os.setxattr('link', 'trusted.note', b'c', follow_symlinks=False); os.setxattr('fifo', 'trusted.note', b'd')
 os.setxattr('dir/file', 'user.note', b'a\nb'); os.setxattr('dir', 'trusted.overlay.opaque', b'y')
 entries = [(1, 7, -1), (2, 7, 5), (4, 5, -1), (16, 7, -1), (32, 5, -1)]
 os.setxattr('acl', 'system.posix_acl_default', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *e) for e in entries))"
@@ -139,6 +141,31 @@ async fn every_kind_of_file_is_kept_from_gnu_tar_and_back() {
     assert_eq!(describe(&content(&host)), expected);
 }
 
+#[tokio::test]
+async fn padding_repeated_names_and_acls_as_text_are_read() {
+    let host = Host::new().await;
+    let source = host.path("source");
+    shell(&source, TREE);
+    let packed = shell(&source, "tar --acls --numeric-owner -c acl");
+    import(&host, Cursor::new(packed), false).await.unwrap();
+    let acl = |root: &Path| describe(&root.join("acl"));
+    assert_eq!(acl(&content(&host)), acl(&source));
+
+    shell(&source, "echo twice >file; ln file other");
+    for tar in [
+        "tar -c file file",
+        "busybox tar -c file file",
+        // As bsdtar writes to a pipe.
+        "tar -c file | gzip; head -c 99 /dev/zero",
+        "tar -c file | busybox bzip2; head -c 99 /dev/zero",
+        "tar -c file >t; head -c 515 t | gzip; tail -c +516 t | gzip",
+    ] {
+        let imported = import(&host, Cursor::new(shell(&source, tar)), true).await;
+        imported.expect(tar);
+        assert_eq!(text(&host), "twice\n");
+    }
+}
+
 /// A connection that breaks.
 struct Broken;
 
@@ -168,7 +195,11 @@ async fn a_failed_import_changes_nothing() {
     let outside = shell(&host.path("new"), "tar -cP ../old/file");
     // Empty, cut in a file, and cut between two members.
     let cut = [0, 514, 1024].map(|length| new[..length].to_vec());
-    for tar in cut.into_iter().chain([gzip, outside, vec![b'x'; 2000]]) {
+    // What a failed tar writes, a disk image, and two archives.
+    let disk = [vec![0; 1024], vec![1; 1024]].concat();
+    let ends_early = [vec![0; 10240], disk, new.repeat(2)];
+    let others = [gzip, outside, vec![b'x'; 2000]];
+    for tar in cut.into_iter().chain(ends_early).chain(others) {
         let refusal = import(&host, Cursor::new(tar), true).await.unwrap_err();
         assert!(matches!(refusal, FilesError::Invalid(_)), "{refusal}");
     }
@@ -239,6 +270,26 @@ async fn an_import_keeps_or_restores_the_mark_of_a_claim() {
         assert_eq!(text(&host), "restored\n");
         host.engine().volume("data").unwrap();
     }
+}
+
+/// The end of a stream, at which a volume moves away.
+struct MovesAway(engine::Engine);
+
+impl Read for MovesAway {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        self.0.retire_volume("data", "claim", "old").map(|_| 0)
+    }
+}
+
+#[tokio::test]
+async fn an_import_fails_if_its_volume_moves_away_meanwhile() {
+    let host = Host::new().await;
+    import(&host, small(&host, "old"), false).await.unwrap();
+    host.engine().mark_volume("data", "claim").unwrap();
+    let tar = small(&host, "new").chain(MovesAway(host.engine().clone()));
+    let refusal = import(&host, tar, true).await.unwrap_err();
+    assert!(refusal.to_string().contains("moved during"), "{refusal}");
+    assert!(!host.path("data/volumes/data").exists());
 }
 
 #[tokio::test]

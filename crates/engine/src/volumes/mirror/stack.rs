@@ -23,7 +23,7 @@ pub(super) struct Level<T> {
 
 pub(super) struct Stack<T>(Vec<Level<T>>);
 
-pub(super) fn identity(stat: &std::fs::Metadata) -> (u64, u64) {
+pub(crate) fn identity(stat: &std::fs::Metadata) -> (u64, u64) {
     (stat.dev(), stat.ino())
 }
 

@@ -6,7 +6,8 @@
 //! <data root>/volumes/<name>/leaving       the last copy has begun, so no container may start with the volume
 //! ```
 
-use super::{COPY, Entry, Store, check_name, io_error, lock, read, read_file, write, write_record};
+use super::{COPY, Entry, FILLING, META, Store, check_name, io_error, lock};
+use super::{read, read_file, write, write_record};
 use crate::engine::Engine;
 use crate::error::VolumeError;
 use crate::files;
@@ -40,6 +41,18 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Writes one of a volume's two records. A full disk is a common reason for a move, so the old file may have to make room.
+fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> io::Result<()> {
+    let write = || write_record(directory, volume, name, disk::Durability::Full);
+    write().or_else(|error| match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            remove_if_exists(&directory.join(name))?;
+            write()
+        }
+        _ => Err(error),
+    })
+}
+
 impl Store {
     fn directory(&self, name: &str) -> io::Result<PathBuf> {
         check_name(name).map_err(io::Error::other)?;
@@ -61,13 +74,20 @@ impl Store {
     }
 
     pub(crate) fn discard_partial(&self, directory: &Path) {
-        // A full disk may have no room for another name in the trash.
-        let discarded = self.paths.discard_copy(directory);
-        if let Err(error) = discarded.or_else(|_| rooted::remove_tree(directory))
-            && error.kind() != ErrorKind::NotFound
-        {
-            tracing::warn!(path = %directory.display(), %error, "cannot delete a partial copy of a volume");
+        if self.paths.discard_copy(directory).is_ok() {
+            return;
         }
+        // A full disk may have no room for another name in the trash. The caller may be on a thread of the runtime.
+        let directory = directory.to_owned();
+        let delete = move || {
+            if let Err(error) = rooted::remove_tree(&directory)
+                && error.kind() != ErrorKind::NotFound
+            {
+                tracing::warn!(path = %directory.display(), %error, "cannot delete a partial copy of a volume");
+            }
+        };
+        // Without a thread, the next daemon deletes it.
+        let _ = std::thread::Builder::new().spawn(delete);
     }
 
     /// Deletes the partial copies of an earlier daemon.
@@ -179,7 +199,18 @@ impl Engine {
                 )));
             }
         }
+        if store.directory(name)?.join(FILLING).try_exists()? {
+            return Err(io::Error::other(format!(
+                "the volume {name} has only a part of its image's files, because the daemon was interrupted: let its task start first"
+            )));
+        }
         if is_last {
+            // After the containers: an upload through one that has stopped since is counted by now.
+            if entry.has_uploads() {
+                return Err(io::Error::other(format!(
+                    "'cp' is writing to the volume {name}: wait until it has ended"
+                )));
+            }
             let marker = store.directory(name)?.join(LEAVING);
             File::create(&marker)?;
             disk::sync_parent(&marker)?;
@@ -204,6 +235,14 @@ impl Engine {
             remove_if_exists(&self.0.volumes.directory(name)?.join(LEAVING))?;
         }
         Ok(())
+    }
+
+    /// Checks that a copy could be installed under this name.
+    ///
+    /// # Errors
+    /// When this host has such a volume.
+    pub fn check_vacant(&self, name: &str) -> io::Result<()> {
+        self.0.volumes.check_vacant(name)
     }
 
     /// Whether the move `id` has a sealed copy here, which may be installed already.
@@ -266,7 +305,7 @@ impl Engine {
             volume.labels.remove(ANONYMOUS_LABEL);
             volume.labels.insert(RETIRED_LABEL.into(), name.into());
             // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
-            write_record(&old, &volume, COPY, disk::Durability::Full)?;
+            rewrite_record(&old, &volume, COPY)?;
             rename(&old, &new)?;
             index.entries.remove(name);
             let entry = Arc::new(Entry::new(volume));
@@ -275,7 +314,7 @@ impl Engine {
             store.emit(event(retired, "create", None));
         }
         if self.volume_mark(retired)? == mark {
-            write(&new, &read_file(&new.join(COPY), &new)?)?;
+            rewrite_record(&new, &read_file(&new.join(COPY), &new)?, META)?;
             remove_if_exists(&new.join(LEAVING))?;
             remove_if_exists(&new.join(MARK))?;
         }

@@ -9,7 +9,10 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::TryLockError;
+use std::sync::{Arc, TryLockError};
+
+/// The volume that an import was admitted for, or that there was none.
+pub(crate) struct Admitted(Option<Arc<Entry>>);
 
 impl Store {
     /// The IDs of the running containers that mount a volume.
@@ -18,19 +21,25 @@ impl Store {
         entry.map_or_else(BTreeSet::new, |entry| lock(&entry.mounted_for).clone())
     }
 
+    /// Fails while `cp` may write to the volume.
+    pub(crate) fn check_no_upload(&self, name: &str) -> Result<(), FilesError> {
+        no_upload(&lock(&self.index), name)
+    }
+
     /// Refuses an import before its archive is read. `running` names the containers that use the volume.
     pub(crate) fn check_replaceable(
         &self,
         name: &str,
         force: bool,
         running: &[String],
-    ) -> Result<(), FilesError> {
+    ) -> Result<Admitted, FilesError> {
         check_name(name)?;
         if !running.is_empty() {
             return Err(in_use(name, &running.join(", ")));
         }
-        self.has_content_directory(&lock(&self.index), name, force)
-            .map(drop)
+        let index = lock(&self.index);
+        self.has_content_directory(&index, name, force)?;
+        Ok(Admitted(index.entries.get(name).cloned()))
     }
 
     /// Whether the volume's `_data` exists. Fails if it must not be replaced.
@@ -43,6 +52,7 @@ impl Store {
         let is_still = self.check_not_leaving(name);
         let is_still = is_still.and_then(|()| self.check_not_arriving(name));
         is_still.map_err(|error| FilesError::Conflict(error.to_string()))?;
+        no_upload(index, name)?;
         let content = self.paths.volumes().join(name).join("_data");
         let refuse = |why: &str| Err(FilesError::Conflict(format!("volume {name} {why}")));
         if index.unreadable.contains(name) {
@@ -72,12 +82,19 @@ impl Store {
     pub(crate) fn replace(
         &self,
         name: &str,
+        admitted: &Admitted,
         staged: &Path,
         how: VolumeImport,
         is_private: bool,
     ) -> Result<(), FilesError> {
         let mut index = lock(&self.index);
         let entry = index.entries.get(name).cloned();
+        // The claim may be elsewhere or have another mark by now, and no task would find the files.
+        if entry.as_ref().map(Arc::as_ptr) != admitted.0.as_ref().map(Arc::as_ptr) {
+            return Err(FilesError::Conflict(format!(
+                "volume {name} was created, removed or moved during the import: repeat the import"
+            )));
+        }
         // No container can mount the volume while this is held.
         let busy = entry.as_ref().map(|entry| entry.busy.try_lock());
         if matches!(busy, Some(Err(TryLockError::WouldBlock)))
@@ -136,6 +153,15 @@ impl Store {
         self.ensure(&mut index, request, None)?;
         self.emit(event(name, "import", None));
         Ok(())
+    }
+}
+
+fn no_upload(index: &Index, name: &str) -> Result<(), FilesError> {
+    match index.entries.get(name).is_some_and(|it| it.has_uploads()) {
+        true => Err(FilesError::Conflict(format!(
+            "'cp' is writing to volume {name}: wait until it has ended"
+        ))),
+        false => Ok(()),
     }
 }
 
