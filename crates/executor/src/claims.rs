@@ -1,8 +1,10 @@
 //! Checks a task's claimed volumes. The task starts only if they are the volumes that the claims were created for.
 
+use crate::NODE_ID_LABEL;
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeMark, VolumeRequest};
 use model::{Claim, ClaimState};
+use std::io;
 use std::sync::Arc;
 
 /// Checks and marks the volumes. A volume is created only for a new claim.
@@ -29,15 +31,28 @@ pub(crate) async fn secure(
         }
         let (engine, claim) = (engine.clone(), Arc::clone(claim));
         let checked = tokio::task::spawn_blocking(move || {
-            // The task shows that a move of the volume has failed, even if the leader has not said so yet.
-            let stays = engine.cancel_leaving(&claim.volume, claim.task.as_str());
-            stays.map_err(|error| ExecError::transient(error.to_string()))?;
-            check_claim(&engine, &claim)
+            let failed = |error: io::Error| ExecError::transient(error.to_string());
+            // The task may bring the news of a failed move before the leader's order. A claim from a backup lists none.
+            let mark = claim.task.as_str();
+            if claim.discarded.iter().any(|copy| copy.mark == mark) {
+                engine.cancel_leaving(&claim.volume, mark).map_err(failed)?;
+            }
+            check_claim(&engine, &claim)?;
+            match engine.is_leaving(&claim.volume).map_err(failed)? {
+                true => Err(outdated(&claim)),
+                false => Ok(()),
+            }
         });
         let checked = checked.await;
         checked.map_err(|error| ExecError::transient(error.to_string()))??;
     }
     Ok(())
+}
+
+fn outdated(Claim { volume, host, .. }: &Claim) -> ExecError {
+    ExecError::permanent(format!(
+        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: run the service on the host that has the data, or delete the file volumes/{volume}/leaving in the data root to use this copy"
+    ))
 }
 
 /// Checks that this host has the claim's volume. A copy that has moved here is installed, and a volume that is not
@@ -55,11 +70,7 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
         (VolumeMark::Marked(mark), _) if mark == claim.task.as_str() => return Ok(()),
         (VolumeMark::Missing, ClaimState::Adopted | ClaimState::Marked) => "is missing",
         (_, ClaimState::Marked) => "was replaced by another one of that name",
-        _ if engine.is_leaving(volume).map_err(failed)? => {
-            return Err(ExecError::permanent(format!(
-                "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: run the service on the host that has the data, or delete the file volumes/{volume}/leaving in the data root to use this copy"
-            )));
-        }
+        _ if engine.is_leaving(volume).map_err(failed)? => return Err(outdated(claim)),
         (_, ClaimState::New | ClaimState::Adopted) => {
             return engine
                 .mark_volume(volume, claim.task.as_str())
@@ -69,4 +80,25 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
     Err(ExecError::permanent(format!(
         "the claimed volume {volume} on host {host} {problem}: restore it with 'starling volume import' on a manager, or release it with 'starling volume release {volume}'. If it was moved after the backup from which this swarm was restored, constrain the service to its new host before the release"
     )))
+}
+
+/// Checks that no global task runs with a volume that is to move. The leader stops only the tasks that follow a claim.
+///
+/// # Errors
+/// When one does, or the volume is missing.
+pub fn check_no_global_task(engine: &Engine, volume: &str) -> io::Result<()> {
+    let users = engine.volume(volume).map_err(io::Error::other)?.users;
+    for container in users.iter().filter_map(|id| engine.inspect(id).ok()) {
+        let config = &container.record.config;
+        // Its name has the node's ID in place of a slot.
+        let slot = config.name.rsplit('.').nth(1);
+        let is_global = slot == config.labels.get(NODE_ID_LABEL).map(String::as_str);
+        if config.managed && is_global && container.state.is_up() {
+            return Err(io::Error::other(format!(
+                "the global task {} uses the volume {volume}: stop its service first",
+                config.name
+            )));
+        }
+    }
+    Ok(())
 }

@@ -15,7 +15,7 @@ mod tasks;
 mod template;
 
 pub use agent::worker::SecretsAndConfigs;
-pub use claims::check_claim;
+pub use claims::{check_claim, check_no_global_task};
 pub use convert::{NodeContext, container_config};
 pub use image::{NotSent, OtherNodes};
 pub use tasks::{TaskContainer, Tasks};

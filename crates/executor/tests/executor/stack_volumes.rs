@@ -1,4 +1,4 @@
-//! The volumes that the task of a deployer may mount.
+//! The volumes that the task of a deployer may mount, and tasks whose volumes move.
 
 use crate::Host;
 use crate::support::IMAGE;
@@ -7,21 +7,27 @@ use engine::VolumeRequest;
 use executor::SecretsAndConfigs;
 use model::actor::STACK_LABEL;
 use model::container::{Mount, MountKind};
+use model::moves::Leftover;
 use model::stack::SHARED_LABEL;
+use model::{Claim, ClaimState};
 use std::sync::Arc;
+
+fn mount(volume: &str) -> Mount {
+    Mount {
+        kind: MountKind::Volume(None),
+        source: volume.into(),
+        target: "/data".into(),
+        read_only: false,
+        consistency: String::new(),
+    }
+}
 
 /// Prepares a task of the stack `shop` with this volume.
 async fn prepare(host: &Host, volume: &str) -> Result<(), agent::ExecError> {
     let mut task = task(volume, IMAGE, "true");
     let spec = Arc::make_mut(&mut task.spec);
     spec.volumes_of = Some("shop".into());
-    spec.container.mounts.push(Mount {
-        kind: MountKind::Volume(None),
-        source: volume.into(),
-        target: "/data".into(),
-        read_only: false,
-        consistency: String::new(),
-    });
+    spec.container.mounts.push(mount(volume));
     prepare_with(host.tasks(), &task, &SecretsAndConfigs::new()).await
 }
 
@@ -83,4 +89,64 @@ async fn an_existing_volume_must_be_plain_and_of_the_stack_or_shared_with_it() {
         host.engine().volume("new").unwrap().volume.labels[STACK_LABEL],
         "shop"
     );
+}
+
+#[tokio::test]
+async fn only_a_running_global_task_prevents_a_move() {
+    let host = Host::new().await;
+    for (id, slot) in [("replica", 1), ("global", 0)] {
+        let mut task = task(id, IMAGE, "sleep 1000");
+        task.slot = slot;
+        Arc::make_mut(&mut task.spec)
+            .container
+            .mounts
+            .push(mount("data"));
+        prepare_with(host.tasks(), &task, &SecretsAndConfigs::new())
+            .await
+            .unwrap();
+        let check = || executor::check_no_global_task(host.engine(), "data");
+        check().unwrap();
+        host.tasks().start(&task.id).await.unwrap();
+        assert_eq!(check().is_err(), slot == 0);
+    }
+}
+
+#[tokio::test]
+async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving() {
+    let host = Host::new().await;
+    let request = VolumeRequest {
+        name: "data".into(),
+        ..VolumeRequest::default()
+    };
+    host.engine().create_volume(request).await.unwrap();
+    host.engine().mark_volume("data", "mark").unwrap();
+    host.engine().prepare_leaving("data", true).unwrap();
+    let mut task = task("t1", IMAGE, "true");
+    Arc::make_mut(&mut task.spec)
+        .container
+        .mounts
+        .push(mount("data"));
+    task.claims.push(Arc::new(Claim {
+        volume: "data".into(),
+        meta: model::Meta::default(),
+        node: "node1".into(),
+        host: "box".into(),
+        service: "web".into(),
+        task: "mark".into(),
+        state: ClaimState::Marked,
+        moved: None,
+        retired: Vec::new(),
+        discarded: Vec::new(),
+    }));
+    let none = SecretsAndConfigs::new();
+    let error = prepare_with(host.tasks(), &task, &none).await.unwrap_err();
+    assert!(error.message.contains("may be outdated"), "{error:?}");
+    Arc::make_mut(&mut task.claims[0]).discarded.push(Leftover {
+        id: "move1".into(),
+        node: "node2".into(),
+        host: "other".into(),
+        mark: "mark".into(),
+    });
+    prepare_with(host.tasks(), &task, &none).await.unwrap();
+    assert!(!host.engine().is_leaving("data").unwrap());
 }

@@ -115,7 +115,11 @@ impl Moves {
         transfer: &Arc<Transfer>,
     ) -> io::Result<()> {
         let (id, volume) = key.clone();
-        let has_copy = move |engine: &Engine| engine.has_copy(id.as_str(), &volume);
+        let has_copy = move |engine: &Engine| match engine.has_copy(id.as_str(), &volume)? {
+            true => Ok(true),
+            // Before images are pulled in vain.
+            false => engine.check_vacant(&volume).map(|()| false),
+        };
         // The previous daemon may have reported it, so the claim may already be here.
         if blocking(&self.engine, has_copy).await? {
             return Ok(());

@@ -68,6 +68,7 @@ impl Grants {
         }
         let prepare = move |engine: &Engine| {
             executor::check_claim(engine, &claim).map_err(io::Error::other)?;
+            executor::check_no_global_task(engine, &claim.volume)?;
             engine.prepare_leaving(&claim.volume, pass == Pass::Last)
         };
         blocking(&self.engine, prepare).await?;
