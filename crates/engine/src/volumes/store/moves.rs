@@ -131,7 +131,7 @@ impl Store {
             return Ok(());
         }
         Err(VolumeError::Invalid(format!(
-            "the volume {name} is being moved to another host: wait until the move has ended. If this host is not in that swarm any more, delete {} to use data that may be outdated",
+            "the volume {name} is being moved to another host: wait until the move has ended. If this host has left that swarm or the claim was released, delete {} to use data that may be outdated",
             marker.display()
         )))
     }
