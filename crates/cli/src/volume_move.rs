@@ -65,7 +65,7 @@ pub(crate) async fn run(session: &mut Session, args: &MoveArgs) -> Result<()> {
     if args.detach {
         return session.console.line(&args.name);
     }
-    let failures = wait(session, BTreeMap::from([(args.name.clone(), id)]), "").await?;
+    let failures = wait(session, BTreeMap::from([(args.name.clone(), id)])).await?;
     match failures.into_values().next() {
         Some(failure) => Err(Error::Failed(failure)),
         None => Ok(()),
@@ -99,8 +99,7 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
                 Err(error) => return Err(error),
             }
         }
-        let hint = " No node has been drained: run the command again.";
-        failures.extend(wait(session, moves, hint).await?);
+        failures.extend(wait(session, moves).await?);
         // A volume that was refused may have moved with another one.
         if let Ok(all) = claims(session).await {
             let stays = |claim: &&VolumeClaim| nodes.contains(&claim.node_id);
@@ -133,7 +132,6 @@ async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
 async fn wait(
     session: &mut Session,
     mut moves: BTreeMap<String, String>,
-    hint: &str,
 ) -> Result<BTreeMap<String, String>> {
     let (mut lines, mut aside) = (ProgressLines::default(), session.console.aside(false));
     let mut ended = BTreeMap::new();
@@ -163,9 +161,9 @@ async fn wait(
         Ok((ended.len() == moves.len()).then_some(()))
     });
     if end.await?.is_none() {
-        session.console.line_err(format!(
-            "Moving continues in the background.{hint}\nUse `starling volume ls` to check progress, or `starling volume move --cancel VOLUME`."
-        ));
+        session.console.line_err(
+            "Moving continues in the background.\nUse `starling volume ls` to check progress, or `starling volume move --cancel VOLUME`.",
+        );
         return Err(Error::Detached);
     }
     let mut failures = BTreeMap::new();

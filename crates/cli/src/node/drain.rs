@@ -44,7 +44,15 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()>
         for name in &args.nodes {
             ids.push(read(session, name).await?.id);
         }
-        crate::volume_move::empty(session, &ids).await?;
+        match crate::volume_move::empty(session, &ids).await {
+            // A script must not go on to shut the host down.
+            Err(Error::Detached) => {
+                return Err(Error::Failed(
+                    "no node was drained: run the command again".into(),
+                ));
+            }
+            moved => moved?,
+        }
     }
     let mut drained: Vec<(String, Node)> = Vec::new();
     let result = session

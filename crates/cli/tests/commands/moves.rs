@@ -36,7 +36,7 @@ fn a_move_shows_its_progress_through_an_election_and_then_the_pause() {
         }
     });
     let cmd = run(&daemon, &["volume", "move", "data", "w2"]);
-    assert_success(&cmd);
+    assert_eq!(cmd.code, 0);
     assert_eq!(
         cmd.out,
         "moved data from w1 to w2; its tasks were paused for 1.3s\n"
