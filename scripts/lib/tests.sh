@@ -24,7 +24,7 @@ install_test_tools() {
         run touch /etc/ssh/sshd_not_to_be_run
     fi
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
-        apparmor_parser iptables sshd sudo
+        apparmor_parser curl iptables sshd sudo
     need prometheus promtool
     # The package would create a database cluster, and start it at the next boot. Tests create their own.
     if ! have postgres && is_root && have apt-get; then

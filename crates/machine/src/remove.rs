@@ -15,6 +15,7 @@ use commands::service::ended;
 use commands::session::{Session, object};
 
 const FORCE: (&str, &str) = ("force", "1");
+const DISK_WARNING: &str = "its disk is deleted, with all images and volumes";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RmArgs {
@@ -58,6 +59,13 @@ pub(crate) async fn run(
         match store.read(name) {
             // Its record cannot be read, so nothing is known about its host.
             Err(_) if args.force && store.names()?.contains(name) => {
+                let _lock = store.lock(name)?;
+                if qemu::has_disk(&store.root.join(name))? {
+                    if args.forget {
+                        return Err(cannot_forget(name));
+                    }
+                    Progress::new(&mut session.console, name, args.patience).warn(DISK_WARNING);
+                }
                 forget(session, store, contexts, name).await?
             }
             machine => machines.push(machine?.name),
@@ -66,10 +74,7 @@ pub(crate) async fn run(
     let mut machines = store.read_all(&machines)?;
     let is_virtual = |machine: &&Machine| machine.driver.vm().is_some();
     if let Some(machine) = machines.iter().find(is_virtual).filter(|_| args.forget) {
-        return Err(Error::usage(format!(
-            "--forget cannot keep the virtual machine {}: omit the flag to delete it",
-            machine.name
-        )));
+        return Err(cannot_forget(&machine.name));
     }
     let _locks = machines
         .iter()
@@ -107,8 +112,7 @@ pub(crate) async fn run(
         }
     }
     for machine in machines.iter().filter(is_virtual) {
-        Progress::new(&mut session.console, &machine.name, args.patience)
-            .warn("its disk is deleted, with all images and volumes");
+        Progress::new(&mut session.console, &machine.name, args.patience).warn(DISK_WARNING);
     }
     let question = format!("About to remove {}", args.names.join(", "));
     if !args.yes && !args.force && !confirmed(session, &question)? {
@@ -149,6 +153,12 @@ async fn forget(
     contexts.remove(name)?;
     store.remove(name)?;
     session.console.line(format!("Successfully removed {name}"))
+}
+
+fn cannot_forget(name: &str) -> Error {
+    Error::usage(format!(
+        "--forget cannot keep the virtual machine {name}: omit the flag to delete it"
+    ))
 }
 
 fn refusal(name: &str, err: &Error) -> Error {
@@ -209,13 +219,6 @@ async fn membership(
         Err(_) if force && !machine.node.is_empty() => None,
         // Its installation failed, so it cannot have joined.
         Err(_) if !machine.is_complete && machine.node.is_empty() && is_bare(machine).await => None,
-        Err(_)
-            if machine.swarm.is_empty()
-                && machine.node.is_empty()
-                && machine.is_powered_off()? =>
-        {
-            None
-        }
         Err(err) => return Err(err),
     };
     if let Some(own) = own.as_ref().filter(|own| own.is_member()) {
@@ -397,7 +400,75 @@ async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use commands::console::Console;
     use serde_json::json;
+    use std::io;
+
+    struct NoContexts;
+
+    impl Contexts for NoContexts {
+        fn check(&self, _: &str) -> Result<()> {
+            Ok(())
+        }
+        fn save(&self, _: &str, _: &client::Host) -> Result<()> {
+            Ok(())
+        }
+        fn remove(&self, _: &str) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_disk_is_not_deleted_in_doubt() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::new(Some(directory.path().into())).unwrap();
+        let mut session = Session {
+            client: client::Client::new(client::Host::parse("/nowhere").unwrap(), None),
+            console: Console::new(io::sink(), io::sink()),
+            config: None,
+        };
+        let mut rm = async |name: &str, force, forget| {
+            let args = RmArgs {
+                names: vec![name.into()],
+                yes: true,
+                force,
+                forget,
+                patience: Patience::ONE_MINUTE,
+            };
+            let removed = run(&mut session, &store, &NoContexts, &args).await;
+            removed.map_err(|err| err.to_string())
+        };
+        // Each case has its own machine, since a child process of another test may briefly inherit a lock.
+        let add = |name, is_readable| {
+            let driver = crate::driver::Driver::Qemu(qemu::QemuFlags::default().vm(None));
+            let mut machine = store.draft(name, driver).unwrap();
+            disk::create_private_dir(&machine.directory).unwrap();
+            machine.write("disk.qcow2", "").unwrap();
+            machine.is_complete = true;
+            match is_readable {
+                true => machine.save().unwrap(),
+                false => machine.write("config.json", "{").unwrap(),
+            }
+            machine.directory.join("disk.qcow2")
+        };
+        let disks = [
+            add("stopped", true),
+            add("kept", false),
+            add("locked", false),
+            add("gone", false),
+        ];
+        let _lock = store.lock("locked").unwrap();
+        for (name, force, forget, why) in [
+            ("stopped", false, false, "machine start stopped"),
+            ("kept", true, true, "--forget cannot keep"),
+            ("locked", true, false, "another command"),
+        ] {
+            let refusal = rm(name, force, forget).await.unwrap_err();
+            assert!(refusal.contains(why), "{refusal}");
+        }
+        rm("gone", true, false).await.unwrap();
+        assert_eq!(disks.map(|disk| disk.exists()), [true, true, true, false]);
+    }
 
     #[test]
     fn a_manager_goes_only_if_the_others_have_a_quorum() {

@@ -106,6 +106,10 @@ fn curl(url: &str, shows_progress: bool) -> Command {
     curl.args(["--fail", "--location", "--globoff"]);
     curl.args(["--connect-timeout", STALL_SECONDS]);
     curl.args(["--speed-time", STALL_SECONDS]);
+    // The tests' server is on loopback, which a proxy of the environment cannot reach.
+    if cfg!(test) {
+        curl.args(["--noproxy", "*"]);
+    }
     if url.starts_with("https:") {
         curl.args(["--proto-redir", "=https"]);
     }

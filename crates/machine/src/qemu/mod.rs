@@ -34,8 +34,9 @@ const USER: &str = "starling";
 /// The overlay disk, and its base. The base is a hard link into the cache, so the cache can be deleted.
 const DISK: &str = "disk.qcow2";
 const BASE: &str = "base.img";
-/// Exists once the first boot is on the disk. Until then the disk has nothing to keep, and cloud-init would not repeat the
-/// steps whose results a power cut lost.
+/// The disk while it is being created.
+const NEW_DISK: &str = "disk.new";
+/// Exists once a command has seen that the first boot is on the disk. The disk may have been used without it.
 const BOOTED: &str = "booted";
 /// Succeeds once the first boot is on the disk. cloud-init may restart sshd until it has finished.
 const SETTLE: &str =
@@ -86,7 +87,8 @@ pub(crate) fn reserve(
             )));
         }
         Some(old)
-            if has_booted(machine)? && (&old.image, old.disk_size) != (&vm.image, vm.disk_size) =>
+            if has_disk(&machine.directory)?
+                && (&old.image, old.disk_size) != (&vm.image, vm.disk_size) =>
         {
             return Err(failed(
                 "--qemu-image and --qemu-disk-size cannot change: remove the machine, or omit them",
@@ -94,7 +96,7 @@ pub(crate) fn reserve(
         }
         Some(_) => {}
     }
-    if !has_booted(machine)? {
+    if !has_disk(&machine.directory)? {
         Source::parse(&vm.image)?.check(vm.disk_size)?;
     }
     if !is_running {
@@ -134,10 +136,18 @@ fn allocate(store: &Store, vm: &mut Vm, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether its disk may hold anything of the user's.
+/// Whether a command has seen the end of its first boot.
 pub(crate) fn has_booted(machine: &Machine) -> Result<bool> {
-    let path = machine.directory.join(BOOTED);
-    fs::exists(&path).map_err(Error::file(format!("cannot read {}", path.display())))
+    exists(&machine.directory.join(BOOTED))
+}
+
+/// Whether the machine with this directory has a disk. It may hold the user's data, so only `rm` deletes it.
+pub(crate) fn has_disk(directory: &Path) -> Result<bool> {
+    exists(&directory.join(DISK))
+}
+
+fn exists(path: &Path) -> Result<bool> {
+    fs::exists(path).map_err(Error::file(format!("cannot read {}", path.display())))
 }
 
 /// Creates the disk if that is still to do, and starts the machine unless it runs.
@@ -147,7 +157,7 @@ pub(crate) fn power_on(
     machine: &Machine,
     vm: &Vm,
 ) -> Result<()> {
-    if !has_booted(machine)? && !process::is_running(&machine.directory)? {
+    if !has_disk(&machine.directory)? && !has_booted(machine)? {
         let image = Source::parse(&vm.image)?.fetch(progress, store)?;
         progress.step("Creating the keys and the disk...")?;
         seed::write(machine, vm)?;
@@ -165,7 +175,9 @@ fn create_disk(image: &Path, directory: &Path, size: u32) -> Result<()> {
     linked.map_err(Error::file(format!("cannot create {}", base.display())))?;
     let mut create = Command::new("qemu-img");
     create.args(["create", "-q", "-f", "qcow2", "-F", format, "-b", BASE]);
-    run(create.arg(directory.join(DISK)).arg(format!("{size}M"))).map(drop)
+    let (new, disk) = (directory.join(NEW_DISK), directory.join(DISK));
+    run(create.arg(&new).arg(format!("{size}M")))?;
+    fs::rename(new, &disk).map_err(Error::file(format!("cannot create {}", disk.display())))
 }
 
 /// Waits until the machine accepts the login.
@@ -185,13 +197,17 @@ pub(crate) async fn await_login(
     let why = match progress.quietly("it has booted", is_up).await {
         Ok(true) => return machine.write(BOOTED, ""),
         Ok(false) => "the virtual machine was powered off".to_owned(),
-        Err(err) => err.to_string(),
+        Err(err) => format!("{err}\nA slow boot needs a longer --timeout."),
     };
     let console = machine.directory.join(process::CONSOLE);
-    Err(failed(format!(
-        "{why}\nIts console is in {}. The image needs cloud-init, sshd and a boot loader for BIOS. If KVM hangs, kill the machine and create it with --qemu-no-kvm.",
-        console.display()
-    )))
+    let mut text = format!("{why}\nIts console is in {}.", console.display());
+    if is_new {
+        text += "\nThe image needs cloud-init, sshd and a boot loader for BIOS. To change it, or if the first boot lost power, remove the machine and create it again.";
+        if process::why_emulated(vm).is_none() {
+            text += "\nIf KVM hangs, kill the machine and create it with --qemu-no-kvm.";
+        }
+    }
+    Err(failed(text))
 }
 
 /// Runs a program to its end, and returns its output.

@@ -85,18 +85,31 @@ fn forwards(vm: &Vm) -> impl Iterator<Item = Port> {
 /// Fails if QEMU could not listen on the machine's ports, for which its own error has no reason.
 pub(super) fn check_ports(vm: &Vm) -> Result<()> {
     let (address, mut tcp, mut udp) = (vm.login.address.as_str(), Vec::new(), Vec::new());
-    for Port { local, is_udp, .. } in forwards(vm) {
+    for (at, Port { local, is_udp, .. }) in forwards(vm).enumerate() {
+        let advice = match at {
+            0 => "It is the machine's SSH port: end the program that uses it",
+            _ => "Free the port, or choose another, as in --qemu-publish 8080:80",
+        };
         let bound = match is_udp {
             true => UdpSocket::bind((address, local)).map(|it| udp.push(it)),
             false => TcpListener::bind((address, local)).map(|it| tcp.push(it)),
         };
         bound.map_err(|err| {
             failed(format!(
-                "cannot listen on {address}:{local}: {err}. Free the port, or choose another, as in --qemu-publish 8080:80"
+                "cannot listen on {address}:{local}: {err}. {advice}"
             ))
         })?;
     }
     Ok(())
+}
+
+/// Returns why the machine runs without KVM, if it does.
+pub(super) fn why_emulated(vm: &Vm) -> Option<String> {
+    let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    match vm.is_emulated {
+        true => Some("it was created with --qemu-no-kvm".into()),
+        false => kvm_obstacle(&cpuinfo, Path::new("/dev/kvm")),
+    }
 }
 
 /// Returns why KVM cannot be used. Some hosts offer a `/dev/kvm` without the processor's virtualization, such as PVM's, in
@@ -189,11 +202,7 @@ pub(super) fn start(
     if !is_running(directory)? {
         check_programs()?;
         check_ports(vm)?;
-        let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-        let obstacle = match vm.is_emulated {
-            true => Some("it was created with --qemu-no-kvm".into()),
-            false => kvm_obstacle(&cpuinfo, Path::new("/dev/kvm")),
-        };
+        let obstacle = why_emulated(vm);
         progress.step(&match &obstacle {
             None => "Starting the virtual machine with KVM...".to_owned(),
             Some(why) => format!(
@@ -315,5 +324,15 @@ mod tests {
         ] {
             assert!(line.contains(part), "{line}");
         }
+    }
+
+    #[test]
+    fn a_taken_ssh_port_is_named_as_such() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut vm = QemuFlags::default().vm(None);
+        vm.login.address = "127.0.0.1".into();
+        vm.login.port = Some(taken.local_addr().unwrap().port());
+        let refusal = check_ports(&vm).unwrap_err().to_string();
+        assert!(refusal.contains("SSH port"), "{refusal}");
     }
 }
