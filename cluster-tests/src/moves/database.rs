@@ -93,12 +93,16 @@ impl Database {
             database.query("select 1")
         })?;
         // They would be a quarter of each copy.
-        database.query("update pg_database set datistemplate = false")?;
-        database.query("drop database template0")?;
-        database.query("drop database template1")?;
-        database.client(&format!("pgbench -i -q -I dtGvp -s {scale}"))?;
-        database
-            .query("alter table pgbench_history add run int, add client int, add number int")?;
+        eventually("the templates are dropped", limit, || {
+            database.query("update pg_database set datistemplate = false")?;
+            database.query("drop database if exists template0")?;
+            database.query("drop database if exists template1")
+        })?;
+        eventually("the tables are filled", limit, || {
+            database.client(&format!("pgbench -i -q -I dtGvp -s {scale}"))?;
+            database
+                .query("alter table pgbench_history add run int, add client int, add number int")
+        })?;
         Ok(database)
     }
 
@@ -108,7 +112,8 @@ impl Database {
     }
 
     fn write_empty_archive(&self) -> Result<()> {
-        let directory = tempfile::tempdir()?;
+        // `TMPDIR` may be closed to the database's user.
+        let directory = tempfile::tempdir_in("/var/tmp")?;
         let data = directory.path();
         chown(data, Some(NOBODY), Some(NOBODY))?;
         let mut initdb = Command::new(self.bin.join("initdb"));

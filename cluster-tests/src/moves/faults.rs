@@ -52,8 +52,16 @@ impl Load<'_> {
     pub fn plain_move(&self) -> Result<(String, Duration)> {
         let (source, target) = self.database.source_and_target()?;
         let begin = now();
-        let manager = self.database.cluster.follower()?;
-        let said = manager.cli_words("volume move", &[VOLUME, target.name()])?;
+        let last_move = || anyhow::Ok(self.database.claim()?["Move"]["ID"].take());
+        let before = last_move()?;
+        // A request may meet an election. A move that began gets no second attempt.
+        let said = eventually("the move is requested", DEADLINE, || {
+            let manager = self.database.cluster.follower()?;
+            match manager.cli_words("volume move", &[VOLUME, target.name()]) {
+                Err(error) if last_move()? == before => Err(error),
+                outcome => Ok(outcome),
+            }
+        })??;
         let expected = format!("moved {VOLUME} from {} to {}", source.name(), target.name());
         ensure!(said.contains(&expected), "{said}");
         let moved = self.outcome(source, target)?;

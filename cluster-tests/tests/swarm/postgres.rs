@@ -20,6 +20,8 @@ fn postgresql_moves_and_loses_no_commit() -> Result<()> {
     let database = story.step("a service finds the volume that was imported on w1", || {
         Database::start(1)
     })?;
+    // A move fails when a worker counts as down, which a busy machine must not cause.
+    database.cli("swarm update --dispatcher-heartbeat 20s")?;
     database.under_load(RATE, |load| {
         story.step("the target's disk is full at the last copy", || {
             load.full_disk_at_last_copy()
