@@ -21,7 +21,7 @@ const TREE: &str = r#"
     python3 -c "import os, struct
 os.setxattr('empty', 'user.a=%41', b'b'); os.setxattr('link', 'trusted.note', b'c', follow_symlinks=False); os.setxattr('fifo', 'trusted.note', b'd')
 os.setxattr('dir/file', 'user.note', b'a\nb'); os.setxattr('dir', 'trusted.overlay.opaque', b'y')
-entries = [(1, 7, -1), (2, 7, 5), (4, 5, -1), (16, 7, -1), (32, 5, -1)]
+entries = [(1, 7, -1), (2, 7, 54321), (4, 5, -1), (16, 7, -1), (32, 5, -1)]
 os.setxattr('acl', 'system.posix_acl_default', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *e) for e in entries))"
     chown 999:998 .; chmod 2710 ."#;
 /// Prints all that is to be kept.
