@@ -40,7 +40,7 @@ pub struct ExportArgs {
     /// Write to a file instead of STDOUT
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Export while a container writes to the volume; this is no consistent backup
+    /// Export while a container writes to the volume; the copy may be inconsistent
     #[arg(long)]
     live: bool,
 }
