@@ -292,7 +292,7 @@ async fn survey(
     for claim in claims.iter().filter(|claim| claim.node_id == machine.node) {
         let (volume, service) = (&claim.volume, &claim.service);
         progress.warn(&format!(
-            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you run 'volume release {volume}'"
+            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you run 'volume release {volume}'; to keep using it, run 'volume move' first"
         ));
     }
     for image in last_copies.iter().filter(|_| nodes.len() > 1) {

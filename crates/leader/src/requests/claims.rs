@@ -96,7 +96,7 @@ pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected
         return Ok(());
     }
     precondition(format!(
-        "node {node} has claimed volumes ({}): release them with 'starling volume release', or use --force, after which their tasks wait until you do",
+        "node {node} has claimed volumes ({}): move them with 'starling volume move', release them with 'starling volume release', or use --force, after which their tasks wait until you do",
         volumes.join(", ")
     ))
 }

@@ -4,7 +4,7 @@ use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use crate::moves::{absence, must_keep_running, unavailability};
 use model::control::{ControlError, Written};
 use model::moves::{MoveChange, Phase};
-use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState};
+use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -47,7 +47,10 @@ pub(super) fn begin(
     let volumes = scheduler::tied_volumes(view, claim);
     for tied in volumes.iter().filter_map(|name| view.claim(name)) {
         let name = &tied.volume;
-        refuse_if(tied.objection_of_move())?;
+        refuse_if(
+            tied.objection_of_move()
+                .or_else(|| doubt_after_restore(view, tied)),
+        )?;
         refuse_if((tied.state == ClaimState::New).then(|| {
             format!("no task has used volume {name} yet: wait for its task, or run 'starling volume release {name}'")
         }))?;
@@ -86,6 +89,21 @@ pub(super) fn begin(
         target,
     };
     Ok((vec![Change::Move(begin)], Written::Done))
+}
+
+/// A volume may have moved since the backup that its claim is from, and a new move would open its outdated copy again.
+/// A running task rules that out, because none starts with such a copy.
+fn doubt_after_restore(view: &Store, claim: &Claim) -> Option<String> {
+    let recovery = view.recovery().filter(|it| claim.meta.changed < it.epoch)?;
+    let mut tasks = view.tasks_using(claim);
+    let is_confirmed = !recovery.unheard.contains(&claim.node)
+        && tasks.any(|task| task.status.state == TaskState::Running);
+    (!is_confirmed).then(|| {
+        format!(
+            "the claim of volume {} is from a backup, and the volume may have moved since: first let a task run with it on {}",
+            claim.volume, claim.host
+        )
+    })
 }
 
 /// Why a node cannot take any volume now, if it cannot.

@@ -75,6 +75,18 @@ fn a_claim_stays_with_a_node_that_has_confirmed_its_task() {
 }
 
 #[test]
+fn a_restored_claim_moves_only_once_its_node_has_confirmed_a_task() {
+    let (mut h, _, _) = restored();
+    let refusal = h.ask_move("data", Some("b"));
+    assert!(refusal.contains("is from a backup"), "{refusal}");
+    let unchanged = Store::restore(h.store.snapshot());
+    for node in ["a", "b", "c"] {
+        h.come_back(&unchanged, node);
+    }
+    assert_eq!(h.ask_move("data", Some("b")), "");
+}
+
+#[test]
 fn a_claim_from_the_start_of_its_task_reports_no_pause() {
     let (mut h, lost, _) = restored();
     let task = told(&lost, |it| {
