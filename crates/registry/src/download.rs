@@ -65,7 +65,7 @@ impl Registries {
             .get(url)
             .send()
             .await
-            .map_err(|error| failed(with_causes(&error.without_url())))?;
+            .map_err(|error| failed(crate::registries::send_failure(error)))?;
         if !answer.status().is_success() {
             return Err(failed(format!("the server returned {}", answer.status())));
         }

@@ -248,7 +248,7 @@ impl Connection {
                 // A server that hangs up on plain HTTP may not be a registry at all. TLS proves its identity.
                 Err(error) if error.is_connect() || self.base.starts_with("http:") => {
                     return Err(RegistryError::Unreachable {
-                        why: not_reached(&self.registry, with_causes(&error)),
+                        why: not_reached(&self.registry, send_failure(error)),
                         url,
                     });
                 }
@@ -392,6 +392,30 @@ impl std::error::Error for CauseOf<'_> {
     }
 }
 
+/// Why a request could not be sent, without its URL.
+pub(crate) fn send_failure(error: reqwest::Error) -> String {
+    without_layers(&with_causes(&error.without_url()))
+}
+
+/// Omits the causes that only name a layer of the HTTP client.
+fn without_layers(causes: &str) -> String {
+    const LAYERS: [&str; 3] = [
+        "error sending request",
+        "client error (Connect)",
+        "tcp connect error",
+    ];
+    let parts = Vec::from_iter(causes.split(": ").filter(|part| !LAYERS.contains(part)));
+    match parts[..] {
+        [] => causes.to_owned(),
+        ["dns error", .., last] => {
+            format!(
+                "cannot resolve the host name ({last}): check the name and this host's DNS servers"
+            )
+        }
+        _ => parts.join(": "),
+    }
+}
+
 /// Explains why a registry is unreachable. If it has no TLS, uses Docker's message and adds advice.
 fn not_reached(domain: &str, causes: String) -> String {
     if causes.contains(NO_TLS) {
@@ -506,6 +530,23 @@ async fn reason(mut answer: Response) -> (String, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_request_names_only_its_cause() {
+        let of = |last| {
+            without_layers(&format!(
+                "error sending request: client error (Connect): {last}"
+            ))
+        };
+        assert_eq!(
+            of("dns error: failed to lookup address information: Try again"),
+            "cannot resolve the host name (Try again): check the name and this host's DNS servers"
+        );
+        assert_eq!(
+            of("tcp connect error: Connection refused"),
+            "Connection refused"
+        );
+    }
 
     #[test]
     fn a_registry_without_tls_gets_a_hint() {
