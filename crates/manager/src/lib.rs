@@ -8,6 +8,7 @@ mod connector;
 mod consensus_runtime;
 mod control;
 mod dispatcher;
+mod docker_node;
 mod doctor;
 mod driver;
 mod image_directory;

@@ -248,6 +248,7 @@ impl Manager {
             .add_service(control)
             .add_service(dispatcher)
             .add_service(CaServer::new(ca))
+            .add_service(crate::docker_node::SwarmkitCa)
             .add_service(MembershipServer::new(inner.membership.clone()))
             .add_service(logs)
             .add_service(ImageDirectoryServer::new(images))

@@ -67,7 +67,19 @@ async fn unverified_root(remote: &str) -> Result<pb::RootReply, SwarmError> {
     let config = tls::unverified().map_err(SwarmError::refused)?;
     let channel = connect_with(remote, config).await;
     let mut ca = CaClient::new(channel.map_err(SwarmError::refused)?);
-    Ok(ca.root(timed(pb::RootRequest {})).await?.into_inner())
+    let reply = ca.root(timed(pb::RootRequest {})).await;
+    Ok(reply.map_err(|it| no_root(remote, it))?.into_inner())
+}
+
+fn no_root(remote: &str, status: tonic::Status) -> SwarmError {
+    // The text of gRPC for Go. Every Starling manager has the service.
+    if status.code() == tonic::Code::Unimplemented && status.message().contains("unknown service") {
+        return SwarmError::Refused(format!(
+            "{remote} is a manager of a Docker swarm, which Starling's hosts cannot join: create a new swarm with \
+             'starling swarm init', and copy Docker's to it with 'starling migrate'"
+        ));
+    }
+    status.into()
 }
 
 /// Connects without a client certificate, because the node has none or it may no longer be valid.
@@ -263,4 +275,21 @@ pub(super) async fn reach(identity: &Identity, manager: &str) -> Result<Channel,
     );
     let channel = connect(manager, &roots_pem).await;
     channel.map_err(SwarmError::refused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tonic::Status;
+
+    #[test]
+    fn a_docker_manager_is_recognized() {
+        let text = |status| no_root("10.0.0.1:2377", status).to_string();
+        let docker = text(Status::unimplemented("unknown service starling.ca.Ca"));
+        assert!(
+            docker.starts_with("10.0.0.1:2377 is a manager of a Docker swarm"),
+            "{docker}"
+        );
+        assert!(text(Status::unavailable("busy")).ends_with("desc = busy"));
+    }
 }

@@ -55,6 +55,24 @@ async fn session(channel: &Channel) -> Code {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_docker_daemon_is_told_that_it_cannot_join() {
+    use tonic::codegen::{Service as _, http};
+    let manager = TestNode::first_manager().await;
+    let config = tls::unverified().unwrap();
+    let mut channel = connect_with(&manager.addr(), config).await.unwrap();
+    let request = http::Request::post("/docker.swarmkit.v1.CA/GetRootCACertificate");
+    let request = request.body(tonic::body::Body::empty()).unwrap();
+    let ready = std::future::poll_fn(|context| channel.poll_ready(context));
+    ready.await.unwrap();
+    let response = channel.call(request).await.unwrap();
+    let status = tonic::Status::from_header_map(response.headers()).unwrap();
+    assert!(
+        status.message().contains("Docker's hosts cannot join"),
+        "{status}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn anonymous_callers_workers_and_other_clusters_are_refused() {
     let first_manager = TestNode::first_manager().await;
     let addr = first_manager.addr();
