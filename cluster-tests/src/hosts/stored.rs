@@ -190,6 +190,10 @@ pub fn seen(api: &Api) -> Result<Value> {
             }
             // These depend on the location of the host that opens the data.
             container["HostConfig"]["CgroupParent"].take();
+            // 0.2.0 added the default rotation.
+            if let Some(options) = container["HostConfig"]["LogConfig"]["Config"].as_object_mut() {
+                options.retain(|name, _| name != "max-file" && name != "max-size");
+            }
             for mount in rows(&mut container["Mounts"]) {
                 mount["Source"].take();
             }

@@ -5,6 +5,7 @@ mod clients;
 mod files;
 mod hosts;
 mod images;
+mod inspect;
 mod life;
 mod nets;
 mod options;

@@ -228,7 +228,10 @@ async fn execute(
             Ok(Started { container, .. }) => Outcome::Started(container),
             Err(error) => {
                 tracing::warn!(task = %id, %error, "a task cannot be started");
-                Outcome::StartFailed(error.into())
+                match executor.unstarted(&id).filter(|_| error.permanent) {
+                    Some(container) => Outcome::CannotRun(container, error.message),
+                    None => Outcome::StartFailed(error.into()),
+                }
             }
         },
         Action::Stop(id) => match executor.stop(&id).await {

@@ -58,6 +58,10 @@ pub trait Executor: Send + Sync + 'static {
     async fn networks_ready(&self, _task: &TaskId, _progress: &ProgressFn) {}
     /// Starts the prepared container. Returns once its command has been executed.
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError>;
+    /// The container whose start has failed, with Docker's exit code for the failure. `None` if it was not tried.
+    fn unstarted(&self, _task: &TaskId) -> Option<ContainerStatus> {
+        None
+    }
     /// Waits until a started container without a health check appears reachable; from then on it counts as running.
     /// Returns false if it exits first. May be dropped at any time.
     async fn reachable(&self, _task: &TaskId) -> bool {

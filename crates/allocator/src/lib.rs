@@ -66,6 +66,12 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
             services.map(AsRef::as_ref).collect()
         }
     };
+    let mut specs = services.iter().flat_map(|service| service.specs_in_use());
+    let publishes = specs.any(|spec| {
+        spec.endpoint
+            .as_ref()
+            .is_some_and(|it| it.publishes_everywhere())
+    });
     for service in services {
         if decision.changes.len() >= ctx.limits.changes_per_decision {
             decision.postponed.push(service.id.clone());
@@ -84,10 +90,12 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
         }
     }
     for network in view.networks().filter(|network| network.spec.ingress) {
-        let is_new = network.hosts.is_empty();
-        if (is_new || dirty.everything || !dirty.nodes.is_empty())
-            && let Some(hosts) = allocation.hosts(network)
-        {
+        // Hosts join with the first published port, so that a swarm without one needs no VXLAN.
+        let is_due = match network.hosts.is_empty() {
+            true => publishes,
+            false => dirty.everything || !dirty.nodes.is_empty(),
+        };
+        if is_due && let Some(hosts) = allocation.hosts(network) {
             decision.changes.push(Change::SetNetworkHosts {
                 id: network.id.clone(),
                 hosts,

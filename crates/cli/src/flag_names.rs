@@ -30,8 +30,6 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("Starling.Schedule", "Starling.Schedule ", "--schedule"),
     ("Starling.SecretEnv", "", "--secret-env"),
     ("Starling.UpdateCanary", "", "--update-canary"),
-    ("TaskTemplate.ContainerSpec.Mounts.VolumeOptions.DriverConfig", "", "--mount with volume-driver"),
-    ("TaskTemplate.ContainerSpec.Privileges.CredentialSpec", "", "--credential-spec"),
     ("TaskTemplate.ContainerSpec.StopGracePeriod", "", "--stop-grace-period"),
     ("TaskTemplate.LogDriver", "", "--log-driver"),
     ("TaskTemplate.LogDriver", "over TLS", "--log-opt for"),
@@ -42,11 +40,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("CpuShares", "", "--cpu-shares"),
     ("MemorySwappiness", "", "--memory-swappiness"),
     ("Retries in Healthcheck", "", "--health-retries"),
-    // network create
-    ("IPAM.Config.AuxiliaryAddresses", "", "--aux-address"),
-    ("IPAM.Driver", "", "--ipam-driver"),
     // swarm init, swarm update
-    ("CAConfig.ExternalCAs", "", "--external-ca"),
     ("DataPathPort", "", "--data-path-port"),
 ];
 
@@ -104,12 +98,6 @@ mod tests {
                 "invalid CpuShares -1",
                 "invalid --cpu-shares -1",
             ),
-            (
-                "network create --ipam-driver x a",
-                "IPAM.Driver is",
-                "--ipam-driver is",
-            ),
-            ("network create a", "IPAM.Driver is", "IPAM.Driver is"),
             (
                 "swarm init --data-path-port 1",
                 "invalid DataPathPort 1",

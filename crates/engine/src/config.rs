@@ -164,7 +164,7 @@ pub struct ContainerConfig {
     pub privileged: bool,
     /// System call filter.
     pub seccomp: SeccompConfig,
-    /// AppArmor profile; the engine's when absent.
+    /// AppArmor profile; the engine's when absent. It applies to each run that starts while AppArmor is active.
     pub apparmor: Option<String>,
     /// The requested SELinux label. It is ignored, as in Docker without `selinux-enabled`.
     pub selinux: Option<String>,
@@ -210,6 +210,8 @@ pub struct ContainerConfig {
     pub volumes_from: Vec<String>,
     /// The original `--security-opt` values from which the fields above are derived, kept for display.
     pub security_options: Vec<String>,
+    /// Fields of the API's request as they were sent, by name. They are kept for display, and the engine ignores them.
+    pub verbatim: BTreeMap<String, serde_json::Value>,
     /// The client's annotations, which images do not inherit.
     pub annotations: BTreeMap<String, String>,
     /// The file to which the client wrote the container's ID.

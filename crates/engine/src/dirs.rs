@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// The parent of a container's cgroup.
-    pub fn cgroup_parent<'a>(&'a self, config: &'a ContainerConfig) -> &'a str {
+    pub(crate) fn cgroup_parent<'a>(&'a self, config: &'a ContainerConfig) -> &'a str {
         match config.cgroup_parent.as_str() {
             "" => &self.0.config.cgroup_parent,
             own => own,

@@ -8,17 +8,18 @@ mod prepare;
 mod run;
 
 pub use leases::{ClusterNetworks, LeaseRequest};
+pub use network::HostAccess;
 pub use network::local::{
     AddressPool, Binding, Cidr, ContainerPort, Driver, Endpoint, EndpointConfig, Lease,
     LocalNetworks, Network, NetworkDefaults, NetworkError, NetworkEvent, NetworkSandbox, Pool,
     PortConfig,
 };
 
-use crate::config::EngineConfig;
+use crate::config::{EngineConfig, NetworkMode};
 use crate::container::run_to_completion;
 use crate::engine::Engine;
 use crate::error::FindError;
-use crate::record::ContainerRecord;
+use crate::record::{ContainerRecord, ContainerView, Phase};
 use network::local::{Request, Settings};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -81,6 +82,18 @@ impl Engine {
             ));
         }
         run_to_completion(async move { engine.networks().take_over(&container.id).await }).await
+    }
+}
+
+impl ContainerView {
+    /// The address and the ports that a running task has on this host. `None` for any other container.
+    pub fn host_access(&self) -> Option<HostAccess> {
+        match (&self.record.config.network, self.state.phase) {
+            (NetworkMode::Joined { namespace, .. }, Phase::Running) => {
+                Some(HostAccess::of(namespace).unwrap_or_default())
+            }
+            _ => None,
+        }
     }
 }
 

@@ -22,7 +22,19 @@ impl ContainerConfig {
                 "The SELinux label {label} is ignored: Starling labels neither processes nor files."
             )
         }));
+        // The profile stays in the record, in case the host gets AppArmor.
+        warnings.extend(self.unusable_profile().map(|profile| {
+            format!(
+                "The AppArmor profile {profile} is ignored: AppArmor is not active on this host."
+            )
+        }));
         warnings
+    }
+
+    /// The requested AppArmor profile, if this host has no AppArmor. Where it has, a missing profile fails the start.
+    pub(crate) fn unusable_profile(&self) -> Option<&str> {
+        let profile = self.apparmor.as_deref();
+        profile.filter(|name| *name != "unconfined" && !sandbox::Confinement::has_apparmor())
     }
 }
 

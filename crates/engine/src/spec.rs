@@ -97,7 +97,9 @@ fn apply_privileges(config: &crate::ContainerConfig, spec: &mut ContainerSpec) {
         SeccompConfig::Unconfined => Seccomp::Unconfined,
         SeccompConfig::Custom(profile) => Seccomp::Custom(profile.clone()),
     };
-    spec.apparmor_profile.clone_from(&config.apparmor);
+    if config.unusable_profile().is_none() {
+        spec.apparmor_profile.clone_from(&config.apparmor);
+    }
     spec.readonly_root = config.read_only;
     spec.no_new_privileges = config.no_new_privileges;
     spec.cap_add.clone_from(&config.cap_add);

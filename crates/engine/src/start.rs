@@ -150,7 +150,7 @@ impl Engine {
         // Tasks and build steps have not been checked yet, and the host may since have booted without a controller.
         let mut config = record.config.clone();
         let warnings = config.discard_unsupported();
-        if config != record.config {
+        if !warnings.is_empty() || config != record.config {
             tracing::warn!(container = record.id, "{}", warnings.join(" "));
             spec.resources = config.resources.limits();
         }

@@ -187,7 +187,9 @@ impl Engine {
                 _ => ContainerAction::Pause,
             };
             match engine.freeze(&container, paused).await {
-                Err(ClientError::NoSuchContainer(_)) => return Err(PauseError::NotRunning(id)),
+                Err(ClientError::NoSuchContainer(_) | ClientError::NotRunning(_)) => {
+                    return Err(PauseError::NotRunning(id));
+                }
                 other => other?,
             }
             engine.0.emit(&container, action);

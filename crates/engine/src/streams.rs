@@ -54,7 +54,9 @@ impl StreamError {
 impl From<sandbox::ClientError> for StreamError {
     fn from(error: sandbox::ClientError) -> StreamError {
         match error {
-            sandbox::ClientError::Conflict(text) => StreamError::Conflict(text),
+            sandbox::ClientError::Conflict(text) | sandbox::ClientError::NotRunning(text) => {
+                StreamError::Conflict(text)
+            }
             other => StreamError::Failed(other.to_string()),
         }
     }

@@ -16,7 +16,7 @@ use model::TaskId;
 use model::assignment::AssignedTask;
 use model::logs::LogOptions;
 use model::service::RegistryAuth;
-use model::task::ContainerStatus;
+use model::task::{ContainerStatus, TaskStatus};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -179,8 +179,7 @@ impl Tasks {
                 let permanent = !matches!(error, StartError::Supervisor(_));
                 let ExecError { message, .. } = failure(permanent, &error);
                 Err(ExecError {
-                    // Docker's message.
-                    message: format!("starting container failed: {message}"),
+                    message: format!("{}: {message}", TaskStatus::START_FAILED),
                     permanent,
                 })
             }

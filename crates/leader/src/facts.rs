@@ -154,7 +154,9 @@ pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
             .values()
             .any(|standalone_container| standalone_container.node == *node)
     };
-    let others = view.networks().filter(|n| n.spec.ingress || visits(n));
+    // The ingress network has no hosts until the first port is published.
+    let routes = |network: &Network| network.spec.ingress && !network.hosts.is_empty();
+    let others = view.networks().filter(|n| routes(n) || visits(n));
     let others = others.map(|network| network.id.clone());
     let tasks = view.tasks_on_node(node).filter(|task| task.may_run());
     let own = tasks.flat_map(|task| &task.attachments);

@@ -91,6 +91,19 @@ pub struct NetworkSpec {
 }
 
 impl NetworkSpec {
+    /// The network of published ports that a swarm has unless the user creates another. The name is Docker's.
+    pub fn default_ingress() -> NetworkSpec {
+        NetworkSpec {
+            name: "ingress".into(),
+            driver: Driver {
+                name: OVERLAY.into(),
+                ..Driver::default()
+            },
+            ingress: true,
+            ..NetworkSpec::default()
+        }
+    }
+
     /// Whether all of its traffic between hosts is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.driver.options.contains_key(ENCRYPTED)

@@ -524,6 +524,14 @@ pub struct TaskStatus {
 }
 
 impl TaskStatus {
+    /// How the error begins if the container exists but its command could not be executed. The text is Docker's.
+    pub const START_FAILED: &str = "starting container failed";
+
+    /// Whether the task's container has been started.
+    pub fn had_process(&self) -> bool {
+        self.container.is_some() && !self.error.starts_with(Self::START_FAILED)
+    }
+
     /// A status with nothing but a state and a message.
     pub fn new(state: TaskState, at: Timestamp, message: &str) -> TaskStatus {
         TaskStatus {
@@ -552,6 +560,16 @@ pub struct ContainerStatus {
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
+
+    #[test]
+    fn a_container_that_could_not_start_had_no_process() {
+        let mut status = TaskStatus::new(TaskState::Failed, Timestamp(1), "");
+        assert!(!status.had_process());
+        status.container = Some(ContainerStatus::default());
+        assert!(status.had_process());
+        status.error = format!("{}: exec: not found", TaskStatus::START_FAILED);
+        assert!(!status.had_process());
+    }
 
     #[test]
     fn unspecified_ports_are_derived_from_the_task_id() {

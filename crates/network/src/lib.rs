@@ -30,5 +30,5 @@ pub use interfaces::{Interface, NetlinkError, interfaces};
 pub use kernel::KernelError;
 pub use kernel::sysctl::has_v6 as has_ipv6;
 pub use names::use_linked_services_only;
-pub use plane::{DataPlane, Diagnostics, Joining, PlaneError, Settings};
+pub use plane::{DataPlane, Diagnostics, HostAccess, Joining, PlaneError, Settings};
 pub use shards::Shards;

@@ -41,6 +41,7 @@ use model::{NetworkId, NodeId, TaskId};
 pub(crate) use plan::bridge as overlay_bridge;
 pub use problems::Diagnostics;
 use problems::Topic;
+pub use record::HostAccess;
 use std::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -143,6 +143,11 @@ impl Executor for EngineExecutor {
         Ok(Started { container, checked })
     }
 
+    fn unstarted(&self, task: &TaskId) -> Option<model::task::ContainerStatus> {
+        let view = self.tasks.find(task)?;
+        (view.state.failed_starts > 0).then(|| executor::outcome::status(&view))
+    }
+
     async fn reachable(&self, task: &TaskId) -> bool {
         // Report an immediate exit without waiting for the ports.
         tokio::select! {

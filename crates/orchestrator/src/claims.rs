@@ -85,7 +85,7 @@ pub fn claims_to_adopt(view: &Store) -> Vec<Claim> {
     for service in view.services() {
         for (_, tasks) in view.slots_of_service(&service.id) {
             let has_run = |task: &&Arc<Task>| {
-                let started = task.running_at.is_some() || task.status.container.is_some();
+                let started = task.running_at.is_some() || task.status.had_process();
                 started && task.desired != model::DesiredState::Remove
             };
             let ran = || tasks.iter().filter(has_run);

@@ -34,12 +34,8 @@ const VOLATILE_FIELDS: [&str; 23] = [
 ];
 
 /// Fields that differ on purpose, and why.
-const DIFFERENT: [(&str, &str); 6] = [
+const DIFFERENT: [(&str, &str); 5] = [
     (".Runtime", "there is no runc"),
-    (
-        ".CgroupParent",
-        "the one in effect is shown, also when it is the daemon's",
-    ),
     (".KernelMemory", "left out when 0, since API 1.42"),
     (".KernelMemoryTCP", "the same"),
     (".MaskedPaths", "those of Docker 28, which has added two"),

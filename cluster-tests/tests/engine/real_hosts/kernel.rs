@@ -68,11 +68,17 @@ fn without_the_memory_controller_limits_are_discarded_with_a_warning() -> Result
 }
 
 #[test]
-fn an_selinux_label_is_ignored_with_a_warning() -> Result<()> {
+fn labels_that_cannot_be_applied_are_ignored_with_a_warning() -> Result<()> {
     on_a_host(|host| {
         let run = format!("$RUN --name box --security-opt label=type:spc_t {IMAGE} true");
         ensure_output(host, &run, "system_u:system_r:spc_t:s0 is ignored")?;
         let shown = "$S inspect -f '[{{.ProcessLabel}}] {{.HostConfig.SecurityOpt}}' box";
-        ensure_output(host, shown, "[] [label=type:spc_t]")
+        ensure_output(host, shown, "[] [label=type:spc_t]")?;
+        let run = format!("$RUN --rm --security-opt apparmor=absent {IMAGE} echo ran");
+        let enabled = std::fs::read("/sys/module/apparmor/parameters/enabled");
+        match enabled.is_ok_and(|text| text.starts_with(b"Y")) {
+            true => ensure_output(host, &format!("! {run}"), "cannot set the AppArmor profile"),
+            false => ensure_output(host, &run, "absent is ignored: AppArmor is not active"),
+        }
     })
 }

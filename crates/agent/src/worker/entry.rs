@@ -299,6 +299,9 @@ impl Entry {
             Outcome::StartFailed(failure) if self.finish(Busy::Start) => {
                 self.action_failed(TaskState::Failed, failure, now);
             }
+            Outcome::CannotRun(container, why) if self.finish(Busy::Start) => {
+                self.cannot_run(container, why, now);
+            }
             Outcome::Exited(exit) => self.exited(exit),
             Outcome::Stopped if self.finish(Busy::Stop) => self.stopped(now),
             Outcome::StopFailed(error) if self.finish(Busy::Stop) => self.try_again(error, now),
@@ -414,6 +417,13 @@ impl Entry {
             return;
         }
         self.settle(TaskState::Shutdown, now, "shutdown");
+    }
+
+    fn cannot_run(&mut self, container: ContainerStatus, why: String, now: Timestamp) {
+        if !self.status.state.is_terminal() {
+            self.status.container = Some(container);
+            self.fail(TaskState::Failed, now, why);
+        }
     }
 
     fn action_failed(&mut self, end: TaskState, failure: Failure, now: Timestamp) {

@@ -89,7 +89,7 @@ pub enum Action {
     /// Pull the image and create the container with the task's secrets and configs. Answered by `Prepared` or
     /// `PrepareFailed`, possibly after `Progress`.
     Prepare(Box<AssignedTask>, SecretsAndConfigs),
-    /// Start the prepared container. Answered by `Started`, `Checked` or `StartFailed`; later by `Exited`.
+    /// Start the prepared container. Answered by `Started`, `Checked`, `StartFailed` or `CannotRun`; later by `Exited`.
     Start(TaskId),
     /// Signal, grace period, kill; nothing to do when nothing runs. Answered by `Stopped` or `StopFailed`.
     Stop(TaskId),
@@ -117,6 +117,8 @@ pub enum Outcome {
     Checked(ContainerStatus),
     /// The container could not be started.
     StartFailed(Failure),
+    /// The container exists, but can never be started, for this reason.
+    CannotRun(ContainerStatus, String),
     /// The current result of the health check.
     Health(Health),
     /// The process exited, by itself or because it was stopped.

@@ -248,20 +248,10 @@ fn show_restart(policy: RestartPolicy) -> json::RestartPolicy {
     }
 }
 
-/// Includes the effective log rotation. Docker rotates logs only on request.
+/// Omits the default rotation, which neither the client nor the daemon's settings have asked for.
 fn show_log(log: &LogConfig) -> json::LogConfig {
-    let mut shown = json::LogConfig {
-        kind: log.driver.clone(),
+    json::LogConfig {
+        kind: log.name().into(),
         config: log.options.clone(),
-    };
-    if matches!(log.driver.as_str(), "" | "json-file") {
-        shown.kind = "json-file".into();
-        for (name, value) in [
-            ("max-file", log.max_files.into()),
-            ("max-size", log.max_size),
-        ] {
-            shown.config.entry(name.into()).or_insert(value.to_string());
-        }
     }
-    shown
 }

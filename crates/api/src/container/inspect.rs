@@ -1,6 +1,6 @@
 //! A container as `inspect` and lists show it.
 
-use super::{host, mounts, network, process, signed};
+use super::{host, mounts, network, process, signed, verbatim};
 use api_types::Timestamp;
 use api_types::container as json;
 use api_types::image::DriverData;
@@ -12,6 +12,15 @@ use std::time::Duration;
 const STORAGE_DRIVER: &str = "overlay2";
 
 pub(crate) fn inspected(engine: &Engine, view: &ContainerView) -> json::Container {
+    let mut shown = in_effect(engine, view);
+    if let (Some(config), Some(host)) = (&mut shown.config, &mut shown.host_config) {
+        verbatim::restore(&view.record.config.verbatim, config, host);
+    }
+    shown
+}
+
+/// The container with its settings in their normalized form.
+pub(crate) fn in_effect(engine: &Engine, view: &ContainerView) -> json::Container {
     let (record, config) = (&view.record, &view.record.config);
     let places = engine.places(&record.id);
     let file = |name: &str| places.files.join(name).display().to_string();
@@ -32,10 +41,7 @@ pub(crate) fn inspected(engine: &Engine, view: &ContainerView) -> json::Containe
         driver: STORAGE_DRIVER.into(),
         platform: "linux".into(),
         exec_ids: super::or_null(engine.exec_ids(&record.id)),
-        host_config: Some(json::HostConfig {
-            cgroup_parent: engine.cgroup_parent(config).into(),
-            ..host::show(config)
-        }),
+        host_config: Some(host::show(config)),
         graph_driver: layers(&places),
         mounts: mounts::points(engine, &config.mounts),
         app_armor_profile: config.apparmor.clone().unwrap_or_default(),

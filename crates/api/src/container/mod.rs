@@ -11,9 +11,10 @@ mod random;
 pub(crate) mod resources;
 mod security;
 mod short_mounts;
+mod verbatim;
 
 pub(crate) use host::restart_policy;
-pub(crate) use inspect::{inspected, summary};
+pub(crate) use inspect::{in_effect, inspected, summary};
 
 use crate::ApiError;
 use api_types::container::CreateRequest;
@@ -31,6 +32,7 @@ pub(crate) fn read(
     config.mounts = mounts::read(request)?;
     network::read(request, &mut config)?;
     defaults.fill(&mut config);
+    config.verbatim = verbatim::keep(request);
     Ok(config)
 }
 

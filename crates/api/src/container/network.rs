@@ -4,13 +4,14 @@ use crate::ApiError;
 use crate::convert::local_network::{list, read_endpoint, read_links, show_endpoint, text};
 use api_types::container::{self as json, CreateRequest, PortBinding, PortMap};
 use api_types::network::EndpointSettings;
-use engine::networks::{ContainerPort, EndpointConfig, NetworkSandbox, PortConfig};
-use engine::{
-    ContainerConfig, ContainerRecord, ContainerView, Engine, JoinedNetwork, NetworkMode, Phase,
+use engine::networks::{
+    Binding, ContainerPort, EndpointConfig, HostAccess, NetworkSandbox, PortConfig,
 };
+use engine::{ContainerConfig, ContainerRecord, ContainerView, Engine, JoinedNetwork, NetworkMode};
 use model::network::endpoint_mac_text;
 use model::task::{BRIDGE_NETWORK, HOST_NETWORK};
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 const NO_NETWORK: &str = "none";
@@ -154,7 +155,7 @@ fn read_range(text: &str) -> Result<RangeInclusive<u16>, ApiError> {
     }
 }
 
-fn read_exposed(text: &str) -> Result<Vec<ContainerPort>, ApiError> {
+pub(super) fn read_exposed(text: &str) -> Result<Vec<ContainerPort>, ApiError> {
     let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     read_range(numbers)?
         .map(|number| Ok(format!("{number}/{protocol}").parse()?))
@@ -191,8 +192,8 @@ fn mode(config: &ContainerConfig) -> String {
     }
 }
 
-pub(crate) fn show(engine: &Engine, view: &ContainerView, shown: &mut json::Container) {
-    let (record, config) = (&view.record, &view.record.config);
+/// The network settings of `Config` and `HostConfig`.
+pub(super) fn show_requested(config: &ContainerConfig, shown: &mut json::Container) {
     let networking = &config.networking;
     if let Some(shown) = &mut shown.config {
         shown.exposed_ports = networking
@@ -213,11 +214,16 @@ pub(crate) fn show(engine: &Engine, view: &ContainerView, shown: &mut json::Cont
                 .map(|(name, alias)| format!("/{name}:/{}/{alias}", config.name)),
         );
     }
-    let place = engine.networks().place(&record.id);
-    let networks = networks(engine, record, place.as_deref());
+}
+
+pub(crate) fn show(engine: &Engine, view: &ContainerView, shown: &mut json::Container) {
+    let record = &view.record;
+    show_requested(&record.config, shown);
+    let (place, task) = (engine.networks().place(&record.id), view.host_access());
+    let networks = networks(engine, record, place.as_deref(), task.as_ref());
     let bridge = networks.get(BRIDGE_NETWORK).cloned().unwrap_or_default();
     let mut map = PortMap::new();
-    for port in ports(view, place.as_deref()) {
+    for port in ports(&record.config, place.as_deref(), task.as_ref()) {
         let bindings = map
             .entry(format!("{}/{}", port.private_port, port.kind))
             .or_default();
@@ -246,8 +252,8 @@ pub(crate) fn show(engine: &Engine, view: &ContainerView, shown: &mut json::Cont
 }
 
 pub(crate) fn summarize(engine: &Engine, view: &ContainerView, summary: &mut json::Summary) {
-    let place = engine.networks().place(&view.record.id);
-    let mut networks = networks(engine, &view.record, place.as_deref());
+    let (place, task) = (engine.networks().place(&view.record.id), view.host_access());
+    let mut networks = networks(engine, &view.record, place.as_deref(), task.as_ref());
     for shown in networks.values_mut() {
         (
             shown.links,
@@ -258,7 +264,7 @@ pub(crate) fn summarize(engine: &Engine, view: &ContainerView, summary: &mut jso
     }
     summary.host_config.network_mode = mode(&view.record.config);
     summary.network_settings = Some(json::SummaryNetworkSettings { networks });
-    summary.ports = ports(view, place.as_deref());
+    summary.ports = ports(&view.record.config, place.as_deref(), task.as_ref());
 }
 
 fn requested_ports(ports: &[PortConfig]) -> PortMap {
@@ -278,26 +284,26 @@ fn requested_ports(ports: &[PortConfig]) -> PortMap {
 }
 
 /// Each binding, and each exposed port that has none.
-fn ports(view: &ContainerView, place: Option<&NetworkSandbox>) -> Vec<json::Port> {
-    let config = &view.record.config;
-    let is_task =
-        view.state.phase == Phase::Running && matches!(config.network, NetworkMode::Joined { .. });
+fn ports(
+    config: &ContainerConfig,
+    place: Option<&NetworkSandbox>,
+    task: Option<&HostAccess>,
+) -> Vec<json::Port> {
+    let bindings: Vec<Binding> = match (place, task) {
+        (Some(place), _) => place.bindings.clone(),
+        (None, Some(task)) => task.ports.iter().map(binding).collect(),
+        (None, None) => return Vec::new(),
+    };
+    let mut exposed = config.networking.exposed.clone();
+    exposed.extend(bindings.iter().map(|binding| binding.port));
     let mut all = Vec::new();
-    for port in config
-        .networking
-        .exposed
-        .iter()
-        .filter(|_| is_task || place.is_some())
-    {
+    for port in exposed {
         let bare = json::Port {
             private_port: port.number,
             kind: port.protocol.name().into(),
             ..Default::default()
         };
-        let bindings = place
-            .iter()
-            .flat_map(|place| &place.bindings)
-            .filter(|binding| binding.port == *port);
+        let bindings = bindings.iter().filter(|binding| binding.port == port);
         let bound = list(bindings.map(|binding| json::Port {
             ip: binding.host.ip().to_string(),
             public_port: binding.host.port(),
@@ -308,11 +314,23 @@ fn ports(view: &ContainerView, place: Option<&NetworkSandbox>) -> Vec<json::Port
     all
 }
 
+fn binding(port: &model::network::Port) -> Binding {
+    let address = port.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+    Binding {
+        port: ContainerPort {
+            number: port.target,
+            protocol: port.protocol,
+        },
+        host: (address, port.published).into(),
+    }
+}
+
 /// The container's endpoints by network name.
 fn networks(
     engine: &Engine,
     record: &ContainerRecord,
     place: Option<&NetworkSandbox>,
+    task: Option<&HostAccess>,
 ) -> BTreeMap<String, EndpointSettings> {
     let id = |name: &str| {
         text(
@@ -351,7 +369,10 @@ fn networks(
         NetworkMode::Host => only(HOST_NETWORK),
         NetworkMode::Loopback => only(NO_NETWORK),
         // Docker's name for the network that provides external connectivity.
-        NetworkMode::Joined { networks, .. } if networks.is_empty() => only(BRIDGE_NETWORK),
+        NetworkMode::Joined { networks, .. } if networks.is_empty() => {
+            let shown = on_gateway_bridge(id(BRIDGE_NETWORK), task);
+            [(BRIDGE_NETWORK.into(), shown)].into()
+        }
         NetworkMode::Joined { networks, .. } => networks
             .iter()
             .map(|n| (n.name.clone(), of_task(n)))
@@ -363,6 +384,20 @@ fn networks(
             .iter()
             .map(endpoint)
             .collect(),
+    }
+}
+
+fn on_gateway_bridge(id: String, task: Option<&HostAccess>) -> EndpointSettings {
+    let address = task.and_then(|task| task.address);
+    let own = address.map(|(own, _)| (own.addr().into(), own.prefix_len()));
+    let network = JoinedNetwork {
+        id,
+        addresses: own.into_iter().collect(),
+        ..JoinedNetwork::default()
+    };
+    EndpointSettings {
+        gateway: text(address.map(|(_, gateway)| gateway)),
+        ..of_task(&network)
     }
 }
 

@@ -1,18 +1,20 @@
 //! Property tests: every request field is returned as it was sent, and the returned value is an equivalent request.
 
-use super::{host, process, read};
-use api_types::container::CreateRequest;
+use super::{host, network, process, read, verbatim};
+use api_types::container::{Config, Container, CreateRequest, HostConfig};
 use engine::{ContainerConfig, ContainerDefaults, ContainerRecord, Process};
 use proptest::prelude::*;
 use proptest::sample::select;
+use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 use serde_json::{Value, json};
 
 /// Values of the fields of `Config`.
 const CONFIG: &str = r#"{
-    "Image": ["a", "b:1"], "Hostname": ["h"], "Domainname": ["d"], "User": ["7:8"], "WorkingDir": ["/w"], "Env": [["A=1", "B"]],
+    "Image": ["a", "b:1"], "Hostname": ["h"], "Domainname": ["d"], "User": ["7:8"], "WorkingDir": ["/w", "/w/"], "Env": [["A=1", "B"]],
     "Cmd": [["a", "b c"]], "Entrypoint": [["e"]], "Shell": [["bash", "-c"]], "Labels": [{"a": "b"}], "Volumes": [{"/declared": {}}],
     "AttachStdin": [true], "AttachStdout": [true], "AttachStderr": [true], "Tty": [true], "OpenStdin": [true], "StdinOnce": [true],
-    "StopSignal": ["INT"], "StopTimeout": [-1, 0, 9],
+    "StopSignal": ["INT"], "StopTimeout": [-5, -1, 0, 9], "ArgsEscaped": [true], "OnBuild": [["RUN a"]],
+    "ExposedPorts": [{"80/tcp": {}, "8080": {}, "90-91/udp": {}}], "MacAddress": ["02:00:00:00:00:01"], "NetworkDisabled": [true],
     "Healthcheck": [{"Test": ["NONE"]}, {"Interval": 1000001, "Timeout": 1000002, "StartPeriod": 1000003, "StartInterval": 1000004, "Retries": 5}]
 }"#;
 
@@ -25,22 +27,34 @@ const HOST_CONFIG: &str = r#"{
         [{"Type": "volume", "Source": "vv", "Target": "/m", "VolumeOptions": {"NoCopy": true, "Subpath": "p", "Labels": {"a": "b"}}}],
         [{"Type": "volume", "Target": "/m", "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"o": "ro"}}}}],
         [{"Type": "tmpfs", "Target": "/m", "TmpfsOptions": {"SizeBytes": 9, "Mode": 448, "Options": [["exec"], ["uid", "1"]]}}],
-        [{"Type": "image", "Source": "i", "Target": "/m", "ImageOptions": {"Subpath": "p"}}]
+        [{"Type": "image", "Source": "i", "Target": "/m", "ImageOptions": {"Subpath": "p"}}],
+        [{"Type": "bind", "Source": "/s", "Target": "/m/", "Consistency": "cached", "BindOptions": {}}]
     ],
     "RestartPolicy": [{"Name": "on-failure", "MaximumRetryCount": 2}, {"Name": "always", "MaximumRetryCount": 0}, {"Name": "unless-stopped", "MaximumRetryCount": 0}],
-    "AutoRemove": [true], "ContainerIDFile": ["/id"], "ConsoleSize": [[24, 80]], "Annotations": [{"a": "b"}], "Init": [true],
-    "LogConfig": [{"Type": "syslog", "Config": {"tag": "t"}}],
-    "Dns": [["192.0.2.1"]], "DnsOptions": [["ndots:1"]], "DnsSearch": [["s"]], "ExtraHosts": [["a:2001:db8::1", "b:host-gateway"]],
+    "AutoRemove": [true], "ContainerIDFile": ["/id"], "ConsoleSize": [[24, 80]], "Annotations": [{"a": "b"}], "Init": [true, false],
+    "LogConfig": [{"Type": "syslog", "Config": {"tag": "t"}}, {"Type": "json-file", "Config": {}}, {"Type": "json-file", "Config": {"max-size": "1m"}}],
+    "Runtime": ["runc", "starling"], "Isolation": ["default"], "VolumeDriver": ["local", "other"],
+    "NetworkMode": ["bridge", "own"], "PublishAllPorts": [true], "Links": [["/db:/c/alias"]],
+    "PortBindings": [{}, {"80": [{"HostIp": "[::1]", "HostPort": "0"}], "53/udp": []}, {"80/tcp": [{"HostIp": "", "HostPort": "1-2"}]}],
+    "Dns": [[], ["192.0.2.1"]], "DnsOptions": [["ndots:1"]], "DnsSearch": [["s"]], "ExtraHosts": [["a:2001:db8::1", "b:host-gateway"], ["c:[::1]"]],
     "PidMode": ["host", "container:a"], "UTSMode": ["host", "container:b"], "IpcMode": ["none", "shareable", "host", "container:c"],
     "CgroupnsMode": ["host"], "UsernsMode": ["host"], "CgroupParent": ["/p"], "ShmSize": [1], "Sysctls": [{"a": "1"}], "OomScoreAdj": [-5],
     "Privileged": [true], "ReadonlyRootfs": [true], "CapAdd": [["KILL"]], "CapDrop": [["ALL"]], "GroupAdd": [["g"]],
     "SecurityOpt": [["no-new-privileges:true", "seccomp={}"], ["apparmor=p", "label=level:s0:c1", "label=type:t"]],
     "MaskedPaths": [[], ["/m"]], "ReadonlyPaths": [[], ["/r"]], "DeviceCgroupRules": [["c 1:3 r"]],
-    "Devices": [[{"PathOnHost": "/h", "PathInContainer": "/c", "CgroupPermissions": "r"}]], "Ulimits": [[{"Name": "core", "Soft": 1, "Hard": -1}]],
+    "Devices": [[{"PathOnHost": "/h", "PathInContainer": "/c", "CgroupPermissions": "r"}], [{"PathOnHost": "/h", "PathInContainer": "", "CgroupPermissions": ""}]],
+    "Ulimits": [[{"Name": "core", "Soft": 1, "Hard": -1}]],
     "NanoCpus": [1], "CpuShares": [2], "CpuPeriod": [3], "CpuQuota": [-1, 4], "CpusetCpus": ["5"], "CpusetMems": ["6"], "PidsLimit": [7],
     "Memory": [8], "MemoryReservation": [9], "MemorySwap": [-1, 10], "MemorySwappiness": [0, 11], "OomKillDisable": [true], "BlkioWeight": [12],
     "BlkioDeviceReadBps": [[{"Path": "/d", "Rate": 1}]], "BlkioDeviceWriteBps": [[{"Path": "/d", "Rate": 2}]],
     "BlkioDeviceReadIOps": [[{"Path": "/d", "Rate": 3}]], "BlkioDeviceWriteIOps": [[{"Path": "/d", "Rate": 4}]]
+}"#;
+
+/// Values of `HostConfig` that are refused, since they could not be applied.
+const REFUSED: &str = r#"{
+    "Cgroup": "container:a", "StorageOpt": {"size": "1g"}, "BlkioWeightDevice": [{"Path": "/d", "Weight": 10}],
+    "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "KernelMemory": 1, "KernelMemoryTCP": 1, "CpuCount": 1, "CpuPercent": 1,
+    "IOMaximumIOps": 1, "IOMaximumBandwidth": 1, "DeviceRequests": [{"Driver": "none", "Count": 1}]
 }"#;
 
 /// Some of the fields, each with one of its values.
@@ -81,18 +95,74 @@ fn echo([mut request, host_config]: [Value; 2]) -> [Value; 2] {
         &ContainerDefaults::default(),
     )
     .unwrap();
-    let stored: ContainerRecord = serde_json::from_value(json!(record(config))).unwrap();
-    [
-        json!(process::show(&stored)),
-        json!(host::show(&stored.config)),
-    ]
+    let name = "c".into();
+    let stored = json!(record(ContainerConfig { name, ..config }));
+    let stored: ContainerRecord = serde_json::from_value(stored).unwrap();
+    let mut shown = Container {
+        config: Some(process::show(&stored)),
+        host_config: Some(host::show(&stored.config)),
+        ..Container::default()
+    };
+    network::show_requested(&stored.config, &mut shown);
+    let (mut config, mut host) = (shown.config.unwrap(), shown.host_config.unwrap());
+    verbatim::restore(&stored.config.verbatim, &mut config, &mut host);
+    [json!(config), json!(host)]
+}
+
+/// The JSON names of all fields of a struct, which its derived `Deserialize` passes to the deserializer.
+fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
+    struct Names<'a>(&'a mut &'static [&'static str]);
+    impl<'de> Deserializer<'de> for Names<'_> {
+        type Error = de::value::Error;
+        fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
+            Err(de::Error::custom("only the names are needed"))
+        }
+        fn deserialize_struct<V: Visitor<'de>>(
+            self,
+            _: &'static str,
+            fields: &'static [&'static str],
+            visitor: V,
+        ) -> Result<V::Value, Self::Error> {
+            *self.0 = fields;
+            self.deserialize_any(visitor)
+        }
+        serde::forward_to_deserialize_any! {
+            bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
+            newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+        }
+    }
+    let mut names: &[&str] = &[];
+    assert!(T::deserialize(Names(&mut names)).is_err() && !names.is_empty());
+    names
+}
+
+#[test]
+fn every_field_comes_back_or_is_refused() {
+    let [config, host, refused]: [Value; 3] =
+        [CONFIG, HOST_CONFIG, REFUSED].map(|text| serde_json::from_str(text).unwrap());
+    for name in field_names::<Config>() {
+        assert!(config.get(name).is_some(), "{name} has no values to test");
+    }
+    for name in field_names::<HostConfig>()
+        .iter()
+        .filter(|name| host.get(name).is_none())
+    {
+        let request =
+            CreateRequest::from_value(json!({"HostConfig": {*name: refused[name]}})).unwrap();
+        let result = read(&request, &ContainerDefaults::default());
+        assert!(result.is_err(), "{name} has no values to test");
+    }
 }
 
 proptest! {
     #[test]
-    fn requests_come_back(config in some_of(CONFIG), mut host_config in some_of(HOST_CONFIG)) {
+    fn requests_come_back(mut config in some_of(CONFIG), mut host_config in some_of(HOST_CONFIG)) {
         if host_config.get("RestartPolicy").is_some() {
             host_config["AutoRemove"] = json!(false);
+        }
+        if config.get("NetworkDisabled").is_some() {
+            host_config["NetworkMode"] = json!("none");
+            config.as_object_mut().unwrap().remove("MacAddress");
         }
         let sent = [config, host_config];
         let shown = echo(sent.clone());

@@ -198,5 +198,8 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
 
 fn refuse_certificates(spec: &json::Spec) -> Result<(), ApiError> {
     let ca = &spec.ca_config;
-    unless(!ca.external_cas.is_empty(), "CAConfig.ExternalCAs")
+    unless(
+        !ca.external_cas.is_empty(),
+        "--external-ca (CAConfig.ExternalCAs)",
+    )
 }

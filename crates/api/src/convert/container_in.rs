@@ -137,7 +137,7 @@ fn target(file: json::FileTarget) -> FileTarget {
 fn privileges(asked: json::Privileges) -> Result<Privileges, ApiError> {
     unless(
         asked.credential_spec.is_some(),
-        &format!("{FIELD}.Privileges.CredentialSpec"),
+        "--credential-spec (Privileges.CredentialSpec)",
     )?;
     let selinux = |context: json::SeLinuxContext| SelinuxContext {
         disable: context.disable,

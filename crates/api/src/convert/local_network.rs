@@ -28,10 +28,10 @@ pub(crate) fn status(error: &NetworkError) -> StatusCode {
 /// Converts a request to create a local network.
 pub(crate) fn read(asked: json::CreateRequest) -> Result<Network, ApiError> {
     let forbidden = |text: String| Err(ApiError::new(StatusCode::FORBIDDEN, text));
-    unless(asked.config_only, "ConfigOnly")?;
+    unless(asked.config_only, "--config-only (ConfigOnly)")?;
     unless(
         asked.config_from.is_some_and(|c| !c.network.is_empty()),
-        "ConfigFrom",
+        "--config-from (ConfigFrom)",
     )?;
     let driver = match asked.driver.as_str() {
         "" | "bridge" => Driver::Bridge,
@@ -66,11 +66,7 @@ pub(crate) fn read(asked: json::CreateRequest) -> Result<Network, ApiError> {
     let ipam = asked.ipam.unwrap_or_default();
     unless(
         !matches!(ipam.driver.as_str(), "" | "default"),
-        "IPAM.Driver",
-    )?;
-    unless(
-        ipam.options.is_some_and(|options| !options.is_empty()),
-        "IPAM.Options",
+        "--ipam-driver (IPAM.Driver)",
     )?;
     let pools = ipam
         .config
@@ -94,6 +90,7 @@ pub(crate) fn read(asked: json::CreateRequest) -> Result<Network, ApiError> {
             .or(option("com.docker.network.enable_ipv6"))
             .unwrap_or(false),
         pools: pools.map(pool).collect::<Result<_, _>>()?,
+        ipam_options: ipam.options,
         name: asked.name,
         internal: asked.internal,
         attachable: asked.attachable,
@@ -124,16 +121,20 @@ fn pool(asked: json::IpamConfig) -> Result<Pool, ApiError> {
 
 /// Converts a network to JSON, without its containers.
 pub(crate) fn show(network: &Network) -> json::Network {
-    let pools = network.pools.iter().map(|pool| json::IpamConfig {
-        subnet: pool.subnet.to_string(),
-        ip_range: text(pool.range),
-        gateway: pool.gateway().to_string(),
-        aux_address: pool
-            .reserved
-            .iter()
-            .map(|(name, address)| (name.clone(), address.to_string()))
-            .collect(),
-    });
+    let pools = network
+        .pools
+        .iter()
+        .chain(&network.unused_pools)
+        .map(|pool| json::IpamConfig {
+            subnet: pool.subnet.to_string(),
+            ip_range: text(pool.range),
+            gateway: pool.gateway().to_string(),
+            aux_address: pool
+                .reserved
+                .iter()
+                .map(|(name, address)| (name.clone(), address.to_string()))
+                .collect(),
+        });
     json::Network {
         name: network.name.clone(),
         id: network.id.clone(),
@@ -144,7 +145,7 @@ pub(crate) fn show(network: &Network) -> json::Network {
         enable_ipv6: network.ipv6,
         ipam: json::Ipam {
             driver: "default".into(),
-            options: (!network.is_predefined()).then(Default::default),
+            options: network.ipam_options.clone(),
             config: list(pools),
         },
         internal: network.internal,

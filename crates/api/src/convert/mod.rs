@@ -79,6 +79,17 @@ pub(crate) fn labels(sent: Labels) -> Labels {
     sent.map(|(key, value)| (line(key), line(value))).collect()
 }
 
+/// A warning if a service asks for an SELinux label. It has no effect on any node, with or without SELinux.
+pub(crate) fn selinux_warning(spec: &model::ServiceSpec) -> Option<String> {
+    let context = spec.task.container.privileges.as_ref()?.selinux.as_ref()?;
+    (!context.disable && *context != Default::default()).then(|| {
+        format!(
+            "the SELinux label of service {} is ignored: Starling labels neither processes nor files",
+            spec.name
+        )
+    })
+}
+
 /// A warning about the values of a service that [`line`] has changed.
 pub(crate) fn line_end_warning(sent: &api_types::service::ServiceSpec) -> Option<String> {
     let template = &sent.task_template;

@@ -6,8 +6,6 @@ use api_types::Driver;
 use api_types::mount as json;
 use model::container::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeOptions};
 
-const FIELD: &str = "TaskTemplate.ContainerSpec.Mounts";
-
 pub(super) fn read(asked: json::Mount) -> Result<Mount, ApiError> {
     let refuse_foreign_options = |options: [bool; 2]| {
         if options.contains(&true) || asked.image_options.is_some() {
@@ -37,7 +35,10 @@ pub(super) fn read(asked: json::Mount) -> Result<Mount, ApiError> {
             MountKind::Tmpfs(asked.tmpfs_options.map(tmpfs))
         }
         "npipe" | "cluster" | "image" => {
-            return Err(ApiError::not_built(&format!("{FIELD}.Type {}", asked.kind)));
+            return Err(ApiError::not_built(&format!(
+                "the mount type {}",
+                asked.kind
+            )));
         }
         other => {
             return Err(ApiError::bad_request(format!(
@@ -68,7 +69,7 @@ fn volume(asked: json::VolumeOptions) -> Result<VolumeOptions, ApiError> {
     if let Some(driver) = &asked.driver_config {
         unless(
             !matches!(driver.name.as_str(), "" | "local"),
-            &format!("{FIELD}.VolumeOptions.DriverConfig {}", driver.name),
+            &format!("the volume driver {}", driver.name),
         )?;
     }
     Ok(VolumeOptions {

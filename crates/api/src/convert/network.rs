@@ -12,10 +12,10 @@ use std::str::FromStr;
 
 /// Converts a request to create a cluster network.
 pub(crate) fn network_spec(asked: json::CreateRequest) -> Result<NetworkSpec, ApiError> {
-    unless(asked.config_only, "ConfigOnly")?;
+    unless(asked.config_only, "--config-only (ConfigOnly)")?;
     unless(
         asked.config_from.is_some_and(|c| !c.network.is_empty()),
-        "ConfigFrom",
+        "--config-from (ConfigFrom)",
     )?;
     if asked.enable_ipv4 == Some(false) {
         return Err(invalid("IPv4 cannot be disabled in a Swarm scoped network"));
@@ -23,7 +23,7 @@ pub(crate) fn network_spec(asked: json::CreateRequest) -> Result<NetworkSpec, Ap
     let ipam = asked.ipam.unwrap_or_default();
     unless(
         !matches!(ipam.driver.as_str(), "" | "default"),
-        "IPAM.Driver",
+        "--ipam-driver (IPAM.Driver)",
     )?;
     let subnets = ipam.config.unwrap_or_default().into_iter();
     Ok(NetworkSpec {
@@ -44,7 +44,7 @@ pub(crate) fn network_spec(asked: json::CreateRequest) -> Result<NetworkSpec, Ap
 fn subnet(asked: json::IpamConfig) -> Result<SubnetSpec, ApiError> {
     unless(
         !asked.aux_address.is_empty(),
-        "IPAM.Config.AuxiliaryAddresses",
+        "--aux-address (AuxiliaryAddresses) on an overlay network",
     )?;
     let range = (!asked.ip_range.is_empty()).then_some(asked.ip_range);
     let gateway = (!asked.gateway.is_empty()).then_some(asked.gateway);

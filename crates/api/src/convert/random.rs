@@ -57,6 +57,7 @@ fn mount() -> BoxedStrategy<Value> {
         field("Propagation", of(&["rprivate", "rslave"])),
         field("NonRecursive", yes()),
         field("CreateMountpoint", yes()),
+        field("ReadOnlyNonRecursive", yes()),
     ]);
     let volume = object(vec![
         field("NoCopy", yes()),

@@ -135,11 +135,11 @@ fn unimplemented_fields_are_refused_by_name() {
         ),
         (
             r#""Mounts":[{"Type":"cluster","Source":"v","Target":"/v"}]"#,
-            "Mounts.Type cluster",
+            "the mount type cluster",
         ),
         (
             r#""Mounts":[{"Type":"volume","Target":"/v","VolumeOptions":{"DriverConfig":{"Name":"nfs"}}}]"#,
-            "DriverConfig nfs",
+            "the volume driver nfs",
         ),
     ] {
         let spec = format!(

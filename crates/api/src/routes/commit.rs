@@ -3,7 +3,7 @@
 use super::images::publish_image_event;
 use crate::ApiError;
 use crate::body::{Body, json_with, read_json_if_any};
-use crate::container::inspected;
+use crate::container::in_effect;
 use crate::router::Call;
 use api_types::container::{Config, StrSlice};
 use api_types::files::CommitResponse;
@@ -16,7 +16,7 @@ pub(crate) async fn commit(call: Call) -> Result<Response<Body>, ApiError> {
     let view = engine.inspect(query.get("container"))?;
     // Docker's client sends `null`.
     let asked: Option<Option<Config>> = read_json_if_any(&call.headers, call.body).await?;
-    let own = inspected(&engine, &view).config.unwrap_or_default();
+    let own = in_effect(&engine, &view).config.unwrap_or_default();
     let reference = match (query.get("repo"), query.get("tag")) {
         ("", _) => None,
         (repository, "") => Some(repository.to_owned()),

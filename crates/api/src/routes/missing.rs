@@ -55,10 +55,12 @@ pub(crate) async fn refuse(call: Call) -> Result<Response<Body>, ApiError> {
         }
         _ => {}
     }
-    Err(ApiError::not_built(&format!(
-        "{method} /{}",
-        path.join("/")
-    )))
+    let route = format!("{method} /{}", path.join("/"));
+    Err(ApiError::not_built(&match path.as_slice() {
+        ["plugins", ..] => format!("support for plugins ({route})"),
+        ["containers", _, "checkpoints", ..] => format!("support for checkpoints ({route})"),
+        _ => route,
+    }))
 }
 
 fn no_plugin(name: &[&str]) -> ApiError {

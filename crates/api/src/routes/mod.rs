@@ -14,6 +14,7 @@ pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod images;
+mod ingress;
 pub(crate) mod life;
 pub(crate) mod login;
 pub(crate) mod logs;

@@ -226,10 +226,19 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if dry_run && asked.driver != OVERLAY {
         return Err(ApiError::not_built("dryRun for a local network"));
     }
+    let mut warnings = Vec::new();
+    let ipam_options = asked.ipam.as_ref().and_then(|ipam| ipam.options.as_ref());
+    if ipam_options.is_some_and(|options| !options.is_empty()) {
+        warnings.push("--ipam-opt (IPAM.Options) has no effect".to_owned());
+    }
     let id = if asked.driver == OVERLAY {
-        let write = Write::CreateNetwork(Arc::new(convert::network_spec(asked)?));
+        let spec = Arc::new(convert::network_spec(asked)?);
+        let write = Write::CreateNetwork(Arc::clone(&spec));
         if dry_run {
             return super::services::plan(&call.api, write, Vec::new()).await;
+        }
+        if spec.ingress {
+            super::ingress::make_way(&call.api, &spec).await?;
         }
         match call.api.write(write).await? {
             Written::Network(id) => id.to_string(),
@@ -241,16 +250,23 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         }
     } else {
         let (network, engine) = (local_network::read(asked)?, engine?);
-        run_to_completion(async move { engine.networks().create(network).await })
-            .await?
-            .id
-            .clone()
+        let made =
+            run_to_completion(async move { engine.networks().create(network).await }).await?;
+        warnings.extend(made.unused_pools.iter().map(|pool| {
+            let flag = if pool.gateway().is_ipv4() {
+                "--ipv4"
+            } else {
+                "--ipv6"
+            };
+            format!("the subnet {} is not used without {flag}", *pool.subnet)
+        }));
+        made.id.clone()
     };
     Ok(json_with(
         StatusCode::CREATED,
         &CreateResponse {
             id,
-            warning: String::new(),
+            warning: warnings.join("; "),
         },
     ))
 }

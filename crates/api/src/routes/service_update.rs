@@ -116,6 +116,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             .extend(pins::difference(Some(&*service.spec), &new));
         plan.notes.extend(warning);
         plan.notes.extend(note);
+        plan.notes.extend(convert::selinux_warning(&new));
         return Ok(json(&plan));
     }
     // The write has parts of the copy that was read, such as its credentials. The service may have reached the named
@@ -126,6 +127,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     api.write(write).await?;
     let mut warnings = Vec::from_iter(warning);
     warnings.extend(note);
+    warnings.extend(convert::selinux_warning(&new));
     let old = &service.spec;
     if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
         warnings.extend(super::claims::warnings(&api, &service.id, &new).await);

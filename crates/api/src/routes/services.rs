@@ -121,13 +121,16 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if call.query.boolean("dryRun")? {
         let mut diff = convert::differences(None, &convert::service_spec_out(&spec, false));
         diff.extend(pins::difference(None, &spec));
-        return plan(&call.api, write, diff).await;
+        let mut plan = convert::plan(&planned(&call.api, write).await?, diff);
+        plan.notes.extend(convert::selinux_warning(&spec));
+        return Ok(json(&plan));
     }
     match call.api.write(write).await? {
         Written::Service(id) => {
             let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
             warnings.extend(warning);
             warnings.extend(note);
+            warnings.extend(convert::selinux_warning(&spec));
             let answer = json_service::ServiceCreateResponse {
                 id: id.to_string(),
                 warnings: (!warnings.is_empty()).then_some(warnings),

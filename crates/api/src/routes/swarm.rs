@@ -159,8 +159,9 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
         data_path_addr: request.data_path_addr,
     };
     let node = call.api.swarm.init(init).await?;
-    if let Some(requested) = requested {
-        adjust(&call.api, requested).await?;
+    match requested {
+        Some(requested) => adjust(&call.api, requested).await?,
+        None => super::ingress::create(&call.api).await,
     }
     Ok(json(&node.as_str()))
 }

@@ -134,7 +134,7 @@ impl Engine {
             .resize(&exec.container, process, size)
             .await
         {
-            Ok(()) | Err(ClientError::Conflict(_)) => Ok(()),
+            Ok(()) | Err(ClientError::Conflict(_) | ClientError::NotRunning(_)) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }

@@ -38,7 +38,7 @@ impl Orders {
 /// The images that the service's remaining tasks have run.
 fn run_by_tasks<'a>(view: &'a Store, service: &'a ServiceId) -> impl Iterator<Item = &'a str> {
     view.tasks_of_service(service)
-        .filter(|task| task.running_at.is_some() || task.status.container.is_some())
+        .filter(|task| task.running_at.is_some() || task.status.had_process())
         .filter_map(|task| task.spec.exact_image())
 }
 

@@ -3,16 +3,12 @@
 use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
 use allocator::NetworkError;
 use model::control::{ControlError, Written};
-use model::network::{OVERLAY, Port, Protocol, PublishMode};
+use model::network::{Port, Protocol, PublishMode};
 use model::{
-    Change, Driver, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec,
-    validate,
+    Change, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec, validate,
 };
 use std::sync::Arc;
 use store::Holder;
-
-/// Docker's name for the network of published ports.
-const INGRESS: &str = "ingress";
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<NetworkSpec>) -> Planned {
     validate::network(&spec)?;
@@ -97,8 +93,8 @@ fn publishes(spec: &ServiceSpec) -> bool {
     endpoint.is_some_and(|endpoint| endpoint.publishes_everywhere())
 }
 
-/// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: the ingress network is
-/// created with the first published port.
+/// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: a published port
+/// creates the ingress network if there is none.
 pub(super) fn connect(
     context: &mut RequestContext<'_>,
     service: Option<&ServiceId>,
@@ -112,16 +108,7 @@ pub(super) fn connect(
     let mut before = Vec::new();
     let has_ingress = context.view.networks().any(|network| network.spec.ingress);
     if publishes(&spec) && !has_ingress {
-        let ingress = NetworkSpec {
-            name: INGRESS.to_owned(),
-            driver: Driver {
-                name: OVERLAY.to_owned(),
-                ..Driver::default()
-            },
-            ingress: true,
-            ..NetworkSpec::default()
-        };
-        before.push(make(context, Arc::new(ingress))?.0);
+        before.push(make(context, Arc::new(NetworkSpec::default_ingress()))?.0);
     }
     let mut networks = spec.task.networks.clone();
     for network in &mut networks {

@@ -231,6 +231,22 @@ fn publishing(name: &str, published: u16) -> ServiceSpec {
 }
 
 #[test]
+fn hosts_join_the_ingress_network_with_the_first_published_port() {
+    let mut harness = shop();
+    let spec = Arc::new(model::NetworkSpec::default_ingress());
+    harness.execute(Write::CreateNetwork(spec)).unwrap();
+    harness.settle();
+    let ingress = harness.store.network_by_name("ingress").unwrap().id.clone();
+    assert!(harness.store.network(&ingress).unwrap().hosts.is_empty());
+    assert!(!crate::facts::wanted(&harness.store, &"a".into()).contains(&ingress));
+    harness.create(publishing("web", 8080));
+    harness.settle();
+    assert_eq!(harness.store.network(&ingress).unwrap().hosts.len(), 3);
+    assert_eq!(["a", "b", "c"].map(|n| serving(&harness, n)), [2, 2, 2]);
+    check_all(&mut harness);
+}
+
+#[test]
 fn every_host_gets_the_backends_of_published_ports() {
     let mut harness = shop();
     harness.create(publishing("web", 8080));

@@ -393,7 +393,7 @@ fn has_logs(task: &Task) -> bool {
 /// The state alone is not enough. A container whose health check has not passed yet is STARTING, and a task that was
 /// stopped or rejected before it had a container wrote nothing.
 fn had_container(status: &TaskStatus) -> bool {
-    status.container.is_some() || status.state == TaskState::Running
+    status.had_process() || status.state == TaskState::Running
 }
 
 #[cfg(test)]

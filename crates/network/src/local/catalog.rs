@@ -133,9 +133,9 @@ impl LocalNetworks {
     pub async fn create(&self, mut network: Network) -> Result<Arc<Network>> {
         (network.id, network.created_at) = (store::new_id(), now());
         let (ipv4, ipv6) = (network.ipv4, network.ipv6);
-        network
-            .pools
-            .retain(|pool| if pool.is_v4() { ipv4 } else { ipv6 });
+        (network.pools, network.unused_pools) = std::mem::take(&mut network.pools)
+            .into_iter()
+            .partition(|pool| if pool.is_v4() { ipv4 } else { ipv6 });
         network.check()?;
         if ipv6 && !sysctl::has_v6() {
             return Err(NetworkError::Invalid(

@@ -66,12 +66,23 @@ pub struct Network {
     pub attachable: bool,
     /// Its subnets.
     pub pools: Vec<Pool>,
+    /// The requested subnets of a family that is not enabled. They are only displayed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unused_pools: Vec<Pool>,
+    /// The requested options of the address management. They are only displayed. Networks of 0.2.0 show an empty map.
+    #[serde(default = "no_options")]
+    pub ipam_options: Option<BTreeMap<String, String>>,
     /// Its driver's options.
     pub options: BTreeMap<String, String>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
     /// Whether the device existed before the network, and so is kept when the network is removed.
     pub borrows_device: bool,
+}
+
+#[allow(clippy::unnecessary_wraps, reason = "it has the type of the field")]
+fn no_options() -> Option<BTreeMap<String, String>> {
+    Some(BTreeMap::new())
 }
 
 impl Network {

@@ -147,6 +147,15 @@ impl EndpointConfig {
                 .any(|pool| pool.subnet.contains(*address))
         };
         let stray = self.addresses.iter().find(is_stray)?;
+        let (is_enabled, family, flag) = match stray {
+            IpAddr::V4(_) => (network.ipv4, "IPv4", "--ipv4"),
+            IpAddr::V6(_) => (network.ipv6, "IPv6", "--ipv6"),
+        };
+        if !is_enabled {
+            return Some(format!(
+                "the address {stray} needs {family}, which is not enabled on this network: create it with {flag}"
+            ));
+        }
         Some(format!(
             "no configured subnet or ip-range contain the IP address {stray}"
         ))

@@ -3,6 +3,7 @@
 //! The format is one `KIND VALUE...` entry per line. Unknown kinds are ignored.
 
 use super::Joining;
+use super::outside::Outside;
 use crate::kernel::{KernelContext, KernelError, Namespace};
 use ipnet::{IpNet, Ipv4Net};
 use model::TaskId;
@@ -10,6 +11,7 @@ use model::network::{Attachment, Port, Protocol, PublishMode};
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 const EXTENSION: &str = "joined";
@@ -25,6 +27,28 @@ pub(crate) struct Record {
 /// The path of a container's namespace.
 pub(crate) fn namespace_path(dir: &Path, task: &TaskId) -> PathBuf {
     dir.join(task.as_str())
+}
+
+/// How the host and its clients reach a task's container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostAccess {
+    /// The container's address on the gateway bridge, and that of the bridge.
+    pub address: Option<(Ipv4Net, Ipv4Addr)>,
+    /// Its host-mode ports.
+    pub ports: Vec<Port>,
+}
+
+impl HostAccess {
+    /// Reads the record beside a task's namespace. `None` if the task is not attached.
+    pub fn of(namespace: &Path) -> Option<HostAccess> {
+        let text = fs::read_to_string(namespace.with_extension(EXTENSION)).ok()?;
+        let record = Record::parse(namespace.file_name()?.to_str()?.into(), &text)?;
+        let with_gateway = |own| (own, Outside::of(own).gateway());
+        Some(HostAccess {
+            address: record.outside.map(with_gateway),
+            ports: record.joining.ports,
+        })
+    }
 }
 
 impl Record {

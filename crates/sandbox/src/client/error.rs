@@ -59,6 +59,9 @@ pub enum ClientError {
     /// The supervisor holds no such container.
     #[error("{0}")]
     NoSuchContainer(String),
+    /// The container has exited, or has not started yet.
+    #[error("{0}")]
+    NotRunning(String),
     /// The request is not allowed in the container's current state.
     #[error("{0}")]
     Conflict(String),
@@ -137,6 +140,9 @@ pub(super) fn unexpected(reply: Result<Reply, Refusal>) -> ClientError {
     match reply {
         Err(refusal) if refusal.kind == RefusalKind::NoSuchContainer => {
             ClientError::NoSuchContainer(refusal.message)
+        }
+        Err(refusal) if refusal.kind == RefusalKind::NotRunning => {
+            ClientError::NotRunning(refusal.message)
         }
         Err(refusal) => ClientError::Conflict(refusal.message),
         Ok(reply) => {

@@ -16,6 +16,8 @@ const LOADED: &str = "sys/kernel/security/apparmor/profiles";
 const PARSERS: [&str; 2] = ["usr/sbin/apparmor_parser", "sbin/apparmor_parser"];
 /// The directory of the definitions that profiles include.
 const DEFINITIONS: &str = "etc/apparmor.d";
+/// Exists while SELinux is enabled.
+const SELINUX: &str = "sys/fs/selinux/enforce";
 
 /// A host's AppArmor module.
 pub(crate) struct AppArmor {
@@ -48,6 +50,11 @@ impl Confinement {
     pub fn of_host() -> Confinement {
         AppArmor::new().confinement()
     }
+
+    /// Whether a container that starts now can get an AppArmor profile.
+    pub fn has_apparmor() -> bool {
+        AppArmor::new().is_active()
+    }
 }
 
 impl AppArmor {
@@ -61,13 +68,16 @@ impl AppArmor {
         let apparmor = missing.is_none().then_some("name=apparmor");
         let others = ["name=seccomp,profile=builtin", "name=cgroupns"];
         let warning = |why| format!("WARNING: containers run without an AppArmor profile: {why}");
+        let unlabelled = self.root.join(SELINUX).exists().then(|| {
+            "WARNING: this host has SELinux, but containers get no SELinux labels".to_owned()
+        });
         Confinement {
             options: apparmor
                 .into_iter()
                 .chain(others)
                 .map(str::to_owned)
                 .collect(),
-            warnings: missing.map(warning).into_iter().collect(),
+            warnings: missing.map(warning).into_iter().chain(unlabelled).collect(),
         }
     }
 
@@ -260,6 +270,17 @@ pub(super) mod tests {
             error.ends_with("cannot be loaded: no such thing"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn a_host_with_selinux_gets_a_warning() {
+        let (directory, module) = host("");
+        assert!(module.confinement().warnings.is_empty());
+        let file = directory.path().join(SELINUX);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file, "1").unwrap();
+        let warnings = module.confinement().warnings;
+        assert!(warnings[0].contains("no SELinux labels"), "{warnings:?}");
     }
 
     #[test]

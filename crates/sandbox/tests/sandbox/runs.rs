@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::{Host, exec_shell};
 use sandbox::streams::{Process, Wanted};
-use sandbox::{Event, ExecError};
+use sandbox::{ClientError, Event, ExecError};
 use test_support::DEADLINE;
 use tokio::time::timeout;
 
@@ -33,6 +33,9 @@ async fn requests_for_one_run_do_not_affect_another() {
     }
     let chunk = timeout(DEADLINE, second.output.read()).await.unwrap();
     assert_eq!(chunk.unwrap().1, b"2\n");
+    // A commit relies on this error when the container exits before it is paused.
+    let late = host.supervisor.freeze(&spec.id).await;
+    assert!(matches!(late, Err(ClientError::NotRunning(_))), "{late:?}");
     host.supervisor.acknowledge(&spec.id, 1).await.unwrap();
     assert_eq!(host.supervisor.list().await.unwrap()[0].run, 2);
     host.supervisor.acknowledge(&spec.id, 2).await.unwrap();

@@ -94,6 +94,15 @@ fn a_permanent_start_failure_fails_the_task() {
 }
 
 #[test]
+fn a_container_that_cannot_run_fails_the_task() {
+    let mut fixture = Fixture::new();
+    fixture.complete(5, "+a");
+    fixture.apply_outcome("a", Outcome::Prepared);
+    let output = fixture.apply_outcome("a", Outcome::CannotRun(running("a"), "not found".into()));
+    assert!(output.contains("report a:failed(not found)"), "{output}");
+}
+
+#[test]
 fn a_transient_failure_is_retried_and_reported() {
     let mut fixture = Fixture::new();
     fixture.complete(5, "+a");
