@@ -180,7 +180,9 @@ fn check_tasks(
     let spec = &plan.service.spec;
     let (slots, needed) = if spec.mode.is_global() {
         let slots = global::wanted_slots(plan);
-        let needed = slots.len().max(1) as u64;
+        // A service that suits no node is like one with no replicas. One whose nodes are only away is waited for.
+        let has_a_node = plan.view.nodes().any(|node| plan.needs_on(node).suit(node));
+        let needed = slots.len().max(has_a_node.into()) as u64;
         (slots, needed)
     } else {
         let completions = spec.completions().map(|(_, total)| total);

@@ -48,6 +48,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
             plan.orphans.join(", ")
         ));
     }
+    project::warn(session, &trial::waits(&plan, &outcomes));
     if args.dry_run {
         return trial::show(session, args, &survey, &plan, &outcomes).await;
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use api_types::starling::DryRunPlan as Outcome;
 use api_types::swarm_images::{IMAGE_ID, KEEPS_IMAGE};
+use compose::Warning;
 use compose::stack::{Action, DeployPlan, Step};
 
 use super::deploy::send;
@@ -73,6 +74,32 @@ pub(super) async fn try_all(
         outcomes.insert(spec.name.clone(), outcome);
     }
     Ok(outcomes)
+}
+
+/// Names the services that will wait for one that finds no node. Their own dry runs omit dependencies.
+pub(super) fn waits(plan: &DeployPlan, outcomes: &Outcomes) -> Vec<Warning> {
+    let unplaced = outcomes.iter().filter(|it| !it.1.unplaced.is_empty());
+    let mut blocked: Vec<&String> = unplaced.map(|it| it.0).collect();
+    let mut warnings = Vec::new();
+    // Steps come after those that they depend on.
+    for Step { spec, .. } in plan
+        .steps
+        .iter()
+        .filter(|it| outcomes.contains_key(&it.spec.name))
+    {
+        let needs = spec.starling.iter().filter_map(|it| it.depends_on.value());
+        if let Some(on) = needs.flatten().find(|on| blocked.contains(&&on.service)) {
+            warnings.push(Warning {
+                about: format!("service {}", spec.name),
+                message: format!(
+                    "it will wait for {} (depends_on), which cannot start all its tasks",
+                    on.service
+                ),
+            });
+            blocked.push(&spec.name);
+        }
+    }
+    warnings
 }
 
 /// `--dry-run`.

@@ -70,6 +70,24 @@ fn the_first_start_waits_for_health() {
 }
 
 #[test]
+fn a_global_service_is_waited_for_only_if_it_suits_a_node() {
+    for has_a_node in [false, true] {
+        let mut world = World::new();
+        if has_a_node {
+            let node = world.store.nodes().next().unwrap().id.to_string();
+            world.label(&node, "x=1");
+            world.node_state(&node, NodeState::Down);
+        }
+        world.create_as("agent", Mode::Global, |s| {
+            let task = std::sync::Arc::make_mut(&mut s.task);
+            task.placement.get_or_insert_default().constraints = vec!["node.labels.x==1".into()];
+        });
+        world.create(1, |s| after(s, "agent", Condition::Started));
+        world.check(if has_a_node { "" } else { "1:running" });
+    }
+}
+
+#[test]
 fn replacements_and_more_replicas_never_wait() {
     let mut world = World::new();
     world.create_as("db", Mode::default(), |_| {});
