@@ -8,6 +8,9 @@ const MAX_DEPTH: usize = 32;
 /// The bytes that variables may add to one value, since each `.env` line can double the last. No config may be larger.
 const MAX_ADDED: usize = 1 << 20;
 
+/// How the error of `${NAME:?}` begins.
+pub(crate) const MISSING: &str = "required variable";
+
 /// How a file uses a variable.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -147,9 +150,7 @@ fn expand_at(
             (Some('?'), None) => {
                 let why = expand_at(argument, depth + 1, look_up, unset)?;
                 let colon = if why.is_empty() { "" } else { ": " };
-                return Err(format!(
-                    "required variable {name} is missing a value{colon}{why}"
-                ));
+                return Err(format!("{MISSING} {name} is missing a value{colon}{why}"));
             }
             (Some(_), None) => {}
             (None, None) => unset(name),

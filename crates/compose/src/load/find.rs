@@ -1,6 +1,7 @@
 //! A project's files, variables and name.
 
 use super::{Loader, text, text_if_any};
+use crate::dotenv::Dialect;
 use crate::interpolate::expand;
 use crate::paths::{is_address, join, parent};
 use crate::schema::Field;
@@ -115,6 +116,7 @@ impl Loader<'_> {
             outer: &look_up,
             warnings: &mut self.warnings,
             values: Texts::new(),
+            dialect: Dialect::Compose,
         };
         for file in named {
             reader.read(file, &text(self.files, file)?, false)?;
@@ -124,7 +126,17 @@ impl Loader<'_> {
             && !is_disabled
             && let Some(text) = text_if_any(self.files, &default)?
         {
+            if self.options.is_stack {
+                reader.dialect = Dialect::StackDefaults;
+            }
             reader.read(&default, &text, false)?;
+            if self.options.is_stack && reader.values.keys().any(|it| !outer.contains_key(it)) {
+                let message = "it supplies variables, although Docker's stacks do not read it: confirm it with --env-file, or set COMPOSE_DISABLE_ENV_FILE=1";
+                reader.warnings.push(Warning {
+                    about: default.clone(),
+                    message: message.to_owned(),
+                });
+            }
             read.push(default);
         }
         reader.values.extend(outer.clone());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::find::local;
 use super::long::Normalizer;
-use super::{Loader, defaults, merge, text};
+use super::{Loader, defaults, merge, stack, text};
 use crate::interpolate::expand;
 use crate::paths::{join, parent};
 use crate::problem::suggestion;
@@ -99,6 +99,9 @@ impl Loader<'_> {
                     );
                 }
             }
+            if self.options.is_stack {
+                stack::reconcile(&mut all, &document, self.files, &mut self.warnings);
+            }
             merge::apply(&mut all, document);
         }
         Ok(all)
@@ -142,6 +145,9 @@ impl Loader<'_> {
             }
             Ok::<_, Error>(())
         })?;
+        if self.options.is_stack && !is_raw {
+            stack::accept_document(document, &mut self.warnings);
+        }
         Normalizer {
             base: self.base(directory),
             variables,

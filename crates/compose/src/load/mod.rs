@@ -2,7 +2,7 @@
 //!
 //! `find` determines the files and variables. `gather` combines them into one tree. It first interpolates each document
 //! and converts it to `long` forms, so that `merge` handles only one form of each key. `defaults` fills in the tree,
-//! `typed` converts it to the model, and `check` verifies its consistency.
+//! `typed` converts it to the model, and `check` verifies its consistency. `stack` adapts these steps to stacks.
 
 mod check;
 mod defaults;
@@ -11,6 +11,7 @@ mod gather;
 mod long;
 mod merge;
 mod short;
+mod stack;
 mod typed;
 
 pub(crate) use short::range as port_range;
@@ -86,6 +87,9 @@ impl<'a> Loader<'a> {
 
     fn load(&mut self) -> Result<(), Error> {
         let mut root = self.tree()?;
+        if self.options.is_stack {
+            stack::accept_tree(&mut root, &self.options.environment, &mut self.warnings);
+        }
         defaults::fill(
             &mut root,
             self.base(&self.project.directory),
@@ -94,6 +98,10 @@ impl<'a> Loader<'a> {
         self.read_project(&root)?;
         if self.options.no_consistency {
             return Ok(());
+        }
+        if self.options.is_stack {
+            stack::break_cycles(&mut self.project, &mut self.warnings);
+            return check::check(&stack::for_checks(&self.project), &root);
         }
         check::check(&self.project, &root)
     }

@@ -125,6 +125,10 @@ impl Loader<'_> {
                 outer: &outer,
                 warnings: &mut self.warnings,
                 values: Texts::new(),
+                dialect: match self.options.is_stack && key == "env_file" {
+                    true => dotenv::Dialect::StackEnvFile(&self.options.environment),
+                    false => dotenv::Dialect::Compose,
+                },
             };
             for EnvFile {
                 path: file,

@@ -122,6 +122,10 @@ fn plain(mut spec: ServiceSpec) -> ServiceSpec {
     drop_empty(&mut task.placement);
     drop_empty(&mut task.log_driver);
     task.networks.sort_by_key(|it| it.target.clone());
+    // They have no effect, and only Docker's client sends them.
+    for network in &mut task.networks {
+        network.driver_opts.clear();
+    }
     let resources = task.resources.get_or_insert_default();
     drop_empty(&mut resources.limits);
     drop_empty(&mut resources.reservations);

@@ -28,6 +28,9 @@ pub(super) fn process(
                 &command.is_empty(),
                 "to drop the image's entrypoint, name a command",
             );
+            if words.is_empty() && !command.is_empty() {
+                remarks.warn("entrypoint", "the image's entrypoint is dropped, where Docker's stacks keep it: [\"\"] drops it in both");
+            }
             (command, Vec::new())
         }
         entrypoint => (entrypoint.unwrap_or_default(), command),

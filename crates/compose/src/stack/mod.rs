@@ -5,6 +5,7 @@
 mod compare;
 mod container;
 mod deploy;
+mod document;
 mod mounts;
 mod networks;
 mod plan;

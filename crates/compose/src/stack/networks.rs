@@ -130,7 +130,7 @@ pub(super) fn convert(
         let driver = or(&driver, "overlay");
         remarks.refuse(
             "driver",
-            &(driver != "overlay"),
+            &(driver != "overlay" && !external),
             "the networks of a stack are overlays",
         )?;
         remarks.ignore(

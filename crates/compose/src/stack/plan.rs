@@ -109,8 +109,12 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         holders.retain(|_, holder| *holder != name);
         for port @ (number, protocol) in ingress(wanted) {
             if let Some(holder) = holders.insert(port, name) {
+                let why = match holder == name {
+                    true => "twice: keep one entry in its ports".to_owned(),
+                    false => format!("by {holder}: remove it from that service first"),
+                };
                 return Err(Error::new(format!(
-                    "service {name}: port {number}/{protocol} is published by {holder}: remove it from that service first"
+                    "service {name}: port {number}/{protocol} is published {why}"
                 )));
             }
         }

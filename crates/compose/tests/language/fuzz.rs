@@ -9,7 +9,8 @@ use super::load;
 
 /// The cases per target in the gate, which take a few seconds.
 const CASES: u64 = 1000;
-const SCENARIOS: [&str; 2] = [
+const SCENARIOS: [&str; 3] = [
+    include_str!("scenarios/docker-stacks.txt"),
     include_str!("scenarios/files.txt"),
     include_str!("scenarios/stacks.txt"),
 ];
@@ -71,5 +72,23 @@ fn dotenv() {
     let yaml = "services: {web: {image: web, env_file: a.env}}";
     fuzz(".env", |text| {
         load(&[("compose.yaml", yaml), ("a.env", text)]).ok()
+    });
+}
+
+#[test]
+fn stack() {
+    test_support::fuzz(CASES, |seed| {
+        let files = [("/app/a.yaml", ".yaml"), ("/app/a.env", ".env")];
+        let files = Texts::from(files.map(|(path, ending)| (path.into(), damaged(ending, seed))));
+        let options = compose::Options {
+            files: vec!["/app/a.yaml".into(); 2],
+            is_stack: true,
+            ..Default::default()
+        };
+        let print = |it: Loaded| it.project.document().for_stacks().to_yaml();
+        let outcome = catch_unwind(|| compose::load(&options, &files).map(print));
+        outcome
+            .unwrap_or_else(|_| panic!("the input:\n{files:?}"))
+            .is_ok()
     });
 }

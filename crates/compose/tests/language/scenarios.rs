@@ -72,6 +72,17 @@ impl Case {
                 super::properties::assert_prints_and_loads(&project);
                 lines("", &project.document().to_json(), 3)
             }
+            "show" => {
+                stack::convert(&project, &self.files, &mut Vec::new())?;
+                let printed = project.document().for_stacks();
+                let files = Texts::from([("/app/compose.yaml".into(), printed.to_yaml())]);
+                options.files.clear();
+                assert_eq!(
+                    compose::load(&options, &files)?.project.services,
+                    project.services
+                );
+                lines("", &printed.to_json(), 3)
+            }
             "stack" => render_stack(&stack::convert(&project, &self.files, &mut warnings)?),
             _ => self.deploy(
                 &stack::convert(&project, &self.files, &mut warnings)?,
@@ -183,4 +194,9 @@ fn errors() {
 #[test]
 fn stacks() {
     check("stacks");
+}
+
+#[test]
+fn stacks_written_for_docker() {
+    check("docker-stacks");
 }

@@ -172,7 +172,9 @@ pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
                     .map_err(invalid)?
                     .document(),
             };
-            session.console.write(document.to_yaml().as_bytes())
+            session
+                .console
+                .write(document.for_stacks().to_yaml().as_bytes())
         }
     }
 }
