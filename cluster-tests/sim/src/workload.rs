@@ -520,7 +520,7 @@ fn connect(spec: &mut ServiceSpec) {
     }
     Arc::make_mut(&mut spec.task).networks = vec![NetworkAttachment {
         target: NETWORK.to_owned(),
-        aliases: Vec::new(),
+        ..Default::default()
     }];
     if spec.name == PUBLISHED && !spec.mode.is_job() {
         let port = Port {

@@ -45,6 +45,24 @@ secrets: {key: {file: key}}
 configs: {site: {file: key}}
 "#;
 
+/// A file with settings that Docker deploys although it ignores them.
+const LAX: &str = r#"
+services:
+  app:
+    <<: *base
+    container_name: one
+    depends_on: [agent, traefik]
+    networks: {default: {driver_opts: {a: b}}}
+    configs: [{source: site, target: ./site}]
+    healthcheck: {test: [CMD-SHELL, "test -s /site", unused], interval: 200ms}
+    deploy: {<<: *quick, placement: {preferences: [{spread: node.id}]}}
+  agent:
+    <<: *base
+    container_name: one
+    deploy: {<<: *quick, mode: global, placement: {constraints: [node.labels.x==1], max_replicas_per_node: 1}}
+configs: {site: {file: key}}
+"#;
+
 const SHOP: &str = r#"
 services:
   web:
@@ -136,6 +154,7 @@ fn stacks() -> Result<()> {
         .0
         .cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     story.step("a change of tool restarts nothing", || both_tools(&shell))?;
+    story.step("what Docker ignores is accepted", || lax(&shell))?;
     story.step("refused deployments and dry runs change nothing", || {
         refusals(&shell)
     })?;
@@ -283,6 +302,12 @@ fn both_tools(shell: &Shell) -> Result<()> {
     let normalized = shell.write("elsewhere/understood.yaml", &normalized)?;
     host.cli_words(DEPLOY, &["-c", &normalized, "old"])?;
     ensure!(shell.objects()? == before, "something was written");
+    host.docker_words("stack config -c", &[&normalized])?;
+    let modes = "{{.Spec.EndpointSpec.Mode}} {{.Endpoint.Spec.Mode}}";
+    ensure_contains(
+        host.docker_words("service inspect old_web -f", &[modes])?,
+        &["vip vip"],
+    )?;
     for line in [
         "stack ls",
         "stack ls --format json",
@@ -303,6 +328,32 @@ fn both_tools(shell: &Shell) -> Result<()> {
         host.docker_words("stack rm old", &[])?,
         &["secret old_key", "network old_front"],
     )
+}
+
+fn lax(shell: &Shell) -> Result<()> {
+    let (host, api) = (shell.0, shell.0.api());
+    let deploy = shell.deploy("lax", LAX)?;
+    let made = host.try_cli(&Vec::from_iter(deploy.split(' ')))?;
+    ensure!(made.status.success(), "{made:?}");
+    ensure_contains(
+        String::from_utf8(made.stderr)?,
+        &["no service traefik", "\"node.id\" is ignored", "CMD-SHELL"],
+    )?;
+    // It does not wait for the global service, which has no node.
+    let first = ids(&settled(&api, "lax_app", 1, DEADLINE)?);
+    // Docker's client sends back the endpoint mode that the stack left out.
+    host.docker_words("service scale -d lax_app=2", &[])?;
+    ensure!(ids(&settled(&api, "lax_app", 2, DEADLINE)?).is_superset(&first));
+    host.docker_words(&deploy, &[])?;
+    let network = &api.get("/services/lax_app")?["Spec"]["TaskTemplate"]["Networks"][0];
+    ensure!(network["DriverOpts"] == json!({"a": "b"}), "{network}");
+    let nowhere = shell.deploy("lax2", &LAX.replace("mode: global, ", ""))? + " --dry-run";
+    let tried = host.try_cli(&Vec::from_iter(nowhere.split(' ')))?;
+    ensure_contains(
+        String::from_utf8(tried.stderr)?,
+        &["service lax2_app: it will wait for lax2_agent"],
+    )?;
+    host.cli_words("stack rm --detach=false lax", &[]).map(drop)
 }
 
 fn refusals(shell: &Shell) -> Result<()> {

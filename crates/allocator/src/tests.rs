@@ -183,7 +183,7 @@ fn with_subnet(net: &str, gateway: &str) -> Store {
 fn on_network(id: &str, ports: Vec<Port>) -> Change {
     let attachment = NetworkAttachment {
         target: "shop".into(),
-        aliases: vec![],
+        ..Default::default()
     };
     let task = TaskSpec {
         networks: vec![attachment],

@@ -33,8 +33,6 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("TaskTemplate.ContainerSpec.StopGracePeriod", "", "--stop-grace-period"),
     ("TaskTemplate.LogDriver", "", "--log-driver"),
     ("TaskTemplate.LogDriver", "over TLS", "--log-opt for"),
-    ("TaskTemplate.Networks.Aliases of", "", "--network with an alias on"),
-    ("TaskTemplate.Networks.DriverOpts", "", "--network with driver-opt"),
     // run, create, update
     ("CpuPeriod", "", "--cpu-period"),
     ("CpuShares", "", "--cpu-shares"),

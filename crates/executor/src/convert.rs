@@ -368,7 +368,7 @@ pub(crate) mod tests {
             });
             spec.networks = vec![NetworkAttachment {
                 target: "host".into(),
-                aliases: vec![],
+                ..Default::default()
             }];
         });
         let config = converted(&task, &node()).unwrap();

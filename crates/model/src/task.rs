@@ -41,6 +41,8 @@ pub struct NetworkAttachment {
     pub target: String,
     /// Extra names of the service on that network.
     pub aliases: Vec<String>,
+    /// Docker's `DriverOpts` as sent. They have no effect.
+    pub driver_options: Labels,
 }
 
 /// Name of the predefined network that means the host's own.
@@ -169,7 +171,7 @@ pub enum RestartCondition {
 pub struct Placement {
     /// Expressions as sent, such as `node.labels.disk==ssd`; all must hold.
     pub constraints: Vec<String>,
-    /// Labels over whose values tasks spread, outer to inner: `node.labels.…` or `engine.labels.…`.
+    /// Labels over whose values tasks spread, outer to inner: `node.labels.…` or `engine.labels.…`. Others are ignored.
     pub preferences: Vec<String>,
     /// The maximum tasks of the service on one node; 0 is unlimited.
     pub max_replicas: u64,

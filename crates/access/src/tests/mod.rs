@@ -104,6 +104,7 @@ fn join(spec: &mut ServiceSpec, network: &str, aliases: &[&str]) {
     task(spec).networks.push(NetworkAttachment {
         target: network.into(),
         aliases,
+        ..Default::default()
     });
 }
 

@@ -15,6 +15,7 @@ mod schedule;
 mod secret_or_config;
 mod service_in;
 mod service_out;
+mod tolerate;
 
 pub(crate) use additions::{history, rollback_warning, settle as settle_additions};
 pub(crate) use cluster::{cluster_info, cluster_spec, network_defaults, swarm};
@@ -27,8 +28,9 @@ pub(crate) use objects::{
 pub(crate) use order::keep_order;
 pub(crate) use plan::{differences, moves, plan};
 pub(crate) use secret_or_config::{config, secret, secret_or_config_spec};
-pub(crate) use service_in::service_spec;
+pub(crate) use service_in::{keep_default_mode, service_spec};
 pub(crate) use service_out::{service, service_spec as service_spec_out};
+pub(crate) use tolerate::tolerate;
 
 use crate::ApiError;
 use model::Labels;
@@ -91,7 +93,7 @@ pub(crate) fn selinux_warning(spec: &model::ServiceSpec) -> Option<String> {
 }
 
 /// A warning about the values of a service that [`line`] has changed.
-pub(crate) fn line_end_warning(sent: &api_types::service::ServiceSpec) -> Option<String> {
+fn line_end_warning(sent: &api_types::service::ServiceSpec) -> Option<String> {
     let template = &sent.task_template;
     let of_container = template.container_spec.as_ref().map(|c| &c.labels);
     let of_log = template.log_driver.as_ref().map(|driver| &driver.options);

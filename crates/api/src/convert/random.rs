@@ -242,6 +242,10 @@ fn template() -> BoxedStrategy<Value> {
         field("RestartPolicy", restart),
         field("Placement", placement),
         field(
+            "Networks",
+            Just(json!([{"Target": "n", "Aliases": ["a"], "DriverOpts": {"k": "v"}}])),
+        ),
+        field(
             "LogDriver",
             Just(json!({"Name": "json-file", "Options": {"max-size": "1m"}})),
         ),

@@ -123,6 +123,19 @@ fn endpoint(spec: json::EndpointSpec) -> Result<EndpointSpec, ApiError> {
     })
 }
 
+/// Keeps the endpoint of `current` where `new` only spells the default mode differently. Responses always name the mode,
+/// so clients send it back, and any change of the endpoint replaces the tasks.
+pub(crate) fn keep_default_mode(new: &mut ServiceSpec, current: &ServiceSpec) {
+    let [mut is, was] = [&*new, current].map(|spec| spec.endpoint.clone().unwrap_or_default());
+    if is.mode.unwrap_or_default() == was.mode.unwrap_or_default() {
+        is.mode = was.mode;
+        new.endpoint = match is == was {
+            true => current.endpoint.clone(),
+            false => Some(is),
+        };
+    }
+}
+
 fn task_spec(spec: json_task::TaskSpec) -> Result<TaskSpec, ApiError> {
     unless(
         spec.plugin_spec.is_some() || spec.runtime == "plugin",
@@ -141,7 +154,7 @@ fn task_spec(spec: json_task::TaskSpec) -> Result<TaskSpec, ApiError> {
         resources: spec.resources.map(resources).transpose()?,
         restart: spec.restart_policy.map(restart_policy).transpose()?,
         placement: spec.placement.map(placement).transpose()?,
-        networks: networks.collect::<Result<_, _>>()?,
+        networks: networks.collect(),
         log_driver: spec
             .log_driver
             .map(|d| log_driver(d, "TaskTemplate.LogDriver"))
@@ -234,20 +247,13 @@ fn placement(asked: json_task::Placement) -> Result<Placement, ApiError> {
     })
 }
 
-fn network_attachment(asked: NetworkAttachmentConfig) -> Result<NetworkAttachment, ApiError> {
+fn network_attachment(asked: NetworkAttachmentConfig) -> NetworkAttachment {
     let predefined = predefined_network(&asked.target);
-    unless(
-        !asked.driver_opts.is_empty(),
-        "TaskTemplate.Networks.DriverOpts",
-    )?;
-    unless(
-        predefined.is_some() && !asked.aliases.is_empty(),
-        "TaskTemplate.Networks.Aliases of a predefined network",
-    )?;
-    Ok(NetworkAttachment {
+    NetworkAttachment {
         target: predefined.map_or(asked.target, Into::into),
         aliases: asked.aliases,
-    })
+        driver_options: asked.driver_opts,
+    }
 }
 
 /// Refuses Docker's log drivers and options that this engine does not implement; `field` names where they were set.

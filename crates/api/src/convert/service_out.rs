@@ -20,7 +20,12 @@ pub(crate) fn service(
     counts: Option<model::replicas::Replicas>,
     defaults: bool,
 ) -> json::Service {
-    let endpoint_spec = service.spec.endpoint.as_ref().map(endpoint_spec);
+    // Proxies route to the virtual address only if the spec names its mode.
+    let endpoint = |spec: &ServiceSpec| endpoint_spec(&spec.endpoint.clone().unwrap_or_default());
+    let shown = |spec: &ServiceSpec, defaults| json::ServiceSpec {
+        endpoint_spec: Some(endpoint(spec)),
+        ..service_spec(spec, defaults)
+    };
     json::Service {
         id: service.id.to_string(),
         version: Version {
@@ -28,13 +33,10 @@ pub(crate) fn service(
         },
         created_at: timestamp(service.meta.created_at),
         updated_at: timestamp(service.meta.updated_at),
-        spec: service_spec(&service.spec, defaults),
-        previous_spec: service
-            .previous_spec
-            .as_ref()
-            .map(|s| service_spec(s, false)),
+        spec: shown(&service.spec, defaults),
+        previous_spec: service.previous_spec.as_ref().map(|s| shown(s, false)),
         endpoint: json::Endpoint {
-            spec: endpoint_spec.unwrap_or_default(),
+            spec: endpoint(&service.spec),
             ports: service
                 .endpoint
                 .ports
@@ -132,8 +134,7 @@ fn virtual_addresses(service: &Service) -> Vec<json::EndpointVirtualIp> {
 
 fn endpoint_spec(spec: &EndpointSpec) -> json::EndpointSpec {
     let mode = match spec.mode {
-        None => "",
-        Some(EndpointMode::Vip) => "vip",
+        None | Some(EndpointMode::Vip) => "vip",
         Some(EndpointMode::DnsRr) => "dnsrr",
     };
     json::EndpointSpec {
@@ -180,7 +181,7 @@ pub(super) fn task_spec(spec: &TaskSpec, defaults: bool) -> json_task::TaskSpec 
     let networks = spec.networks.iter().map(|n| NetworkAttachmentConfig {
         target: n.target.clone(),
         aliases: n.aliases.clone(),
-        ..Default::default()
+        driver_opts: n.driver_options.clone(),
     });
     let mut out = json_task::TaskSpec {
         container_spec: Some(container_spec(&spec.container)),

@@ -42,10 +42,11 @@ fn echo(text: &str) -> Value {
 
 #[track_caller]
 fn check_echo(text: &str) {
-    assert_eq!(
-        echo(text),
-        serde_json::from_str::<Value>(text).expect("JSON")
-    );
+    let mut expected = serde_json::from_str::<Value>(text).expect("JSON");
+    if expected.get("EndpointSpec").is_none() {
+        expected["EndpointSpec"] = serde_json::json!({"Mode": "vip"});
+    }
+    assert_eq!(echo(text), expected);
 }
 
 #[test]
@@ -101,6 +102,35 @@ fn defaults_are_inserted_on_request() {
 }
 
 #[test]
+fn the_default_endpoint_mode_is_shown_and_replaces_no_task() {
+    let with = |endpoint: &str| read(&format!(r#"{{"EndpointSpec":{endpoint}}}"#)).expect("a spec");
+    for endpoint in [
+        "null",
+        "{}",
+        r#"{"Mode":"vip"}"#,
+        r#"{"Ports":[{"TargetPort":80}]}"#,
+    ] {
+        let stored = with(endpoint);
+        let shown =
+            serde_json::to_value(service(&object(stored.clone()), None, false)).expect("JSON");
+        assert_eq!(shown["Spec"]["EndpointSpec"]["Mode"], "vip");
+        assert_eq!(shown["Endpoint"]["Spec"]["Mode"], "vip");
+        let replaces = |sent: &str| {
+            let mut new = with(sent);
+            super::keep_default_mode(&mut new, &stored);
+            new.replaces_tasks_of(&stored)
+        };
+        assert!(
+            !replaces(&shown["Spec"]["EndpointSpec"].to_string()),
+            "{endpoint}"
+        );
+        assert_eq!(replaces("{}"), endpoint.contains("Ports"), "{endpoint}");
+        assert!(replaces(r#"{"Mode":"dnsrr"}"#));
+        assert!(replaces(r#"{"Mode":"vip","Ports":[{"TargetPort":81}]}"#));
+    }
+}
+
+#[test]
 fn the_host_network_is_stored_by_id() {
     let spec = echo(
         r#"{"Name":"w","TaskTemplate":{"ContainerSpec":{"Image":"i"},"Networks":[{"Target":"host"}]}}"#,
@@ -148,10 +178,6 @@ fn unimplemented_fields_are_refused_by_name() {
         check_refused(&spec, StatusCode::NOT_IMPLEMENTED, field);
     }
     for (rest, field) in [
-        (
-            r#""TaskTemplate":{"Networks":[{"Target":"host","Aliases":["a"]}]}"#,
-            "Aliases",
-        ),
         (
             r#""TaskTemplate":{"LogDriver":{"Name":"fluentd"}}"#,
             "LogDriver fluentd",

@@ -75,7 +75,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     } = call;
     let sent: Option<Value> = read_json_if_any(&headers, body).await?;
     let mut note = None;
-    let (write, new, warning) = match params.back_to {
+    let (write, new, mut warnings) = match params.back_to {
         Some(revision) => {
             // Docker requires a spec here too, but ignores it.
             if let Some(sent) = sent {
@@ -84,11 +84,11 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             let (write, spec) = rollback(&service, revision, params.version)?;
             let is_plain = revision == 0;
             let warning = is_plain.then(|| convert::rollback_warning(&service));
-            (write, spec, warning.flatten())
+            (write, spec, Vec::from_iter(warning.flatten()))
         }
         None => {
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
-            let (mut spec, warning) = new_spec(&service, sent, &params)?;
+            let (mut spec, warnings) = new_spec(&service, sent, &params)?;
             note = pins::settle(&api, &mut spec, Some(&*service), params.resolves_image).await?;
             let spec = Arc::new(spec);
             let write = Write::UpdateService {
@@ -96,7 +96,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
                 version: params.version,
                 spec: spec.clone(),
             };
-            (write, spec, warning)
+            (write, spec, warnings)
         }
     };
     if params.dry_run {
@@ -114,7 +114,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         }
         plan.diff
             .extend(pins::difference(Some(&*service.spec), &new));
-        plan.notes.extend(warning);
+        plan.notes.extend(warnings);
         plan.notes.extend(note);
         plan.notes.extend(convert::selinux_warning(&new));
         return Ok(json(&plan));
@@ -125,7 +125,6 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         return Err(model::control::ControlError::OutOfSequence.into());
     }
     api.write(write).await?;
-    let mut warnings = Vec::from_iter(warning);
     warnings.extend(note);
     warnings.extend(convert::selinux_warning(&new));
     let old = &service.spec;
@@ -137,20 +136,21 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     }))
 }
 
-/// The new spec: what the client sent, plus the current fields that it cannot know. Also returns a warning if a sent
-/// value was changed.
+/// The new spec: what the client sent, plus the current fields that it cannot know. Also returns the warnings about
+/// what was sent.
 fn new_spec(
     service: &Service,
     sent: Value,
     params: &UpdateParams,
-) -> Result<(ServiceSpec, Option<String>), ApiError> {
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let current = convert::service_spec_out(&service.spec, false);
     let merged = convert::keep_unknown(sent, &current, params.api_version);
-    let sent: json_service::ServiceSpec = api_types::from_value(merged).map_err(malformed)?;
+    let mut sent: json_service::ServiceSpec = api_types::from_value(merged).map_err(malformed)?;
     let additions = sent.starling.clone();
-    let warning = convert::line_end_warning(&sent);
+    let warnings = convert::tolerate(&mut sent);
     let mut spec = convert::service_spec(sent)?;
     convert::settle_additions(&mut spec, additions, Some(&service.spec))?;
+    convert::keep_default_mode(&mut spec, &service.spec);
     let container = &mut Arc::make_mut(&mut spec.task).container;
     convert::keep_order(container, &service.spec.task.container);
     // The volumes that a deployer chose stay subject to the node's check, whoever updates the rest.
@@ -161,7 +161,7 @@ fn new_spec(
     }
     spec.registry_auth = registry_auth(service, params)?;
     validate(&spec)?;
-    Ok((spec, warning))
+    Ok((spec, warnings))
 }
 
 fn registry_auth(

@@ -103,9 +103,9 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
 
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let auth = auth::of_service(&call.headers)?;
-    let sent: json_service::ServiceSpec = read_json(&call.headers, call.body).await?;
+    let mut sent: json_service::ServiceSpec = read_json(&call.headers, call.body).await?;
     let additions = sent.starling.clone();
-    let warning = convert::line_end_warning(&sent);
+    let tolerated = convert::tolerate(&mut sent);
     let mut spec = convert::service_spec(sent)?;
     convert::settle_additions(&mut spec, additions, None)?;
     if let auth::SentCredentials::Auth(auth) = auth {
@@ -123,12 +123,13 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         diff.extend(pins::difference(None, &spec));
         let mut plan = convert::plan(&planned(&call.api, write).await?, diff);
         plan.notes.extend(convert::selinux_warning(&spec));
+        plan.notes.extend(tolerated);
         return Ok(json(&plan));
     }
     match call.api.write(write).await? {
         Written::Service(id) => {
             let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
-            warnings.extend(warning);
+            warnings.extend(tolerated);
             warnings.extend(note);
             warnings.extend(convert::selinux_warning(&spec));
             let answer = json_service::ServiceCreateResponse {

@@ -24,7 +24,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
     // In other network modes, the network must be set up before the start.
     spec.networks = vec![NetworkAttachment {
         target: HOST_NETWORK_ID.into(),
-        aliases: Vec::new(),
+        ..Default::default()
     }];
     AssignedTask {
         id: id.into(),

@@ -84,6 +84,7 @@ fn aliases_and_host_names_do_not_resolve_on_a_shared_network() {
     let on = |id: &model::NetworkId| NetworkAttachment {
         target: id.to_string(),
         aliases: vec!["db".into()],
+        ..Default::default()
     };
     let joined = deploy(&mut harness, |task| {
         task.networks = networks.iter().map(on).collect();

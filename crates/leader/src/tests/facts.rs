@@ -42,6 +42,7 @@ pub(super) fn web(replicas: u64) -> ServiceSpec {
         task.networks = vec![NetworkAttachment {
             target: "shop".into(),
             aliases: vec!["www".into()],
+            ..Default::default()
         }];
     })
 }
@@ -86,7 +87,7 @@ fn keys_are_sent_on_encrypted_networks_only() {
     let both = changed(&web(4), |task| {
         let vault = NetworkAttachment {
             target: "vault".into(),
-            aliases: Vec::new(),
+            ..Default::default()
         };
         task.networks.push(vault);
     });

@@ -129,9 +129,8 @@ fn healthcheck(check: &Healthcheck) -> Result<(), Invalid> {
         return invalid("ContainerSpec: Retries in HealthConfig cannot be negative");
     }
     match check.test.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] | ["NONE"] | ["CMD-SHELL", _] | ["CMD", _, ..] => Ok(()),
-        ["NONE", ..] => invalid("Healthcheck.Test: NONE takes no command"),
-        ["CMD-SHELL", ..] => invalid("Healthcheck.Test: CMD-SHELL takes one command line"),
+        [] | ["NONE", ..] | ["CMD" | "CMD-SHELL", _, ..] => Ok(()),
+        ["CMD-SHELL"] => invalid("Healthcheck.Test: CMD-SHELL takes a command line"),
         ["CMD"] => invalid("Healthcheck.Test: CMD takes a command"),
         [kind, ..] => invalid(format!(
             "Unknown healthcheck type {kind:?}: use NONE, CMD or CMD-SHELL"

@@ -42,7 +42,7 @@ fn of_kind<'a>(
         } else {
             format!("{directory}/{}", file.name)
         };
-        if let Some(other) = targets.insert(path, name) {
+        if let Some(other) = targets.insert(path.replace("/./", "/"), name) {
             return invalid(format!(
                 "{kind} references '{other}' and '{name}' have a conflicting target: '{}'",
                 file.name
@@ -59,8 +59,8 @@ fn target(kind: &str, name: &str, file: &FileTarget) -> Result<(), Invalid> {
             "malformed file {kind} reference, invalid target file name provided"
         ));
     }
-    let is_odd = |part: &str| part == "." || part == "..";
-    if path.ends_with('/') || path.contains('\0') || path.split('/').any(is_odd) {
+    let is_directory = matches!(path.rsplit('/').next(), Some("" | "."));
+    if is_directory || path.contains('\0') || path.split('/').any(|part| part == "..") {
         return invalid(format!(
             "malformed file {kind} reference '{name}': {path:?} is not the path of a file"
         ));

@@ -61,17 +61,8 @@ fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {
             return invalid("MaxConcurrent must be at least 1: a job that runs nothing never ends");
         }
     }
-    let max_per_node = spec.task.placement.as_ref().map_or(0, |p| p.max_replicas);
-    if spec.mode.is_global() && max_per_node > 0 {
-        return invalid(
-            "replicas-max-per-node can only be used with replicated or replicated-job mode",
-        );
-    }
     if spec.mode.is_job() && spec.update.is_some() {
         return invalid("Jobs may not have an update config");
-    }
-    if spec.mode.is_job() && spec.rollback.is_some() {
-        return invalid("Jobs may not have a rollback config");
     }
     Ok(())
 }

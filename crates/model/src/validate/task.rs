@@ -15,13 +15,6 @@ pub(super) fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     let reservations = spec.reservations();
     amounts(limits.nano_cpus, limits.memory_bytes)?;
     amounts(reservations.nano_cpus, reservations.memory_bytes)?;
-    // -1 is unlimited, as for containers.
-    if limits.pids < -1 {
-        return invalid(format!(
-            "invalid pids limit {}: use a number of processes, or 0 or -1 for no limit",
-            limits.pids
-        ));
-    }
     generic(spec.generic_reservations())?;
     spec.placement.as_ref().map_or(Ok(()), placement)?;
     match &spec.log_driver {
@@ -56,9 +49,9 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
             GenericValue::Named(_) => {
                 return invalid(format!("invalid argument for resource {kind}"));
             }
-            GenericValue::Discrete(count) if count < 1 => {
+            GenericValue::Discrete(count) if count < 0 => {
                 return invalid(format!(
-                    "invalid argument for resource {kind}: {count} is less than 1"
+                    "invalid argument for resource {kind}: {count} is negative"
                 ));
             }
             GenericValue::Discrete(_) => {}
@@ -73,16 +66,5 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
 fn placement(placement: &Placement) -> Result<(), Invalid> {
     constraint::parse_all(&placement.constraints)
         .and_then(|all| all.iter().try_for_each(constraint::Constraint::can_hold))
-        .map_err(|e| Invalid(e.to_string()))?;
-    for descriptor in &placement.preferences {
-        let label = descriptor
-            .strip_prefix("node.labels.")
-            .or_else(|| descriptor.strip_prefix("engine.labels."));
-        if label.is_none_or(str::is_empty) {
-            return invalid(format!(
-                "placement preference {descriptor:?} is unknown: spread over node.labels.NAME or engine.labels.NAME"
-            ));
-        }
-    }
-    Ok(())
+        .map_err(|e| Invalid(e.to_string()))
 }

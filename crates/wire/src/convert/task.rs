@@ -58,6 +58,7 @@ impl From<&NetworkAttachment> for pb::NetworkAttachment {
         pb::NetworkAttachment {
             target: network.target.clone(),
             aliases: network.aliases.clone(),
+            driver_options: network.driver_options.clone(),
         }
     }
 }
@@ -67,6 +68,7 @@ impl From<pb::NetworkAttachment> for NetworkAttachment {
         NetworkAttachment {
             target: network.target,
             aliases: network.aliases,
+            driver_options: network.driver_options,
         }
     }
 }

@@ -134,7 +134,7 @@ fn capabilities_ulimits_and_sysctls_are_validated() {
     check_task("not allowed in host network namespace", |t| {
         t.networks = vec![NetworkAttachment {
             target: crate::task::HOST_NETWORK.into(),
-            aliases: Vec::new(),
+            ..Default::default()
         }];
         t.container.sysctls = sysctl("net.ipv4.ip_forward");
     });
@@ -152,7 +152,9 @@ fn health_checks() {
     for good in [
         &[][..],
         &["NONE"],
+        &["NONE", "x"],
         &["CMD-SHELL", "true"],
+        &["CMD-SHELL", "a", "b"],
         &["CMD", "a", "b"],
     ] {
         check_container("", |c| c.healthcheck = health(good, 1_000_000));
@@ -179,13 +181,7 @@ fn health_checks() {
             ..Default::default()
         });
     });
-    for bad in [
-        &["NONE", "x"][..],
-        &["CMD"],
-        &["CMD-SHELL"],
-        &["CMD-SHELL", "a", "b"],
-        &["curl"],
-    ] {
+    for bad in [&["CMD"][..], &["CMD-SHELL"], &["curl"]] {
         check_container("ealthcheck", |c| c.healthcheck = health(bad, 0));
     }
 }
@@ -396,7 +392,7 @@ fn references_to_secrets_and_configs() {
         file,
     };
     check_container("", |c| {
-        c.secrets = vec![secret("i", "a", file("x")), secret("i", "a", file("y/z"))];
+        c.secrets = vec![secret("i", "a", file("x")), secret("i", "a", file("./y/z"))];
         c.configs = vec![config("j", "b", Some(file("x"))), config("k", "c", None)];
     });
     check_container("malformed secret reference", |c| {

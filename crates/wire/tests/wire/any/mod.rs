@@ -141,8 +141,13 @@ pub fn task_spec() -> BoxedStrategy<TaskSpec> {
             platforms,
         },
     );
-    let network =
-        (text(), texts()).prop_map(|(target, aliases)| NetworkAttachment { target, aliases });
+    let network = (text(), texts(), labels()).prop_map(|(target, aliases, driver_options)| {
+        NetworkAttachment {
+            target,
+            aliases,
+            driver_options,
+        }
+    });
     (
         container_spec(),
         of(requirements),
