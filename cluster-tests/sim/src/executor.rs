@@ -56,6 +56,7 @@ impl World {
                 (id, Work::Start, self.rng.millis(20, 200))
             }
             Action::Stop(id) => {
+                self.check_stop(host, &id);
                 self.hosts[host].given_up.insert(id.clone());
                 let slow = self.rng.chance(10);
                 let time = if slow {

@@ -103,6 +103,8 @@ pub struct Summary {
     pub unhealthy: u64,
     /// Tasks that left a node that no longer suited them.
     pub evicted: u64,
+    /// Tasks that kept running for a stop delay.
+    pub delayed: u64,
     /// Tasks that were marked for replacement.
     pub marked: u64,
     /// Gradual drains that were started.
@@ -153,6 +155,7 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.completions += other.completions;
         self.unhealthy += other.unhealthy;
         self.evicted += other.evicted;
+        self.delayed += other.delayed;
         self.marked += other.marked;
         self.turns += other.turns;
         self.hops += other.hops;

@@ -42,6 +42,7 @@ fn assert_all_events_occurred(total: &Summary) {
         total.completions,
         total.unhealthy,
         total.evicted,
+        total.delayed,
         total.marked,
         total.turns,
         total.hops,

@@ -354,6 +354,8 @@ impl World {
             "cache" => 2,
             _ => 0,
         };
+        let is_proxied = matches!(spec.name.as_str(), "web" | "api" | "queue");
+        spec.stop_delay = (is_proxied && !spec.mode.is_job()).then_some(Duration::from_secs(4));
         fit_to_mode(&mut spec);
         connect(&mut spec);
         super::volumes::add_volumes(&mut spec);

@@ -134,6 +134,7 @@ fn new_features_are_refused(manager: &Host) -> Result<()> {
         ("swarm ca --rotate", "CA rotation"),
         ("swarm update --api-port 2376", "api port"),
         ("service update -d --host-wait 1m web", "host wait"),
+        ("service update -d --stop-delay 1m web", "stop delay"),
         (
             "service create -d --no-resolve-image --schedule @daily nightly",
             "schedule",

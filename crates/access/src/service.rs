@@ -83,6 +83,7 @@ fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a 
         stopped: _,
         auto_rebalance: _,
         host_wait: _,
+        stop_delay: _,
     } = spec;
     let stack = own_stack(grant, labels)?;
     names::labels(stack, labels)?;

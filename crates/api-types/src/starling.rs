@@ -54,6 +54,9 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Change<T> {
 /// The container label that asks for a monitor socket, at the path that is its value.
 pub const MONITOR_SOCKET_LABEL: &str = "starling.monitor-socket";
 
+/// The service label that keeps a replaced task running, for the duration that is its value.
+pub const STOP_DELAY_LABEL: &str = "starling.stop-delay";
+
 /// The `HostWait` of tasks that wait until their node is back or removed.
 pub const WAIT_FOREVER: i64 = -1;
 

@@ -1,5 +1,5 @@
 //! Takes a task out of load balancing before it is stopped. Its node gets the new desired state only after all hosts on
-//! the task's networks confirm that they no longer send it new connections.
+//! the task's networks confirm that they no longer send it new connections, and after its stop delay.
 
 use super::{Leader, Step};
 use model::node::Away;
@@ -40,7 +40,7 @@ impl Leaving {
     /// The desired state to send to the task's node.
     pub(super) fn desired(&self, task: &Task) -> DesiredState {
         let is_newly_stopping = task.meta.changed > self.seen && is_stopping_but_serving(task);
-        match is_newly_stopping || self.tasks.contains(&task.id) {
+        match is_newly_stopping || task.is_stop_delayed() || self.tasks.contains(&task.id) {
             true => DesiredState::Running,
             false => task.desired,
         }

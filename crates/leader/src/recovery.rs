@@ -264,6 +264,7 @@ fn task_of(
         },
         running_at: (status.state == TaskState::Running).then_some(now),
         failure_counted: false,
+        stop_delayed_at: None,
         attachments,
         predecessor: None,
     }

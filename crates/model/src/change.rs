@@ -148,6 +148,13 @@ pub enum Change {
         /// The new desired state; not lower than the current one.
         desired: DesiredState,
     },
+    /// Begins or ends the time in which a task that is no longer wanted keeps running.
+    SetStopDelayed {
+        /// Which task. Refused if it is still wanted.
+        id: TaskId,
+        /// When the delay began; `None` ends it.
+        at: Option<Timestamp>,
+    },
     /// Marks a task for replacement. Refused if the task is no longer wanted.
     SetReplace {
         /// Which task.

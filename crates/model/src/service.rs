@@ -121,7 +121,12 @@ pub struct ServiceSpec {
     pub depends_on: Vec<Dependency>,
     /// How long tasks wait for a down node before they are replaced; no wait when absent. A Starling extension.
     pub host_wait: Option<HostWait>,
+    /// How long a task keeps running after it is no longer wanted, from [`STOP_DELAY_LABEL`]. A Starling extension.
+    pub stop_delay: Option<Duration>,
 }
+
+/// The service label that sets [`ServiceSpec::stop_delay`]. Docker's client keeps labels, and drops unknown fields.
+pub const STOP_DELAY_LABEL: &str = "starling.stop-delay";
 
 /// How long tasks wait for a node that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,6 +229,7 @@ impl ServiceSpec {
             auto_rebalance: self.auto_rebalance,
             depends_on: self.depends_on.clone(),
             host_wait: self.host_wait,
+            stop_delay: self.stop_delay,
             ..old.clone()
         }
     }

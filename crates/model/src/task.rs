@@ -417,6 +417,9 @@ pub struct Task {
     pub running_at: Option<Timestamp>,
     /// The updater has counted this task's end as a failure of the update. Written by the orchestrator.
     pub failure_counted: bool,
+    /// When its service's stop delay began for it (leader's clock); cleared when the delay ends. Written by the
+    /// orchestrator.
+    pub stop_delayed_at: Option<Timestamp>,
     /// Its network attachments. Written by the allocator with PENDING.
     pub attachments: Vec<Attachment>,
     /// The task that keeps running until this one is prepared. This one starts only after that one has exited, so on
@@ -464,6 +467,10 @@ impl Task {
     /// Whether the manager still wants it to run.
     pub fn is_wanted(&self) -> bool {
         self.desired <= DesiredState::Complete
+    }
+    /// Whether it is no longer wanted, but its node is to keep it running for now.
+    pub fn is_stop_delayed(&self) -> bool {
+        self.stop_delayed_at.is_some() && self.may_run()
     }
     /// Whether it has, or may yet have, a process on its node.
     pub fn may_run(&self) -> bool {

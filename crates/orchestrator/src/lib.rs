@@ -29,6 +29,7 @@ mod restart;
 mod schedule;
 mod silence;
 mod slot;
+mod stop_delay;
 mod suits;
 mod updater;
 mod words;
@@ -38,6 +39,7 @@ pub use claims::claims_to_adopt;
 pub use dependencies::circular;
 pub use restart::waiting_reason;
 pub use silence::silence_reason;
+pub use stop_delay::stop_delay_reason;
 
 use drain::Moves;
 use enforcer::CapacityCache;

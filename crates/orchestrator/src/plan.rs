@@ -30,6 +30,8 @@ pub(crate) struct Member {
     /// Whether it has exactly the service's template.
     pub(crate) current: bool,
     pub(crate) counted: bool,
+    /// Whether it keeps running although it is not wanted. Decided by [`crate::stop_delay`].
+    pub(crate) is_stop_delayed: bool,
     pub(crate) placement: PlacementState,
     /// See [`Task::predecessor`].
     pub(crate) predecessor: Option<TaskId>,
@@ -181,6 +183,7 @@ impl<'a> ServicePlan<'a> {
                     },
                     current: *difference == Difference::None,
                     counted: task.failure_counted,
+                    is_stop_delayed: false,
                     placement: placement_of(now, view, service, task),
                     predecessor: task.predecessor.clone(),
                     unfit: enforcer::is_unfit(view, capacity, rules.0, rules.1, task),
@@ -375,6 +378,7 @@ impl<'a> ServicePlan<'a> {
             dirty: false,
             current: stable.is_none(),
             counted: false,
+            is_stop_delayed: false,
             placement: PlacementState::None,
             predecessor: start.predecessor,
             unfit: false,

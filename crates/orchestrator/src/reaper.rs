@@ -19,11 +19,17 @@ pub(crate) fn remove_all(view: &Store, service: &ServiceId, decision: &mut Decis
             decision.changes.push(Change::RemoveTask {
                 id: task.id.clone(),
             });
-        } else if task.desired != DesiredState::Remove {
+            continue;
+        }
+        if task.desired != DesiredState::Remove {
             decision.changes.push(Change::SetDesired {
                 id: task.id.clone(),
                 desired: DesiredState::Remove,
             });
+        }
+        if task.is_stop_delayed() {
+            let (id, at) = (task.id.clone(), None);
+            decision.changes.push(Change::SetStopDelayed { id, at });
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan, Start, closing_status};
 use crate::restart::{self, RestartDecision, Retry};
-use crate::{Context, claims, drain, enforcer, jobs, reaper, updater};
+use crate::{Context, claims, drain, enforcer, jobs, reaper, stop_delay, updater};
 use model::{DesiredState, NodeState, SlotKey, TaskState};
 
 /// Ends the tasks on which no agent will ever report: unwanted tasks that never got a node, and tasks of nodes that are
@@ -147,6 +147,7 @@ pub(crate) fn finish(
     updater::settle(plan);
     drain::advance(ctx, plan);
     replace(ctx, plan);
+    stop_delay::decide(plan);
     promote(ctx, plan);
     close_unreported_tasks(ctx, plan);
     reaper::trim(plan);
@@ -181,10 +182,12 @@ pub(crate) fn is_done(members: &[Member]) -> bool {
 }
 
 /// Starts replacements whose start time has come and whose predecessor has ended. The wait for a predecessor has no
-/// timeout: its node limits the time to stop, and a lost node ends the wait too.
+/// timeout: its node limits the time to stop, and a lost node ends the wait too. Under start-first,
+/// they do not wait for a stop delay.
 pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     let mut ready = Vec::new();
     let mut turns = Vec::new();
+    let may_overlap = updater::is_start_first(plan);
     for (slot, members) in &plan.slots {
         for (index, member) in members.iter().enumerate() {
             if member.desired != DesiredState::Ready || member.is_over() {
@@ -199,6 +202,7 @@ pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
             };
             let predecessor_runs = members
                 .iter()
+                .filter(|other| !(may_overlap && other.is_stop_delayed))
                 .any(|other| precedes(other) && other.may_run());
             if !predecessor_runs {
                 ready.push((slot.clone(), index));

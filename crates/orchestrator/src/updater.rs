@@ -17,7 +17,7 @@ use crate::Context;
 use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{restart, slot};
-use model::service::{FailureAction, UpdateConfig, UpdateState, UpdateStatus};
+use model::service::{FailureAction, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
 use model::{SlotKey, Timestamp};
 use std::time::Duration;
 
@@ -30,6 +30,11 @@ fn config(plan: &ServicePlan<'_>) -> UpdateConfig {
         Some(UpdateState::RollbackStarted) => plan.service.spec.rollback_config(),
         _ => plan.service.spec.update_config(),
     }
+}
+
+/// Whether a task may now start beside the one that it replaces.
+pub(crate) fn is_start_first(plan: &ServicePlan<'_>) -> bool {
+    config(plan).order == UpdateOrder::StartFirst
 }
 
 fn is_paused(plan: &ServicePlan<'_>) -> bool {

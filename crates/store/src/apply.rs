@@ -185,6 +185,7 @@ impl Run<'_> {
             | Change::SetEndpoint { .. } => self.change_service(change),
             Change::CreateTask(_)
             | Change::SetDesired { .. }
+            | Change::SetStopDelayed { .. }
             | Change::SetReplace { .. }
             | Change::SetPredecessor { .. }
             | Change::AttachTask { .. }

@@ -81,6 +81,7 @@ impl<'a> Writer<'a> {
             status: Some((&task.status).into()),
             running_at: task.running_at.map(|at| at.0),
             failure_counted: task.failure_counted,
+            stop_delayed_at: task.stop_delayed_at.map(|at| at.0),
             attachments: task.attachments.iter().map(Into::into).collect(),
             predecessor: task.predecessor.as_ref().map(|id| id.as_str().into()),
         }
@@ -160,6 +161,7 @@ impl Reader {
             status: need("the status of a task", task.status)?.try_into()?,
             running_at: task.running_at.map(Timestamp),
             failure_counted: task.failure_counted,
+            stop_delayed_at: task.stop_delayed_at.map(Timestamp),
             attachments: each(task.attachments)?,
             predecessor: task.predecessor.map(Into::into),
         })

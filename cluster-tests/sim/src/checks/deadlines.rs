@@ -111,7 +111,8 @@ impl Deadlines {
             };
             let since = progress.at.max(*first).max(self.disturbed);
             let restart = service.spec.task.restart_policy().delay();
-            let due = since + deadline + config.delay + restart + SLACK;
+            let stop = service.spec.stop_delay.unwrap_or_default();
+            let due = since + deadline + config.delay + restart + stop + SLACK;
             if now > due {
                 return Err(format!(
                     "the update of {id} has made no progress for {:?}, and continues: {:?}",

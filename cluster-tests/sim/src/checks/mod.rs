@@ -18,6 +18,7 @@ mod schedules;
 mod secrets_and_configs;
 mod services;
 mod slots;
+mod stop_delays;
 mod transitions;
 mod turns;
 mod updates;
@@ -99,6 +100,7 @@ fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     memory.failures.check(step)?;
     services::check(step)?;
     canaries::check(step)?;
+    stop_delays::check(step)?;
     jobs::check(step)?;
     memory.schedules.check(step)?;
     memory.turns.check(step)?;
@@ -238,6 +240,7 @@ impl World {
             }) => {
                 let marked = old.replace.is_none() && new.replace.is_some();
                 self.summary.marked += u64::from(marked);
+                self.summary.delayed += u64::from(!old.is_stop_delayed() && new.is_stop_delayed());
                 let leaves = new.status.error.starts_with("assigned node no longer");
                 let evicted = leaves && old.status.error != new.status.error;
                 self.summary.evicted += u64::from(evicted);

@@ -10,8 +10,9 @@ use model::SecretOrConfigId;
 use model::container::{Device, MONITOR_SOCKET_LABEL};
 use model::dependency::{Condition, Dependency};
 use model::secret_or_config::SecretEnv;
-use model::service::{HostWait, Revision, RevisionCause, Service, ServiceSpec};
+use model::service::{HostWait, Revision, RevisionCause, STOP_DELAY_LABEL, Service, ServiceSpec};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Applies `sent` to `spec`. Omitted values come from the `current` spec, which is absent for a new service. A service
 /// that gets replicas again is no longer stopped, even if the client does not know that it was.
@@ -50,6 +51,7 @@ pub(crate) fn settle(
         json::WAIT_FOREVER => Ok(Some(HostWait::Forever)),
         _ => duration(nanos, "Starling.HostWait").map(|limit| Some(HostWait::For(limit))),
     })?;
+    spec.stop_delay = stop_delay(spec)?;
 
     let drain = |nanos: i64| duration(nanos, "Starling.DrainPeriod").map(Some);
     let drain_period = pick(sent.drain_period, &container.drain_period, drain)?;
@@ -67,6 +69,21 @@ pub(crate) fn settle(
     container.monitor_socket = container.labels.get(MONITOR_SOCKET_LABEL).cloned();
     container.secret_env = secret_env;
     Ok(())
+}
+
+/// Reads the stop delay from the service's labels.
+fn stop_delay(spec: &ServiceSpec) -> Result<Option<Duration>, ApiError> {
+    if spec.task.container.labels.contains_key(STOP_DELAY_LABEL) {
+        return Err(invalid(format!(
+            "{STOP_DELAY_LABEL} is a label of the service, not of the container: use --label, or `deploy.labels` in a stack file"
+        )));
+    }
+    let Some(text) = spec.labels.get(STOP_DELAY_LABEL) else {
+        return Ok(None);
+    };
+    let nanos = notation::units::parse_positive_duration(text)
+        .map_err(|why| invalid(format!("label {STOP_DELAY_LABEL}: {why}")))?;
+    Ok((nanos > 0).then(|| Duration::from_nanos(nanos.unsigned_abs())))
 }
 
 /// The value after the change.

@@ -197,6 +197,32 @@ fn unimplemented_fields_are_refused_by_name() {
 }
 
 #[test]
+fn the_stop_delay_comes_from_a_label_of_the_service() {
+    let spec = |value: &str| {
+        format!(
+            r#"{{"Name":"w","Labels":{{"starling.stop-delay":"{value}"}},"TaskTemplate":{{"ContainerSpec":{{"Image":"i"}}}}}}"#
+        )
+    };
+    for (value, seconds) in [("1m30s", Some(90)), ("0", None), ("0s", None)] {
+        let delay = read(&spec(value)).expect("a valid spec").stop_delay;
+        assert_eq!(delay.map(|delay| delay.as_secs()), seconds);
+    }
+    for value in ["20", "-1s", "soon", ""] {
+        check_refused(
+            &spec(value),
+            StatusCode::BAD_REQUEST,
+            "label starling.stop-delay",
+        );
+    }
+    let misplaced = r#"{"Name":"w","TaskTemplate":{"ContainerSpec":{"Image":"i","Labels":{"starling.stop-delay":"1s"}}}}"#;
+    check_refused(misplaced, StatusCode::BAD_REQUEST, "deploy.labels");
+    let mut job = read(&spec("1s")).expect("a valid spec");
+    job.mode = model::Mode::GlobalJob;
+    let refusal = model::validate::service(&job).expect_err("a job");
+    assert!(refusal.to_string().contains("stop delay"), "{refusal}");
+}
+
+#[test]
 fn nonsense_is_refused() {
     for (rest, text) in [
         (

@@ -199,6 +199,7 @@ impl Fake {
             status: TaskStatus::new(at, Timestamp(NOW), ""),
             running_at: None,
             failure_counted: false,
+            stop_delayed_at: None,
             predecessor: None,
             attachments: Vec::new(),
         };

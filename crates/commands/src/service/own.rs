@@ -5,11 +5,12 @@ use crate::plan::PlanFlags;
 use crate::session::Session;
 use api_types::service::ServiceSpec;
 use api_types::starling::{
-    Change, Device, MONITOR_SOCKET_LABEL, SecretEnv, ServiceDependency, StarlingServiceSpec,
+    Change, Device, MONITOR_SOCKET_LABEL, STOP_DELAY_LABEL, SecretEnv, ServiceDependency,
+    StarlingServiceSpec,
 };
 use clap::Args;
 use client::{Error, Result};
-use notation::units::parse_positive_duration;
+use notation::units::{format_duration, parse_positive_duration};
 
 /// The flags of both commands.
 #[derive(Debug, Clone, Default, Args)]
@@ -30,6 +31,9 @@ pub(super) struct OwnFlags {
     /// Time for in-flight requests to finish before a task is stopped; new ones go to other tasks (default 2s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub drain_period: Option<i64>,
+    /// Time that a replaced task stays reachable at its own address, for proxies that poll for tasks (default 0s)
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
+    pub stop_delay: Option<i64>,
     /// Time to wait for a host that is down before replacing its tasks, or 'forever' (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = compose::stack::host_wait)]
     pub host_wait: Option<i64>,
@@ -158,6 +162,13 @@ impl OwnFlags {
         }
         if let Some(drain) = self.drain_period {
             ours(spec).drain_period = Change::Set(drain);
+        }
+        if let Some(delay) = self.stop_delay {
+            let labels = &mut spec.labels;
+            match delay {
+                0 => labels.remove(STOP_DELAY_LABEL),
+                nanos => labels.insert(STOP_DELAY_LABEL.into(), format_duration(nanos)),
+            };
         }
         if let Some(wait) = self.host_wait {
             ours(spec).host_wait = Change::Set(wait);
@@ -297,6 +308,19 @@ mod tests {
         );
         let why = flags.apply(&mut spec).unwrap_err().to_string();
         assert!(why.contains("could not find /dev/b"), "{why}");
+    }
+
+    #[test]
+    fn the_stop_delay_is_a_label() {
+        let mut spec = ServiceSpec::default();
+        for (nanos, label) in [(90_000_000_000, Some("1m30s")), (0, None)] {
+            let flags = OwnFlags {
+                stop_delay: Some(nanos),
+                ..OwnFlags::default()
+            };
+            flags.apply(&mut spec);
+            assert_eq!(spec.labels.get(STOP_DELAY_LABEL).map(String::as_str), label);
+        }
     }
 
     #[test]

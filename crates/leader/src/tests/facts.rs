@@ -386,6 +386,40 @@ fn a_task_is_stopped_once_it_gets_no_new_connections() {
 }
 
 #[test]
+fn a_delayed_task_stops_serving_but_keeps_its_address() {
+    let delayed = |replicas| ServiceSpec {
+        stop_delay: Some(Duration::from_secs(20)),
+        ..web(replicas)
+    };
+    let members = |harness: &Harness| {
+        let facts = harness.agents["a"].facts.values();
+        facts.filter(|fact| matches!(fact, Fact::Member(_))).count()
+    };
+    let running = |harness: &Harness| assigned_to_run(harness, "a") + assigned_to_run(harness, "b");
+    let mut harness = shop();
+    let service = harness.create(delayed(3));
+    harness.settle();
+    harness.update(&service, delayed(2)).unwrap();
+    harness.settle();
+    harness.advance(Duration::from_secs(10));
+    harness.step(Input::LostLeadership);
+    harness.step(Input::BecameLeader);
+    for id in ["a", "b", "c"].map(NodeId::from) {
+        harness.connect(&id);
+    }
+    harness.advance(Duration::from_secs(9));
+    assert_eq!(
+        (serving(&harness, "a"), members(&harness), running(&harness)),
+        (2, 3, 3)
+    );
+    harness.advance(Duration::from_secs(1));
+    assert_eq!(
+        (serving(&harness, "a"), members(&harness), running(&harness)),
+        (2, 2, 2)
+    );
+}
+
+#[test]
 fn a_stop_is_held_until_hosts_confirm_the_latest_facts() {
     let mut harness = shop();
     harness.create(web(2));

@@ -92,6 +92,7 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
         let away = node.filter(|n| n.status.away != Away::No && !task.status.state.is_terminal());
         let away = away.map(|node| format!("on its node {}", node.status.message));
         away.or_else(|| orchestrator::waiting_reason(task, now))
+            .or_else(|| orchestrator::stop_delay_reason(service?, task, now))
     });
     let task = match orchestrator::silence_reason(view, &task, now).or(waits) {
         Some(reason) => {

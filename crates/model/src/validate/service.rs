@@ -1,7 +1,7 @@
 //! A service as a whole.
 
 use super::{Invalid, cluster, invalid, name, network, task};
-use crate::service::{Mode, ServiceSpec, UpdateConfig};
+use crate::service::{Mode, STOP_DELAY_LABEL, ServiceSpec, UpdateConfig};
 use std::time::Duration;
 
 /// The maximum replicas of one service. It guards against typos and is far above normal use.
@@ -122,6 +122,11 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
         return invalid(
             "Starling.UpdateCanary: jobs have no rolling updates, so they cannot have canaries",
         );
+    }
+    if spec.stop_delay.is_some() && spec.mode.is_job() {
+        return invalid(format!(
+            "jobs have no rolling updates, so they cannot have a stop delay: remove --stop-delay or the label {STOP_DELAY_LABEL}"
+        ));
     }
     if spec.auto_rebalance && !matches!(spec.mode, Mode::Replicated { .. }) {
         return invalid("Starling.AutoRebalance can only be used with replicated mode");

@@ -15,6 +15,7 @@ mod replicated;
 mod restart;
 mod rollback;
 mod schedule;
+mod stop_delay;
 mod update;
 mod wake;
 mod world;

@@ -239,7 +239,11 @@ impl World {
                 _ => Vec::new(),
             };
         };
-        if state.is_terminal() || self.silent.contains(node) || self.is_down(node) {
+        if state.is_terminal()
+            || task.is_stop_delayed()
+            || self.silent.contains(node)
+            || self.is_down(node)
+        {
             return Vec::new();
         }
         let image = task.spec.container.image.as_str();

@@ -160,7 +160,7 @@ fn overdue(
     if waiting.is_empty() && outdated == 0 {
         return None;
     }
-    let mut pauses = config.delay;
+    let mut pauses = config.delay + plan.service.spec.stop_delay.unwrap_or_default();
     if waiting.iter().any(|(_, t)| t.start_after.is_some()) {
         pauses += plan.service.spec.task.restart_policy().delay();
     }

@@ -13,6 +13,11 @@ impl Run<'_> {
         match change {
             Change::CreateTask(new) => self.create_task(new),
             Change::SetDesired { id, desired } => self.set_desired(id, *desired),
+            Change::SetStopDelayed { id, at } => {
+                let old = self.tables.known_task(id)?;
+                ensure(!old.is_wanted(), "a wanted task has no stop to delay")?;
+                self.write_task(&old, |task| task.stop_delayed_at = *at)
+            }
             Change::SetReplace { id, reason } => {
                 let old = self.tables.known_task(id)?;
                 ensure(
@@ -107,6 +112,7 @@ impl Run<'_> {
             status: TaskStatus::new(TaskState::New, self.at, "created"),
             running_at: None,
             failure_counted: false,
+            stop_delayed_at: None,
             attachments: Vec::new(),
             predecessor: None,
         });

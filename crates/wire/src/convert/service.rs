@@ -205,6 +205,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             auto_rebalance: spec.auto_rebalance,
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
             host_wait: spec.host_wait.map(Into::into),
+            stop_delay: spec.stop_delay.map(Into::into),
         }
     }
 }
@@ -228,6 +229,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             auto_rebalance: spec.auto_rebalance,
             depends_on: each(spec.depends_on)?,
             host_wait: maybe(spec.host_wait)?,
+            stop_delay: maybe(spec.stop_delay)?,
         })
     }
 }

@@ -207,6 +207,10 @@ fn write(change: &Change) -> Kind {
             })
         }
         Change::RemoveNetwork { id } => Kind::RemoveNetwork(id.as_str().into()),
+        Change::SetStopDelayed { id, at } => Kind::SetStopDelayed(pb::SetStopDelayed {
+            id: id.as_str().into(),
+            at: at.map(|at| at.0),
+        }),
         Change::SetPredecessor { id, predecessor } => Kind::SetPredecessor(pb::SetPredecessor {
             id: id.as_str().into(),
             predecessor: predecessor.as_str().into(),
@@ -369,6 +373,10 @@ impl TryFrom<pb::Change> for Change {
                 container: remove.container,
             }),
             Kind::RemoveNetwork(id) => Ok(Change::RemoveNetwork { id: id.into() }),
+            Kind::SetStopDelayed(set) => Ok(Change::SetStopDelayed {
+                id: set.id.into(),
+                at: set.at.map(Timestamp),
+            }),
             Kind::SetPredecessor(set) => Ok(Change::SetPredecessor {
                 id: set.id.into(),
                 predecessor: set.predecessor.into(),

@@ -60,6 +60,7 @@ fn change() -> BoxedStrategy<Change> {
         (text(), id()).prop_map(|(volume, task)| Change::MarkClaim { volume, task }),
         text().prop_map(|volume| Change::RemoveClaim { volume }),
         move_change().prop_map(Change::Move),
+        (id(), of(time())).prop_map(|(id, at)| Change::SetStopDelayed { id, at }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
         (id(), standalone_container()).prop_map(|(network, standalone_container)| {

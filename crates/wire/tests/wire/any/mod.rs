@@ -268,6 +268,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         any::<bool>(),
         vec(dependency(), 0..2),
         of(of(duration())),
+        of(duration()),
     );
     let canaries = prop_oneof![Just(0), any::<u64>()];
     (first, second, canaries, of(job_schedule()))
@@ -286,6 +287,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
             stopped: b.2,
             auto_rebalance: b.3,
             depends_on: b.4,
+            stop_delay: b.6,
             host_wait: b
                 .5
                 .map(|limit| limit.map_or(service::HostWait::Forever, service::HostWait::For)),
@@ -473,6 +475,7 @@ pub fn task() -> BoxedStrategy<Task> {
         of(replace_reason()),
         attachments(),
         of(id()),
+        of(time()),
     );
     (first, second, third)
         .prop_map(|(a, b, c)| Task {
@@ -492,6 +495,7 @@ pub fn task() -> BoxedStrategy<Task> {
             status: b.5,
             running_at: b.6,
             failure_counted: b.7,
+            stop_delayed_at: c.5,
             generic: c.0,
             job_iteration: c.1,
             replace: c.2,
