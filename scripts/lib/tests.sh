@@ -26,6 +26,7 @@ install_test_tools() {
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser curl iptables sshd sudo
     need prometheus promtool
+    need pebble
     # The package would create a database cluster, and start it at the next boot. Tests create their own.
     if ! have postgres && is_root && have apt-get; then
         run mkdir -p /etc/postgresql-common/createcluster.d
@@ -39,6 +40,9 @@ install_test_tools() {
     if [ -z "${STARLING_DOCKER_PLUGINS:-}" ] && [ ! -x "$target/docker-plugins/bin/docker-buildx" ] && have micromamba; then
         run micromamba create -y -q -p "$target/docker-plugins" -c conda-forge docker-compose=5.5.1 docker-buildx=0.34.1
     fi
+    if [ -z "${STARLING_TRAEFIK:-}" ] && [ ! -x "$target/traefik/bin/traefik" ] && have micromamba; then
+        run micromamba create -y -q -p "$target/traefik" -c conda-forge traefik=3.7.1
+    fi
     if [ -z "${STARLING_WEED:-}" ] && [ ! -x "$target/seaweedfs/bin/weed" ] && have micromamba; then
         run micromamba create -y -q -p "$target/seaweedfs" -c conda-forge seaweedfs=4.18
     fi
@@ -48,6 +52,7 @@ install_test_tools() {
 export_test_tools() {
     [ ! -x "$target/python/bin/python" ] || export STARLING_PYTHON="${STARLING_PYTHON:-$target/python/bin/python}"
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
+    [ ! -x "$target/traefik/bin/traefik" ] || export STARLING_TRAEFIK="${STARLING_TRAEFIK:-$target/traefik/bin/traefik}"
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"
     [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
 }

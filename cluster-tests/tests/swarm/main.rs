@@ -14,6 +14,7 @@ mod durability;
 mod faults;
 mod five_managers;
 mod healing;
+mod https;
 mod images_in_a_cluster;
 mod joining;
 mod logs_and_limits;
