@@ -65,6 +65,10 @@ pub(super) fn label(project: &Project, service: &Service) -> String {
         .for_each(String::clear);
     for mount in &mut service.volumes {
         mount.source = super::mounts::source(project, mount);
+        // The SELinux label of a volume has no effect on a container.
+        if !mount.has_bind_options() {
+            mount.bind = Default::default();
+        }
     }
     for (uses, secrets_and_configs) in [
         (&mut service.secrets, &project.secrets),

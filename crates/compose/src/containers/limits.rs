@@ -134,7 +134,7 @@ fn restart(policy: &RestartPolicy, is_job: bool, remarks: &mut Remarks<'_>) -> R
     } = policy;
     remarks.ignore("deploy.restart_policy.delay", delay, ONLY_STACKS);
     remarks.ignore("deploy.restart_policy.window", window, ONLY_STACKS);
-    if condition == "none" {
+    if matches!(condition.as_str(), "none" | "no") {
         return Restart::No;
     }
     if condition == "on-failure" || is_job {
@@ -145,7 +145,10 @@ fn restart(policy: &RestartPolicy, is_job: bool, remarks: &mut Remarks<'_>) -> R
         max_attempts,
         "on one host it needs condition: on-failure",
     );
-    Restart::Always
+    match condition.as_str() {
+        "unless-stopped" => Restart::UnlessStopped,
+        _ => Restart::Always,
+    }
 }
 
 fn disks(limits: Blkio, host: &mut HostConfig, remarks: &Remarks<'_>) -> Result<(), Error> {

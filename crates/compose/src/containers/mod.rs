@@ -19,7 +19,7 @@ pub use instance::{Peer, Peers, container_name, inherit_volumes, namespaces, nee
 pub use mounts::source as mount_source;
 pub use plan::{Action, Existing, Found, Step, UpOptions, UpPlan, is_one_shot, plan};
 pub use shared::NetworkStep;
-pub use template::{Template, Templates, entrypoint, templates, variables};
+pub use template::{Template, Templates, templates, variables};
 
 const NOT_BUILT: &str = "the engine does not support this; remove it";
 const ONLY_STACKS: &str = "it applies only to stacks";

@@ -31,7 +31,7 @@ pub(super) fn apply(
         } = mount.clone();
         let key = |name: &str| format!("volumes.{index}.{name}");
         let options = [
-            ("bind", bind != Default::default()),
+            ("bind", mount.has_bind_options()),
             ("volume", volume != Default::default()),
             ("tmpfs", tmpfs != Default::default()),
             ("image", image != Default::default()),

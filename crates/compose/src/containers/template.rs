@@ -65,11 +65,6 @@ pub fn variables(variables: &Variables) -> Vec<String> {
     variables.iter().map(one).collect()
 }
 
-/// Converts an entrypoint. A single empty string clears the image's entrypoint.
-pub fn entrypoint(words: Vec<String>) -> StrSlice {
-    StrSlice(list(words).unwrap_or_else(|| vec![String::new()]))
-}
-
 /// Converts the keys that map directly to request fields.
 fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, Error> {
     #[rustfmt::skip]
@@ -134,7 +129,8 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         open_stdin: stdin_open,
         env: list(variables(&environment)),
         cmd: command.map(StrSlice),
-        entrypoint: entrypoint.map(self::entrypoint),
+        // An empty list clears the image's entrypoint and keeps its command. `[""]` would clear both.
+        entrypoint: entrypoint.map(StrSlice),
         healthcheck: healthcheck.map(health),
         stop_timeout: stop_grace_period
             .map(|nanos| signed(nanos.unsigned_abs().div_ceil(NANOS_PER_SECOND))),

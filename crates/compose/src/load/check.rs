@@ -225,7 +225,7 @@ fn mounts(service: &Service) -> CheckResult {
             "is a tmpfs, which has no source",
         )?;
         for (other, is_given) in [
-            ("bind", it.bind != Default::default()),
+            ("bind", it.has_bind_options()),
             ("volume", it.volume != Default::default()),
             ("tmpfs", it.tmpfs != Default::default()),
             ("image", it.image != Default::default()),

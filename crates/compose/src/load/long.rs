@@ -72,8 +72,15 @@ impl Normalizer<'_> {
             (["build"], _) => nest(node, "context"),
             (["secrets" | "configs", _], _) => nest(node, "source"),
             (["env_file", _], _) => nest(node, "path"),
+            (["dns"], _) => {
+                wrap_in_list(node);
+                // The empty entry that `${V:-}` leaves.
+                if let Value::List(items) = &mut node.value {
+                    items.retain(|it| it.text() != Some(""));
+                }
+            }
             (
-                ["dns" | "dns_search" | "tmpfs" | "env_file" | "label_file"]
+                ["dns_search" | "tmpfs" | "env_file" | "label_file"]
                 | ["build", "no_cache_filter"]
                 | ["develop", "watch", _, "ignore" | "include"],
                 _,
@@ -113,7 +120,11 @@ impl Normalizer<'_> {
             {
                 node.value = self.variables.get(*name).map_or(Value::Null, Value::text);
             }
-            (["extra_hosts"] | ["build", "ssh"], _) => unpair(node, path)?,
+            (["extra_hosts"], _) => {
+                unpair(node, path)?;
+                self.split_addresses(node);
+            }
+            (["build", "ssh"], _) => unpair(node, path)?,
             (["extra_hosts", _], Some(_)) => node.value = ExtraHost::read(node, path)?.write(),
             (["build", "ssh", _], Some(text)) => {
                 if let Some((id, file)) = text.split_once('=') {
@@ -200,17 +211,31 @@ impl Normalizer<'_> {
 
     fn command(&mut self, node: &mut Node, text: &str, path: &str) -> Result<(), Error> {
         let words = short::words(text).map_err(|why| node.error(path, why))?;
-        if let Some(word) = words
-            .iter()
-            .find(|it| ["&&", "||", "|", ">", ">>"].contains(&it.as_str()))
-        {
+        if let Some(operator) = short::shell_operator(text) {
             let why = format!(
-                "{path}: this is not run by a shell, so {word} is an ordinary argument: write sh -c '...'"
+                "{path}: this is not run by a shell, so {operator} and what follows are ordinary arguments: write sh -c '...'"
             );
             self.warnings.push(node.location.warning(why));
         }
         node.value = list(node, words);
         Ok(())
+    }
+
+    /// Converts `[h=a,b]` to `[h=a, h=b]`.
+    fn split_addresses(&self, node: &mut Node) {
+        if let Value::List(items) = &mut node.value {
+            for item in std::mem::take(items) {
+                match self.known(&item).and_then(|it| it.split_once(['=', ':'])) {
+                    Some((host, all)) if all.contains(',') => {
+                        items.extend(all.split(',').map(|address| Node {
+                            tag: item.tag,
+                            ..item.here(Value::Text(format!("{host}={address}")))
+                        }))
+                    }
+                    _ => items.push(item),
+                }
+            }
+        }
     }
 
     fn ports(&self, node: &mut Node, path: &str) -> Result<(), Error> {

@@ -8,6 +8,7 @@ mod check;
 mod defaults;
 mod find;
 mod gather;
+mod ignored;
 mod long;
 mod merge;
 mod short;
@@ -108,6 +109,7 @@ impl<'a> Loader<'a> {
 
     fn tree(&mut self) -> Result<Node, Error> {
         self.find()?;
+        self.warn_of_ignored_variables();
         let documents = self.documents(&self.project.files.clone())?;
         self.name(&documents)?;
         let (directory, variables) = (

@@ -97,6 +97,8 @@ pub(super) fn mount(at: &Node, text: &str, warn: &mut dyn FnMut(String)) -> Resu
             (_, "cached" | "delegated" | "consistent") => {}
             ("volume", "nocopy") => own.fill("nocopy", Value::bare(true)),
             ("bind", "z" | "Z") => own.fill("selinux", Value::text(option)),
+            // Docker Compose keeps the label of a volume below `bind` too.
+            (_, "z" | "Z") => mount.set("bind", map(at, &[("selinux", option)])),
             ("bind", _) if PROPAGATIONS.contains(&option) => {
                 own.fill("propagation", Value::text(option))
             }
@@ -133,6 +135,23 @@ pub(super) fn device(at: &Node, text: &str) -> Result<Value, String> {
         ],
     )
     .value)
+}
+
+/// The first unquoted operator of a shell in a command. Docker Compose ends the command there.
+pub(super) fn shell_operator(text: &str) -> Option<&str> {
+    let is_operator = |c| ";&|<>".contains(c);
+    let (mut quote, mut is_escaped) = (None, false);
+    let start = text.find(|c| {
+        match (std::mem::take(&mut is_escaped), c) {
+            (true, _) => {}
+            (_, '\\') => is_escaped = quote != Some('\''),
+            (_, '"' | '\'') if quote.is_none() => quote = Some(c),
+            _ if quote == Some(c) => quote = None,
+            _ => return quote.is_none() && is_operator(c),
+        }
+        false
+    })?;
+    text[start..].split(|c| !is_operator(c)).next()
 }
 
 /// Splits a command into words. Unlike a shell, Compose interprets `\n` and `\t` outside of single quotes.

@@ -52,7 +52,8 @@ record! {
 
     /// When a task that has exited is replaced.
     RestartPolicy {
-        condition: String = OneOf(&["none", "on-failure", "any"]),
+        /// Compose also takes the names of the key `restart`.
+        condition: String = OneOf(&["none", "on-failure", "any", "no", "always", "unless-stopped"]),
         delay: Option<i64> = Time,
         max_attempts: Option<u64>,
         window: Option<i64> = Time,

@@ -63,6 +63,17 @@ pub struct ExtraHost {
     pub address: String,
 }
 
+impl Mount {
+    /// Whether `bind` is given for more than the SELinux label of a volume.
+    pub(crate) fn has_bind_options(&self) -> bool {
+        let bind = &self.bind;
+        match self.r#type == "volume" && !bind.selinux.is_empty() {
+            true => !(bind.propagation.is_empty() && bind.recursive.is_empty()),
+            false => *bind != BindOptions::default(),
+        }
+    }
+}
+
 record! {
     /// One entry of `depends_on`.
     Dependency { condition: Condition = Always, restart: bool, required: bool = Always }

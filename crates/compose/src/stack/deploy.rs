@@ -156,7 +156,12 @@ fn policy(policy: RestartPolicy) -> task::RestartPolicy {
         window,
     } = policy;
     task::RestartPolicy {
-        condition: or(&condition, "any"),
+        condition: match condition.as_str() {
+            "none" | "no" => "none",
+            "on-failure" => "on-failure",
+            _ => "any",
+        }
+        .to_owned(),
         delay,
         max_attempts,
         window,

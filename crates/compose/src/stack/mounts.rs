@@ -46,6 +46,11 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
         tmpfs,
         image: _,
     } = mount;
+    remarks.ignore(
+        "volumes",
+        &bind.selinux,
+        "the options z and Z: services do not label files",
+    );
     let mut mount = api::Mount {
         kind,
         source,
@@ -57,16 +62,11 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
     match mount.kind.as_str() {
         "bind" => {
             let BindOptions {
-                selinux,
+                selinux: _,
                 propagation,
                 create_host_path,
                 recursive,
             } = bind;
-            remarks.ignore(
-                "volumes",
-                &selinux,
-                "the options z and Z: services do not label files",
-            );
             if format!("{}/", mount.source).starts_with(&format!("{}/", project.directory)) {
                 let why = format!(
                     "{} must be on each node that runs a task; files in `configs` are distributed automatically",

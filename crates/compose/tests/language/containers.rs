@@ -1,5 +1,6 @@
 //! Projects on one host: files in, requests and plans out.
 
+mod accepted;
 mod plans;
 
 use compose::containers::{Peer, Peers, Templates, hash, plan, templates};

@@ -16,7 +16,7 @@ use commands::container::{Attached, DetachFlag, exit, first_and_rest, terminal, 
 use commands::parse::lists;
 use commands::parse::publish::{Published, publish};
 use commands::session::Session;
-use compose::containers::{Peer, UpOptions, entrypoint};
+use compose::containers::{Peer, UpOptions};
 use notation::words::{Words, split_all};
 use std::path::PathBuf;
 
@@ -180,7 +180,7 @@ impl RunArgs {
     fn change_process(&self, request: &mut CreateRequest) {
         let (config, flags) = (&mut request.config, &self.terminal);
         if let Some(Words(words)) = &self.entrypoint {
-            (config.entrypoint, config.cmd) = (Some(entrypoint(words.clone())), None);
+            (config.entrypoint, config.cmd) = (Some(StrSlice(words.clone())), None);
         }
         if let (_, command @ [_, ..]) = first_and_rest(&self.words) {
             config.cmd = Some(StrSlice(command.to_vec()));
