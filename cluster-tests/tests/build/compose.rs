@@ -1,5 +1,6 @@
 //! `starling compose` on one host. Needs root and busybox.
 
+mod as_docker;
 mod commands;
 mod foreground;
 mod images;

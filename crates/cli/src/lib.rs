@@ -195,12 +195,11 @@ pub enum TopCommand {
     #[command(flatten)]
     Build(build::Verb),
     /// Manage builds and the build cache
-    #[command(alias = "buildx")]
-    Builder {
-        /// The subcommand
-        #[command(subcommand)]
-        command: build::BuilderCommand,
-    },
+    Builder(build::BuilderArgs),
+    // This is not an alias, so that help and errors have the name that was typed.
+    /// Manage builds and the build cache
+    #[command(hide = true)]
+    Buildx(build::BuilderArgs),
     /// Run the services of a Compose file on this host
     Compose(Box<compose::ComposeArgs>),
     /// List images
@@ -467,7 +466,7 @@ async fn execute(
         TopCommand::Network { command } => network::run(session, command).await,
         TopCommand::System { command } => system::run(session, command).await,
         TopCommand::Build(verb) => build::run(session, verb).await,
-        TopCommand::Builder { command } => build::builder(session, command).await,
+        TopCommand::Builder(args) | TopCommand::Buildx(args) => build::builder(session, args).await,
         TopCommand::Compose(args) => Box::pin(compose::run(session, args)).await,
         TopCommand::Info(args) => system::info(session, args).await,
         TopCommand::Events(args) => system::events(session, args).await,

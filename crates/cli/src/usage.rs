@@ -3,13 +3,21 @@
 use crate::BAD_FLAG;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use commands::FAILURE;
-use commands::program;
+use commands::program::{self, Part};
 use std::io::Write;
 
 /// Docker commands that are not implemented yet, and must not be reported as typos.
 const NOT_YET: &[&str] = &[
     "bake",
     "imagetools",
+    "builder history",
+    "buildx dap",
+    "buildx debug",
+    "buildx dial-stdio",
+    "buildx history",
+    "buildx install",
+    "buildx policy",
+    "buildx uninstall",
     "checkpoint",
     "context export",
     "context import",
@@ -56,7 +64,11 @@ fn print(err: &clap::Error) {
         return;
     }
     let text = match err.kind() {
-        ErrorKind::DisplayVersion => program::docker_version(),
+        // The text is the name of the command that has the flag, and a version.
+        ErrorKind::DisplayVersion if err.to_string().contains("compose") => {
+            program::docker_version(Part::Compose)
+        }
+        ErrorKind::DisplayVersion => program::docker_version(Part::Cli),
         kind => under_our_name(&err.render().to_string(), kind),
     };
     let _ = if err.use_stderr() {
@@ -233,7 +245,13 @@ mod tests {
             let args = std::iter::once(&"starling").chain(args);
             not_yet(&command().try_get_matches_from(args).unwrap_err())
         };
-        for typed in ["trust nginx", "builder bake", "volume update"] {
+        for typed in [
+            "trust nginx",
+            "builder bake",
+            "buildx bake",
+            "buildx history",
+            "volume update",
+        ] {
             let words: Vec<&str> = typed.split(' ').collect();
             let expected = format!("starling {}", typed.trim_end_matches(" nginx"));
             assert_eq!(named(&words), Some(expected));

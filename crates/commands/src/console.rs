@@ -18,6 +18,8 @@ pub struct Console {
     pub redraws: bool,
     /// Whether diagnostics go to a terminal, where a user reads them immediately.
     pub stderr_is_terminal: bool,
+    /// Converts each diagnostic, for a program that reads them in a format of its own.
+    pub diagnostic_format: Option<fn(&str) -> String>,
     /// Whether the results go to the process's stdout.
     standard: bool,
 }
@@ -32,6 +34,7 @@ impl Console {
             terminal,
             redraws: terminal && moves_cursor(std::env::var("TERM").ok().as_deref()),
             stderr_is_terminal: io::stderr().is_terminal(),
+            diagnostic_format: None,
             standard: true,
         }
     }
@@ -44,6 +47,7 @@ impl Console {
             terminal: false,
             redraws: false,
             stderr_is_terminal: false,
+            diagnostic_format: None,
             standard: false,
         }
     }
@@ -60,6 +64,7 @@ impl Console {
             terminal: self.stderr_is_terminal,
             redraws: self.stderr_is_terminal && moves_cursor(std::env::var("TERM").ok().as_deref()),
             stderr_is_terminal: self.stderr_is_terminal,
+            diagnostic_format: self.diagnostic_format,
             standard: false,
         }
     }
@@ -88,7 +93,10 @@ impl Console {
 
     /// Writes a line to stderr. Write errors are ignored, since they cannot be reported anywhere.
     pub fn line_err(&self, text: impl AsRef<str>) {
-        say(&self.err, text.as_ref());
+        match self.diagnostic_format {
+            Some(convert) => say(&self.err, &convert(text.as_ref())),
+            None => say(&self.err, text.as_ref()),
+        }
     }
 
     /// Writes a status line to stderr, but only if that is a terminal.

@@ -13,6 +13,11 @@ pub const COMPOSE: &str = "docker-compose";
 /// The name of Docker's former tool for creating hosts.
 pub const MACHINE: &str = "docker-machine";
 
+/// The versions of Docker's programs whose commands and output are matched.
+const CLI_VERSION: &str = "29.0.0";
+const COMPOSE_VERSION: &str = "5.5.1";
+const BUILDX_VERSION: &str = "0.34.1";
+
 static NAME: OnceLock<&'static str> = OnceLock::new();
 
 /// Determines the name from the first word of the command line, and stores it for the rest of the process.
@@ -52,14 +57,42 @@ pub fn rename_to(text: &str, name: &str) -> String {
     text.replace("starling ", &format!("{name} "))
 }
 
-/// Returns the version in the format that scripts parse.
-pub fn docker_version() -> String {
-    let version = env!("CARGO_PKG_VERSION");
-    let product = match name() {
-        name @ (COMPOSE | MACHINE) => name,
+/// Returns whether the binary stands in for Docker's client or for Compose.
+pub fn is_docker() -> bool {
+    matches!(name(), DOCKER | COMPOSE)
+}
+
+/// A program of Docker's whose version other tools compare with a minimum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// `docker`.
+    Cli,
+    /// `docker compose`.
+    Compose,
+    /// `docker buildx`.
+    Buildx,
+}
+
+impl Part {
+    /// The matched version under one of Docker's names, and otherwise Starling's own.
+    pub fn version(self) -> &'static str {
+        match self {
+            _ if !is_docker() => env!("CARGO_PKG_VERSION"),
+            Part::Cli => CLI_VERSION,
+            Part::Compose => COMPOSE_VERSION,
+            Part::Buildx => BUILDX_VERSION,
+        }
+    }
+}
+
+/// Returns the output of `--version` in the format that scripts parse.
+pub fn docker_version(part: Part) -> String {
+    let product = match (name(), part) {
+        (name @ (COMPOSE | MACHINE), _) => name,
+        (_, Part::Compose) => "Docker Compose",
         _ => "Docker",
     };
-    format!("{product} version {version}, build {STARLING}\n")
+    format!("{product} version {}, build {STARLING}\n", part.version())
 }
 
 #[cfg(test)]

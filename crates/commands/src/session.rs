@@ -2,6 +2,7 @@
 
 use crate::console::Console;
 use crate::reference::Reference;
+use crate::registry::ConfigFile;
 use api_types::Filters;
 use client::{Client, Error, Result, escape};
 use std::path::PathBuf;
@@ -48,6 +49,19 @@ pub fn filter_query(filters: &Filters) -> Option<String> {
 }
 
 impl Session {
+    /// Returns the proxy variables of the user's `config.json` for containers on this daemon.
+    pub fn proxies(&self) -> Vec<(String, String)> {
+        match self.config.as_deref().map(ConfigFile::read) {
+            Some(Ok(file)) => file.proxies(&self.client.host().to_string()),
+            Some(Err(error)) => {
+                self.console
+                    .line_err(format!("WARNING: {error}; continuing without its proxies"));
+                Vec::new()
+            }
+            None => Vec::new(),
+        }
+    }
+
     /// Sends the credentials for an image's registry with later requests, if there are any or if `always` is set.
     /// Without `always`, a failure to read them is only a warning.
     pub fn use_registry_auth(&self, image: &str, always: bool) -> Result<()> {

@@ -5,6 +5,7 @@ use api_types::swarm::ClusterInfo;
 use api_types::system::Info;
 use clap::Args;
 use client::Result;
+use commands::program::{self, Part};
 use commands::session::Session;
 use commands::template::Missing;
 use notation::units::{binary_size, human_duration};
@@ -25,7 +26,7 @@ pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
     if let Some(format) = args.format.as_deref().filter(|format| !format.is_empty()) {
         let mut info: Value = session.client.get("/info", &[]).await?;
         if let Value::Object(fields) = &mut info {
-            fields.insert("ClientInfo".to_owned(), json!({"Debug": false, "Version": env!("CARGO_PKG_VERSION"), "Context": session.client.host().context, "Plugins": [], "Warnings": null}));
+            fields.insert("ClientInfo".to_owned(), json!({"Debug": false, "Version": Part::Cli.version(), "Context": session.client.host().context, "Plugins": plugins(), "Warnings": null}));
         }
         return session
             .console
@@ -38,6 +39,29 @@ pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
         session.console.line_err(warning);
     }
     Ok(())
+}
+
+/// Lists the built-in commands that are plugins of Docker's client, for tools that look for them there.
+fn plugins() -> Vec<Value> {
+    if !program::is_docker() {
+        return Vec::new();
+    }
+    let path = std::env::current_exe().unwrap_or_default();
+    let all = [
+        ("buildx", "Builds", Part::Buildx),
+        ("compose", "Compose", Part::Compose),
+    ];
+    let one = |(name, about, part): (&str, &str, Part)| {
+        json!({
+            "SchemaVersion": "0.1.0",
+            "Vendor": "Starling",
+            "Version": format!("v{}", part.version()),
+            "ShortDescription": about,
+            "Name": name,
+            "Path": path.display().to_string(),
+        })
+    };
+    all.map(one).into()
 }
 
 /// A text built line by line.
@@ -72,6 +96,16 @@ fn pretty(info: &Info) -> String {
     let mut page = Page::default();
     page.line(0, "Client", "Starling");
     page.line(1, "Version", format!("  {}", env!("CARGO_PKG_VERSION")));
+    for (index, plugin) in plugins().iter().enumerate() {
+        let text = |key: &str| plugin[key].as_str().unwrap_or_default();
+        if index == 0 {
+            page.line(1, "Plugins", "");
+        }
+        let about = format!("{} ({})", text("ShortDescription"), text("Vendor"));
+        page.line(2, text("Name"), about);
+        page.line(4, "Version", format!(" {}", text("Version")));
+        page.line(4, "Path", format!("    {}", text("Path")));
+    }
     page.0.push('\n');
     page.line(0, "Server", "");
     counts(&mut page, info);

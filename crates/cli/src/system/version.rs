@@ -3,6 +3,7 @@
 use api_types::system::VersionInfo;
 use clap::Args;
 use client::Result;
+use commands::program::{self, Part};
 use commands::session::Session;
 use commands::template::{Missing, Template, unescape};
 use serde_json::{Value, json};
@@ -18,7 +19,13 @@ pub struct VersionArgs {
 /// Prints the versions of the client and the daemon. The client's is printed even if the daemon is unreachable.
 pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
     let server: Result<VersionInfo> = session.client.get("/version", &[]).await;
-    let server = server.map(with_own_version);
+    let format = args.format.as_deref().filter(|format| !format.is_empty());
+    // Installers compare the versions that they get from `docker` with a minimum.
+    let is_compared = program::is_docker() && format.is_some();
+    let (server, own) = match is_compared {
+        true => (server, Part::Cli.version()),
+        false => (server.map(with_own_version), env!("CARGO_PKG_VERSION")),
+    };
     let api = session
         .client
         .version()
@@ -26,7 +33,7 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
         .unwrap_or_else(|_| api_types::API_VERSION.to_owned());
     let client = json!({
         "Platform": {"Name": "Starling"},
-        "Version": env!("CARGO_PKG_VERSION"),
+        "Version": own,
         "ApiVersion": api,
         "APIVersion": api,
         "DefaultAPIVersion": api_types::API_VERSION,
@@ -34,7 +41,7 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
         "Arch": architecture(),
         "Context": session.client.host().context,
     });
-    match args.format.as_deref().filter(|format| !format.is_empty()) {
+    match format {
         None => print(session, &client, server.as_ref().ok())?,
         Some(format) => {
             let server = server.as_ref().ok().map(|server| json!(server));

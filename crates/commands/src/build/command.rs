@@ -1,11 +1,11 @@
 //! `build` and `builder`.
 
 use super::destination::Destination;
-use super::{BuildArgs, Built, Progress, cache, outputs};
+use super::{BuildArgs, Built, Progress, builders, cache, names, outputs};
 use crate::session::Session;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use client::{Error, Result};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -17,9 +17,18 @@ pub enum Verb {
     Build(Box<BuildArgs>),
 }
 
-/// The subcommands for the builder.
+/// Flags of `builder` and `buildx`.
+#[derive(Debug, Clone, Args)]
+pub struct BuilderArgs {
+    /// Name of the builder; every name stands for the daemon's builder
+    #[arg(long, global = true, hide = true, value_name = "NAME")]
+    builder: Option<String>,
+    #[command(subcommand)]
+    command: BuilderCommand,
+}
+
 #[derive(Debug, Clone, Subcommand)]
-pub enum BuilderCommand {
+enum BuilderCommand {
     /// `build`
     #[command(flatten)]
     Build(Verb),
@@ -27,11 +36,17 @@ pub enum BuilderCommand {
     Du(cache::DuArgs),
     /// Remove build cache
     Prune(cache::PruneArgs),
+    #[command(flatten)]
+    Builders(builders::Command),
 }
 
 /// Runs a `builder` subcommand.
-pub async fn builder(session: &mut Session, command: &BuilderCommand) -> Result<()> {
-    match command {
+pub async fn builder(session: &mut Session, args: &BuilderArgs) -> Result<()> {
+    names::check(session, args.builder.as_deref())?;
+    match &args.command {
+        BuilderCommand::Builders(command) => {
+            builders::run(session, args.builder.as_deref(), command).await
+        }
         BuilderCommand::Build(verb) => run(session, verb).await,
         BuilderCommand::Du(args) => cache::du(session, args).await,
         BuilderCommand::Prune(args) => cache::prune(session, args).await,
@@ -40,6 +55,7 @@ pub async fn builder(session: &mut Session, command: &BuilderCommand) -> Result<
 
 /// Runs `build`.
 pub async fn run(session: &mut Session, Verb::Build(args): &Verb) -> Result<()> {
+    names::check(session, args.builder.as_deref())?;
     let options = args.options()?;
     let file = |path: &Option<PathBuf>| path.as_deref().map(Destination::file).transpose();
     let (id_file, metadata_file) = (file(&args.iidfile)?, file(&args.metadata_file)?);

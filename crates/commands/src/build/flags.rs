@@ -154,9 +154,9 @@ pub struct BuildArgs {
     /// Ignored options of the classic builder: no step leaves a container, and only changed files are sent
     #[arg(long, hide = true, aliases = ["force-rm", "compress", "disable-content-trust"])]
     rm: bool,
-    /// Only the default builder exists
-    #[arg(long, hide = true, value_parser = ["default"])]
-    builder: Option<String>,
+    /// Every name stands for the daemon's builder
+    #[arg(long, hide = true, value_name = "NAME")]
+    pub(super) builder: Option<String>,
     /// Linux supports only the default isolation
     #[arg(long, hide = true, value_parser = ["default"])]
     isolation: Option<String>,

@@ -1,11 +1,13 @@
 //! Builds over the buildx protocol: the client calls the daemon on one connection, and the daemon requests files and
 //! secrets on another.
 
+mod builders;
 pub mod cache;
 mod command;
 mod destination;
 mod display;
 mod flags;
+pub mod names;
 mod offer;
 mod options;
 mod outputs;
@@ -15,7 +17,7 @@ mod solve;
 mod source;
 mod ssh;
 
-pub use command::{BuilderCommand, Verb, builder, run};
+pub use command::{BuilderArgs, Verb, builder, run};
 pub use flags::BuildArgs;
 pub use options::{Built, Dockerfile, Options, Progress, Secret};
 

@@ -81,7 +81,6 @@ impl Request {
                 .keys()
                 .any(|given| given.eq_ignore_ascii_case(&name))
             {
-                self.set(format!("build-arg:{}", name.to_ascii_uppercase()), &value);
                 self.set(format!("build-arg:{name}"), value);
             }
         }

@@ -50,17 +50,22 @@ pub(super) fn check_order(requests: &[Request], builds: &[Options]) -> Result<()
     }
 }
 
+/// Opens a connection for calls to the builder. It closes when the handle is dropped.
+pub(super) async fn connect(client: &Client) -> Result<(Channel, impl Sized + use<>), Error> {
+    let io = client.http2("/grpc", &[]).await?;
+    let connected = grpc::connect(Box::new(io)).await;
+    let (channel, connection) =
+        connected.map_err(|status| Error::Transport(status.message().to_owned()))?;
+    Ok((channel, AbortOnDropHandle::new(tokio::spawn(connection))))
+}
+
 /// Starts each build as soon as the images it needs are built.
 pub(super) async fn all(
     client: &Client,
     requests: Vec<Request>,
     display: &RefCell<Display>,
 ) -> Result<Vec<Built>, Failure> {
-    let io = client.http2("/grpc", &[]).await?;
-    let connected = grpc::connect(Box::new(io)).await;
-    let (channel, connection) =
-        connected.map_err(|status| Error::Transport(status.message().to_owned()))?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let (channel, _connection) = connect(client).await?;
     let mut results: Vec<Option<Built>> = vec![None; requests.len()];
     let mut waiting: Vec<_> = requests.into_iter().enumerate().collect();
     let mut running = FuturesUnordered::new();

@@ -3,6 +3,7 @@
 use super::options::Options;
 use super::{first_and_rest, given, terminal};
 use crate::image::{self, ImageCommand, PullArgs};
+use crate::parse::lists::env_key;
 use crate::reference::Reference;
 use crate::session::Session;
 use api_types::container::{CreateRequest, CreateResponse};
@@ -75,6 +76,12 @@ impl CreateArgs {
         });
         let mut request = request.map_err(|err| Error::BadFlag(err.to_string()))?;
         request.host_config.console_size = terminal::size().unwrap_or_default().map(u64::from);
+        for (name, value) in session.proxies() {
+            let env = request.config.env.get_or_insert_default();
+            if env.iter().all(|given| env_key(given) != name) {
+                env.push(format!("{name}={value}"));
+            }
+        }
         if let Some(file) = &self.cidfile {
             request.host_config.container_id_file = file.display().to_string();
         }

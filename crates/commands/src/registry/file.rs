@@ -112,7 +112,7 @@ impl ConfigFile {
         self.root.get("detachKeys").and_then(Value::as_str)
     }
 
-    /// Returns the proxy variables, such as `http_proxy`, for builds on a daemon.
+    /// Returns the proxy variables for builds and containers on a daemon, as both `HTTP_PROXY` and `http_proxy`.
     pub fn proxies(&self, daemon: &str) -> Vec<(String, String)> {
         let all = self.root.get("proxies");
         let chosen = all.and_then(|all| all.get(daemon).or(all.get("default")));
@@ -123,6 +123,7 @@ impl ConfigFile {
         ["http", "https", "ftp", "no", "all"]
             .into_iter()
             .filter_map(variable)
+            .flat_map(|(name, value)| [(name.to_ascii_uppercase(), value.clone()), (name, value)])
             .collect()
     }
 

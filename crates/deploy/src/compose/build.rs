@@ -28,9 +28,9 @@ pub(super) struct BuildArgs {
     /// Ignored: builds always run in parallel and leave no containers
     #[arg(long = "parallel", aliases = ["force-rm"], hide = true)]
     _always: bool,
-    /// Only the default builder exists
-    #[arg(long = "builder", hide = true, value_parser = ["default"])]
-    _builder: Option<String>,
+    /// Every name stands for the daemon's builder
+    #[arg(long, hide = true, value_name = "NAME")]
+    builder: Option<String>,
     /// Not supported
     #[arg(long = "provenance", alias = "sbom", hide = true, value_parser = ["false"])]
     _attestation: Option<String>,
@@ -79,6 +79,7 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildAr
             "--print is not supported, because bake is not; 'compose config' shows what is built",
         ));
     }
+    commands::build::names::check(session, args.builder.as_deref())?;
     let mut ctx = ProjectContext::of_file(session, all, &args.services.names).await?;
     ctx.project
         .select(&args.services.names, args.with_dependencies)
@@ -164,6 +165,10 @@ impl BuildFlags {
             Style::Quiet => Progress::Quiet,
         };
         let (names, builds): (Vec<String>, Vec<Options>) = builds.into_iter().unzip();
+        for name in names.iter().filter(|_| !self.check) {
+            let id = format!("Image {}", project.image_of(name));
+            ctx.progress.for_tools(&super::json::event(&id, "Building"));
+        }
         commands::build::build(session.unwrap_or(&mut ctx.session(false)), builds, progress)
             .await?;
         for name in names.iter().filter(|_| !self.quiet && !self.check) {

@@ -7,7 +7,6 @@ use api_types::Filters;
 use api_types::container::Summary;
 use api_types::volume::Volume;
 use client::{Client, Error, Result};
-use commands::registry::ConfigFile;
 use commands::session::Session;
 use compose::containers::{Existing, Peers, labels};
 use compose::{Options, Project};
@@ -50,7 +49,7 @@ impl ProjectContext {
     ) -> Result<ProjectContext> {
         let mut ctx =
             ProjectContext::new(session, all, all.source.load(session, services)?).await?;
-        ctx.add_proxies();
+        ctx.add_proxies(session);
         Ok(ctx)
     }
 
@@ -168,20 +167,20 @@ impl ProjectContext {
     }
 
     /// Adds the proxies from the user's `config.json`. Variables in the Compose file take precedence.
-    fn add_proxies(&mut self) {
-        let file = self
-            .config
-            .as_deref()
-            .and_then(|it| ConfigFile::read(it).ok());
-        for (name, value) in file
-            .iter()
-            .flat_map(|file| file.proxies(&self.client.host().to_string()))
-        {
-            for service in self.project.services.values_mut() {
-                service
-                    .environment
-                    .entry(name.clone())
-                    .or_insert_with(|| Some(value.clone()));
+    fn add_proxies(&mut self, session: &Session) {
+        let proxies = session.proxies();
+        for (service, it) in &mut self.project.services {
+            let own = it.environment.clone();
+            for (name, value) in proxies.iter().filter(|it| !own.contains_key(&it.0)) {
+                let lower = name.to_ascii_lowercase();
+                // Since 0.2.0, a file can turn a proxy off or replace it with the lower-case name alone.
+                if own.contains_key(&lower) {
+                    self.progress.warn(format!(
+                        "services.{service}.environment: {lower} is set, so {name} is not taken from config.json, unlike in Docker Compose: set both"
+                    ));
+                } else {
+                    it.environment.insert(name.clone(), Some(value.clone()));
+                }
             }
         }
     }

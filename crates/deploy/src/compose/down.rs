@@ -68,11 +68,10 @@ pub(super) async fn down(session: &mut Session, all: &ComposeArgs, args: &DownAr
     });
     if all.dry_run {
         let containers = going.iter().map(|it| ("Container", it.name().to_owned()));
-        return containers.chain(rest).try_for_each(|(kind, name)| {
-            session
-                .console
-                .line(format!("remove   {} {name}", kind.to_lowercase()))
-        });
+        let line =
+            |(kind, name): (&str, String)| format!("remove   {} {name}\n", kind.to_lowercase());
+        let plan: String = containers.chain(rest).map(line).collect();
+        return ctx.progress.foresee(&mut session.console, &plan);
     }
     if going.is_empty() && rest.is_empty() {
         ctx.progress.warn(format!(

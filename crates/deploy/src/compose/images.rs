@@ -2,6 +2,7 @@
 
 use super::build::BuildFlags;
 use super::context::ProjectContext;
+use super::json;
 use super::progress::Style;
 use super::{ComposeArgs, Services};
 use crate::project::invalid;
@@ -288,7 +289,7 @@ impl Transfer {
     }
 }
 
-pub(super) async fn pull(session: &Session, all: &ComposeArgs, args: &PullArgs) -> Result<()> {
+pub(super) async fn pull(session: &mut Session, all: &ComposeArgs, args: &PullArgs) -> Result<()> {
     let ctx = &args.transfer.ctx(session, all).await?;
     let there = &ctx.images().await?;
     let each = ctx
@@ -309,16 +310,24 @@ pub(super) async fn pull(session: &Session, all: &ComposeArgs, args: &PullArgs) 
                 (Some(PullPolicy::Every(nanos)), Some(found)) if !is_older(found, nanos) => {
                     "it is recent"
                 }
-                _ => {
+                _ if all.dry_run => return Ok(format!("pull     image {image}\n")),
+                (_, before) => {
                     let pulled = ctx.pull(&image, ctx.platform(service), false).await;
-                    return ctx.forgive(pulled, args.ignore_pull_failures || builder.is_some());
+                    ctx.forgive(pulled, args.ignore_pull_failures || builder.is_some())?;
+                    for after in ctx.images_named([image.clone()]).await?.values() {
+                        if before.is_none_or(|it| it.id != after.id) {
+                            ctx.progress.for_tools(&json::downloaded(&image, &after.id));
+                        }
+                    }
+                    return Ok(String::new());
                 }
             };
             ctx.progress
                 .say("Image", &image, &format!("Skipped ({skipped})"));
-            Ok(false)
+            Ok(String::new())
         });
-    ctx.all(each).await.map(drop)
+    let plan = ctx.all(each).await?.concat();
+    ctx.progress.foresee(&mut session.console, &plan)
 }
 
 pub(super) async fn push(session: &Session, all: &ComposeArgs, args: &PushArgs) -> Result<()> {

@@ -100,13 +100,17 @@ pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs
         .await
 }
 
-pub(super) async fn stop(session: &Session, all: &ComposeArgs, args: &StopArgs) -> Result<()> {
+pub(super) async fn stop(session: &mut Session, all: &ComposeArgs, args: &StopArgs) -> Result<()> {
     let (ctx, containers) = ProjectContext::to_change(session, all, &args.services.names).await?;
+    if all.dry_run {
+        let meant = containers.iter().filter(|it| ctx.has(it) && it.is_up());
+        return foresee(session, &ctx, "stop", meant);
+    }
     ctx.stop_all(&containers, args.grace).await
 }
 
 pub(super) async fn restart(
-    session: &Session,
+    session: &mut Session,
     all: &ComposeArgs,
     args: &RestartArgs,
 ) -> Result<()> {
@@ -114,7 +118,23 @@ pub(super) async fn restart(
     let (mut ctx, containers) = ProjectContext::of_containers(session, all, names).await?;
     ctx.check_directory(&containers)?;
     ctx.select_with_dependents(names, |how| how.restart && !args.no_deps)?;
+    if all.dry_run {
+        let services = ctx.project.services.keys();
+        let meant = services.flat_map(|name| one_of_each(&containers, name));
+        return foresee(session, &ctx, "restart", meant);
+    }
     ctx.restart_all(&containers, args.stop.grace).await
+}
+
+fn foresee<'a>(
+    session: &mut Session,
+    ctx: &ProjectContext,
+    verb: &str,
+    containers: impl Iterator<Item = &'a Existing>,
+) -> Result<()> {
+    let lines = containers.map(|it| format!("{verb:<8} container {}\n", it.name()));
+    ctx.progress
+        .foresee(&mut session.console, &lines.collect::<String>())
 }
 
 pub(super) async fn kill(session: &Session, all: &ComposeArgs, args: &KillArgs) -> Result<()> {

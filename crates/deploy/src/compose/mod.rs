@@ -10,6 +10,7 @@ mod down;
 mod events;
 mod follow;
 mod images;
+mod json;
 mod life;
 mod lists;
 mod observe;
@@ -24,6 +25,7 @@ mod watch;
 use crate::project::Source;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use commands::program::{self, Part};
 use commands::session::Session;
 
 pub(crate) use build::build_for_stack;
@@ -61,7 +63,7 @@ pub struct ComposeArgs {
         hide_env = true
     )]
     parallel: Option<i32>,
-    /// Only show what would be done (for up, create, scale and down)
+    /// Only show what would be done (for up, create, scale, down, stop, restart and pull)
     #[arg(long, global = true)]
     dry_run: bool,
     /// Ignored with a warning
@@ -172,16 +174,38 @@ struct VersionArgs {
 
 /// Runs the subcommand.
 pub async fn run(session: &mut Session, all: &ComposeArgs) -> Result<()> {
+    let is_json = all.progress == progress::Style::Json && program::is_docker();
+    if is_json {
+        session.console.diagnostic_format = Some(json::diagnostic);
+    }
+    match dispatch(session, all).await {
+        done if !is_json => done,
+        done @ (Ok(()) | Err(Error::Silent | Error::Exit(_) | Error::Detached)) => done,
+        Err(err) => {
+            let record = json::failure(&err.to_string());
+            session.console.line_err(record.to_string());
+            Err(Error::Silent)
+        }
+    }
+}
+
+async fn dispatch(session: &mut Session, all: &ComposeArgs) -> Result<()> {
     use ComposeCommand as C;
     session.client.disable_slow_notices();
     if all.dry_run
         && !matches!(
             all.command,
-            C::Up(_) | C::Create(_) | C::Scale(_) | C::Down(_)
+            C::Up(_)
+                | C::Create(_)
+                | C::Scale(_)
+                | C::Down(_)
+                | C::Stop(_)
+                | C::Restart(_)
+                | C::Pull(_)
         )
     {
         return Err(Error::usage(
-            "--dry-run is only supported for up, create, scale and down",
+            "--dry-run is only supported for up, create, scale, down, stop, restart and pull",
         ));
     }
     if all.compatibility {
@@ -221,10 +245,11 @@ pub async fn run(session: &mut Session, all: &ComposeArgs) -> Result<()> {
             "compose volumes, commit, export, publish and bridge are not supported; instead of the first three, use 'volume ls', 'commit' and 'export'",
         )),
         C::Version(args) => {
-            let version = env!("CARGO_PKG_VERSION");
+            let version = Part::Compose.version();
             session.console.line(match args.format.as_str() {
                 _ if args.short => version.to_owned(),
                 "json" => format!(r#"{{"version":"v{version}"}}"#),
+                _ if program::is_docker() => format!("Docker Compose version v{version}"),
                 _ => format!("Starling Compose version v{version}"),
             })
         }

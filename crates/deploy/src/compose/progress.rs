@@ -1,7 +1,9 @@
 //! Progress of containers, networks, volumes and images, printed to stderr.
 
+use super::json;
 use client::Result;
 use commands::console::Console;
+use commands::program::is_docker;
 use commands::progress_lines::ProgressLines;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -53,6 +55,7 @@ impl Progress {
         match self.style.get() {
             Style::Quiet => {}
             Style::Auto | Style::Plain => console.line_err(format!(" {id} {state}")),
+            Style::Json if is_docker() => console.line_err(json::event(&id, state).to_string()),
             Style::Json => {
                 console.line_err(serde_json::json!({"id": id, "status": state}).to_string())
             }
@@ -65,6 +68,21 @@ impl Progress {
                 }
             }
         }
+    }
+
+    /// Prints an event that only readers of Docker Compose's JSON need.
+    pub(super) fn for_tools(&self, event: &serde_json::Value) {
+        if self.style.get() == Style::Json && is_docker() {
+            self.note(event);
+        }
+    }
+
+    /// Prints the lines of a dry run.
+    pub(super) fn foresee(&self, out: &mut Console, plan: &str) -> Result<()> {
+        for event in plan.lines().filter_map(json::foreseen) {
+            self.for_tools(&event);
+        }
+        out.write(plan.as_bytes())
     }
 
     /// Reports the state `before`, awaits `work`, then reports the state `after`.

@@ -174,9 +174,8 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
     };
     let templates = ctx.templates()?;
     if create.plan || all.dry_run {
-        return session
-            .console
-            .write(up.describe(&ctx, templates).await?.as_bytes());
+        let plan = up.describe(&ctx, templates).await?;
+        return ctx.progress.foresee(&mut session.console, &plan);
     }
     let mut interrupts = Interrupts::listen()?;
     let convergence = interrupts.unless(up.prepare(&ctx, templates)).await?;
