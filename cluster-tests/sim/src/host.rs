@@ -85,10 +85,13 @@ impl Container {
     }
 }
 
+/// The kind of the graphics cards, which are CDI devices. The card `a` also has the name `0`.
+pub(crate) const GPU: &str = "acme.test/gpu";
+
 /// Two hosts have named graphics cards, two have a number of disks.
 fn generic_of(number: Id) -> Vec<GenericResource> {
     let named = |name: &str| GenericResource {
-        kind: "gpu".into(),
+        kind: GPU.into(),
         value: GenericValue::Named(name.into()),
     };
     match number {
@@ -123,6 +126,11 @@ impl Host {
                 resources: CAPACITY,
                 engine_labels: Labels::from([("rack".to_owned(), (number % 2).to_string())]),
                 generic: generic_of(number),
+                device_aliases: vec![model::device::DeviceAlias {
+                    kind: GPU.into(),
+                    name: "0".into(),
+                    devices: vec!["a".into()],
+                }],
                 engine_version: "1".into(),
                 has_networks: true,
                 has_monitor_socket: true,

@@ -388,13 +388,16 @@ fn set_task(task: &mut TaskSpec, key: &str, value: &str) -> Result<bool, String>
                 memory_bytes: 0,
             });
         }
-        "gpu" | "disk" => {
+        "gpu" | "card" | "disk" => {
             let resources = task
                 .resources
                 .get_or_insert_with(ResourceRequirements::default);
             resources.generic.push(GenericResource {
-                kind: key.into(),
-                value: GenericValue::Discrete(number(value)?),
+                kind: if key == "disk" { key } else { super::host::GPU }.into(),
+                value: match key {
+                    "card" => GenericValue::Named(value.into()),
+                    _ => GenericValue::Discrete(number(value)?),
+                },
             });
         }
         _ => return Ok(false),

@@ -444,8 +444,13 @@ impl World {
         });
         let mut generic = Vec::new();
         if asks {
-            let kind = (*self.rng.pick(&["gpu", "disk"])).to_owned();
+            let kind = (*self.rng.pick(&[super::host::GPU, "disk"])).to_owned();
             let value = GenericValue::Discrete(1 + self.rng.below(2) as i64);
+            let value = match dice {
+                49..52 if kind != "disk" => GenericValue::Named("0".into()),
+                52.. if kind != "disk" => GenericValue::Named("all".into()),
+                _ => value,
+            };
             generic.push(GenericResource { kind, value });
         }
         (reserves || asks).then_some(ResourceRequirements {

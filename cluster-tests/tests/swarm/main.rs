@@ -8,6 +8,7 @@ mod bad_input;
 mod canary;
 mod command_lines;
 mod deployers;
+mod devices;
 mod doctor;
 mod drain_volumes;
 mod durability;

@@ -116,7 +116,7 @@ pub(crate) fn template(stack: &str, service: &str, task: &TaskSpec) -> Verdict {
         // `settle` writes these.
         volumes_of: _,
         image_pin: _,
-        resources: _,
+        resources,
         restart: _,
         placement: _,
         force_update: _,
@@ -125,6 +125,13 @@ pub(crate) fn template(stack: &str, service: &str, task: &TaskSpec) -> Verdict {
         matches!(runtime.as_str(), "" | "container"),
         format_args!("the runtime {runtime}"),
     )?;
+    // A device's hooks run as the host's root on the files of the deployer's image.
+    for reserved in resources.iter().flat_map(|it| &it.generic) {
+        only_if(
+            !reserved.is_device(),
+            format_args!("a CDI device of the kind {}", reserved.kind),
+        )?;
+    }
     log_driver.iter().try_for_each(container::log_driver)?;
     container::check(stack, service, container)
 }

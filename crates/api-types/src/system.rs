@@ -100,7 +100,14 @@ go_json! {
         product_license: String = "ProductLicense" omitempty,
         default_address_pools: Vec<NetworkAddressPool> = "DefaultAddressPools" omitempty,
         cdi_spec_dirs: Vec<String> = "CDISpecDirs",
+        discovered_devices: Vec<DeviceInfo> = "DiscoveredDevices" omitempty,
         warnings: Option<Vec<String>> = "Warnings",
+    }
+
+    /// A device that containers can request by name.
+    pub struct DeviceInfo {
+        source: String = "Source",
+        id: String = "ID",
     }
 
     /// The available drivers by type. Docker prints `null` for `Authorization`.

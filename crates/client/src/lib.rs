@@ -7,7 +7,7 @@ mod hijack;
 mod host;
 mod slow;
 mod ssh;
-pub mod text;
+pub use notation::text;
 mod tls;
 mod url;
 

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod containers;
+pub mod devices;
 mod document;
 mod dotenv;
 mod interpolate;

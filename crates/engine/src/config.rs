@@ -53,6 +53,8 @@ pub struct ContainerDefaults {
     pub stop_timeout: Option<Duration>,
     /// Resolver settings. Each field applies if the container leaves it empty.
     pub dns: DnsConfig,
+    /// Where CDI devices are described.
+    pub cdi: crate::cdi::Settings,
 }
 
 impl ContainerDefaults {
@@ -160,6 +162,10 @@ pub struct ContainerConfig {
     pub healthcheck: Option<HealthConfig>,
     /// Devices of the host.
     pub devices: Vec<DeviceConfig>,
+    /// GPUs and other CDI devices. They are looked up at each start.
+    pub device_requests: Vec<crate::cdi::DeviceRequest>,
+    /// `--runtime nvidia`: without requests, the variable `NVIDIA_VISIBLE_DEVICES` selects the GPUs.
+    pub nvidia_runtime: bool,
     /// Grants full privileges on the host.
     pub privileged: bool,
     /// System call filter.

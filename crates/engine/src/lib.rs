@@ -22,6 +22,7 @@
 //! old one's containers and reports them as exited. After a reboot, containers that were running have exit code 255.
 #![forbid(unsafe_code)]
 
+pub mod cdi;
 mod clock;
 mod config;
 mod container;

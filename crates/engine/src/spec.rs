@@ -145,6 +145,7 @@ fn device(device: &crate::config::DeviceConfig) -> Device {
         host: device.host.clone(),
         container: device.container.clone(),
         permissions: device.permissions.clone(),
+        settings: spec::NodeSettings::default(),
     }
 }
 

@@ -70,7 +70,8 @@ pub fn container_config(
     let text = |text: &str| expand(text, &context).map_err(CreateError::Invalid);
     let texts = |list: &[String]| list.iter().map(|item| text(item)).collect::<Result<_, _>>();
     let mut env: Vec<String> = texts(&spec.env)?;
-    env.extend(resource_variables(&task.generic));
+    let (device_requests, others) = crate::devices::split(&task.generic, &defaults.cdi);
+    env.extend(resource_variables(&others));
     let network = if task.spec.uses_host_network() {
         NetworkMode::Host
     } else {
@@ -130,6 +131,7 @@ pub fn container_config(
         open_stdin: spec.open_stdin,
         healthcheck: spec.healthcheck.as_ref().map(healthcheck),
         devices: spec.devices.iter().map(device).collect(),
+        device_requests,
         privileged: spec.privileged,
         seccomp: seccomp(privileges.seccomp.as_ref())?,
         apparmor: match privileges.apparmor {
@@ -491,6 +493,7 @@ pub(crate) mod tests {
         };
         let defaults = ContainerDefaults {
             remap: None,
+            cdi: Default::default(),
             log: log.clone(),
             ulimits: vec![limit("nofile", 1), limit("nproc", 2)],
             no_new_privileges: true,

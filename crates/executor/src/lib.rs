@@ -6,6 +6,7 @@
 
 mod claims;
 mod convert;
+mod devices;
 mod image;
 mod mounts;
 pub mod outcome;

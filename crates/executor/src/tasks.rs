@@ -173,6 +173,7 @@ impl Tasks {
     /// Fails if the container does not exist or its command cannot be executed.
     pub async fn start(&self, task: &TaskId) -> Result<ContainerStatus, ExecError> {
         let id = self.container_id(task)?;
+        crate::devices::until_free(&self.engine, &id).await?;
         match self.engine.start(&id).await {
             Ok(view) => Ok(outcome::status(&view)),
             Err(error) => {

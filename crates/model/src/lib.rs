@@ -16,6 +16,7 @@ pub mod constraint;
 pub mod container;
 pub mod control;
 pub mod dependency;
+pub mod device;
 pub mod doctor;
 pub mod id;
 pub mod image;

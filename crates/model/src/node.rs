@@ -122,8 +122,10 @@ pub struct NodeDescription {
     pub engine_version: String,
     /// The daemon's labels, which constraints see as `engine.labels.…`.
     pub engine_labels: Labels,
-    /// The generic resources configured in the daemon.
+    /// The generic resources configured in the daemon, and its CDI devices.
     pub generic: Vec<GenericResource>,
+    /// The other names of the CDI devices in `generic`.
+    pub device_aliases: Vec<crate::device::DeviceAlias>,
     /// Whether the daemon allows services to request devices and privileged mode.
     pub allows_privileged: bool,
     /// Whether it enforces [`crate::TaskSpec::volumes_of`]. Nodes up to 0.2.0 mount any volume.

@@ -79,7 +79,7 @@ pub struct ResourceRequirements {
     pub limits: Option<Limits>,
     /// As sent.
     pub reservations: Option<Resources>,
-    /// Generic resources to reserve, as sent. Only [`GenericValue::Discrete`] ones can be requested.
+    /// Generic resources to reserve, as sent. Only [devices](crate::device) can be requested by name.
     pub generic: Vec<GenericResource>,
 }
 

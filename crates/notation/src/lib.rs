@@ -2,10 +2,12 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+pub mod cdi;
 pub mod error;
 pub mod keys;
 pub mod reference;
 pub mod template;
+pub mod text;
 pub mod time;
 pub mod ulimit;
 pub mod units;

@@ -98,6 +98,12 @@ pub struct ContainerSpec {
     /// Devices of the host.
     #[serde(default)]
     pub devices: Vec<Device>,
+    /// Programs of the host that run before the container changes to its root.
+    #[serde(default)]
+    pub hooks: Option<Hooks>,
+    /// Restrictions of bind mounts, by target.
+    #[serde(default)]
+    pub mount_restrictions: BTreeMap<PathBuf, Vec<MountRestriction>>,
     /// Privileged mode: all capabilities of the host's root, all devices, writable `/sys` and cgroups, no masked
     /// paths, and no seccomp filter except a custom one.
     #[serde(default)]
@@ -304,6 +310,55 @@ pub struct Device {
     pub container: PathBuf,
     /// A subset of `rwm`: read, write, mknod.
     pub permissions: String,
+    /// What does not come from the host's node.
+    #[serde(default)]
+    pub settings: NodeSettings,
+}
+
+/// Settings of a device node that replace those of the host's node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeSettings {
+    /// Whether it is a block device, and its major and minor number. With these, the host needs no node.
+    pub identity: Option<(bool, u32, u32)>,
+    /// Permissions, for example 0o666.
+    pub mode: Option<u32>,
+    /// Owner.
+    pub uid: Option<u32>,
+    /// Group.
+    pub gid: Option<u32>,
+}
+
+/// What the files of a mount cannot do, as in mount(8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MountRestriction {
+    /// `nosuid`.
+    NoSuid,
+    /// `nodev`.
+    NoDev,
+    /// `noexec`.
+    NoExec,
+}
+
+/// The `createContainer` hooks of the OCI runtime specification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hooks {
+    /// The directory whose `config.json` tells the hooks where the root is mounted.
+    pub bundle: PathBuf,
+    /// The programs, in order.
+    pub programs: Vec<Hook>,
+}
+
+/// One program of the host. It runs as root in the container's namespaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hook {
+    /// Absolute path on the host.
+    pub path: PathBuf,
+    /// The arguments, starting with the program's name.
+    pub args: Vec<String>,
+    /// Its whole environment: `NAME=value`.
+    pub env: Vec<String>,
+    /// The seconds after which it is killed and the start fails.
+    pub timeout: u32,
 }
 
 /// A file whose content is in the request. It is stored only in memory and mounted read-only.
@@ -524,6 +579,8 @@ impl ContainerSpec {
             open_stdin: false,
             groups: Vec::new(),
             devices: Vec::new(),
+            hooks: None,
+            mount_restrictions: BTreeMap::new(),
             privileged: false,
             remap: None,
             apparmor_profile: None,

@@ -105,6 +105,8 @@ pub(crate) fn close_from(first: RawFd) -> io::Result<()> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MountAttributes {
     pub(crate) readonly: bool,
+    /// Further `MOUNT_ATTR_` flags to set.
+    pub(crate) flags: u64,
     /// `MS_PRIVATE` and so on, or 0 for no change.
     pub(crate) propagation: u64,
     /// Whether to also change submounts.
@@ -132,7 +134,8 @@ pub(crate) fn mount_setattr(mount: BorrowedFd<'_>, change: MountAttributes) -> i
             MOUNT_ATTR_RDONLY
         } else {
             0
-        } | change.users.map_or(0, |_| MOUNT_ATTR_IDMAP),
+        } | change.flags
+            | change.users.map_or(0, |_| MOUNT_ATTR_IDMAP),
         clear: 0,
         propagation: change.propagation,
         user_namespace: change.users.unwrap_or(0) as u64,

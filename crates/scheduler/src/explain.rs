@@ -73,8 +73,12 @@ fn lack(lack: &UnmetRequirement<'_>) -> String {
         UnmetRequirement::Cpus(nanos) => format!("{} CPUs", *nanos as f64 / 1e9),
         UnmetRequirement::Memory(bytes) => format!("{} of memory", size(*bytes)),
         UnmetRequirement::Generic(asked) => match &asked.value {
+            // `vendor/class=1` would read as the device with the name 1.
+            GenericValue::Discrete(count) if asked.is_device() => {
+                format!("{count} free {}", asked.kind)
+            }
             GenericValue::Discrete(count) => format!("{}={count}", asked.kind),
-            GenericValue::Named(name) => format!("{}={name}", asked.kind),
+            GenericValue::Named(name) => format!("the device {}={name}", asked.kind),
         },
         UnmetRequirement::Platform(Platform { architecture, os }) => {
             let parts = [os.as_str(), architecture.as_str()];

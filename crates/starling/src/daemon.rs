@@ -193,6 +193,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         standalone_containers: Arc::default(),
     };
     tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
+    tokio::spawn(crate::devices::follow(host.clone(), swarm.clone()));
     let members = tokio::spawn(membership::follow(parts, stop.clone()));
     if let Some(address) = config.metrics_addr.clone() {
         exporter::start(address, &host, engine.clone(), swarm.clone());

@@ -28,6 +28,7 @@ pub(crate) struct Host {
     config: RwLock<Arc<Config>>,
     /// The network warnings that were most recently logged.
     network_warnings: RwLock<Vec<String>>,
+    pub(crate) devices: crate::devices::Devices,
 }
 
 impl Host {
@@ -35,6 +36,7 @@ impl Host {
     pub(crate) fn new(id: String, config: Config) -> Host {
         Host {
             id,
+            devices: crate::devices::Devices::new(config.defaults.cdi.clone()),
             config: RwLock::new(Arc::new(config)),
             network_warnings: RwLock::default(),
         }
@@ -83,14 +85,15 @@ impl node::Host for Host {
     }
 
     fn describe(&self) -> NodeDescription {
-        let config = self.config();
+        let (config, offer) = (self.config(), self.devices.offer());
         NodeDescription {
             hostname: host::hostname(),
             platform: host::platform(),
             resources: host::resources(),
             engine_version: VERSION.into(),
             engine_labels: config.labels.clone(),
-            generic: config.generic_resources.clone(),
+            generic: [config.generic_resources.clone(), offer.resources].concat(),
+            device_aliases: offer.aliases,
             allows_privileged: config.allow_privileged_services,
             confines_volumes: true,
             has_networks: true,
@@ -191,7 +194,7 @@ impl api::backend::Host for Host {
             .options
             .extend(config.defaults.remap.map(|_| "name=userns".into()));
         let open_files = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-        Info {
+        self.devices.add_to(Info {
             id: self.id.clone(),
             driver: "overlay2".into(),
             plugins: PluginsInfo {
@@ -257,7 +260,7 @@ impl api::backend::Host for Host {
             security_options: confinement.options,
             warnings: Some(confinement.warnings.into_iter().chain(own).collect()),
             ..Default::default()
-        }
+        })
     }
 
     fn generic_resources(&self) -> Vec<GenericResource> {

@@ -4,6 +4,7 @@
 
 mod config;
 mod daemon;
+mod devices;
 mod dockerd;
 mod ending;
 mod exporter;

@@ -371,7 +371,7 @@ impl Tables {
             "the node of an assignment does not have enough resources left",
         )?;
         ensure(
-            covers(generic, task.spec.generic_reservations()),
+            covers(&node, generic, task.spec.generic_reservations()),
             "the generic resources of an assignment do not match the task's request",
         )?;
         ensure(

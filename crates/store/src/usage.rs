@@ -94,12 +94,15 @@ impl GenericUse {
         }
     }
 
-    /// Selects resources of `node` for a task that requests `asked`: for each kind, the first free names, or a count if
-    /// the node has no names of that kind. Absent if the node does not have enough.
+    /// Selects resources of `node` for a task that requests `asked`: for each kind, the devices that it names, or else the
+    /// first free names, or a count if the node has no names of that kind. Absent if the node does not have enough.
     pub fn claim(&self, node: &Node, asked: &[GenericResource]) -> Option<Vec<GenericResource>> {
         let mut taken = None;
-        let mut given = Vec::new();
-        for (kind, count) in counts(asked) {
+        let mut given = by_name(node, asked)?;
+        if !given.is_empty() && !self.is_free(node, &given) {
+            return None;
+        }
+        for (kind, count) in counts(by_count(asked)) {
             let taken = taken.get_or_insert_with(|| self.clone());
             let claimed = taken.claim_kind(node, kind, count)?;
             taken.add(&claimed);
@@ -169,7 +172,7 @@ fn of_kind<'a>(node: &'a Node, kind: &'a str) -> impl Iterator<Item = &'a Generi
 }
 
 /// The count of each kind, without kinds whose count is zero.
-fn counts(resources: &[GenericResource]) -> BTreeMap<&str, i64> {
+fn counts<'a>(resources: impl IntoIterator<Item = &'a GenericResource>) -> BTreeMap<&'a str, i64> {
     let mut counts = BTreeMap::new();
     for resource in resources {
         let count = match resource.value {
@@ -183,7 +186,37 @@ fn counts(resources: &[GenericResource]) -> BTreeMap<&str, i64> {
     counts
 }
 
-/// Whether `given` has exactly the counts that `asked` requests.
-pub(crate) fn covers(given: &[GenericResource], asked: &[GenericResource]) -> bool {
-    counts(given) == counts(asked)
+fn by_count(asked: &[GenericResource]) -> impl Iterator<Item = &GenericResource> {
+    asked.iter().filter(|it| it.name().is_none())
+}
+
+/// The devices of `node` that `asked` names, each once. Absent if the node lacks one.
+fn by_name(node: &Node, asked: &[GenericResource]) -> Option<Vec<GenericResource>> {
+    let mut devices = Vec::new();
+    for resource in asked {
+        let Some(name) = resource.name() else {
+            continue;
+        };
+        let meant = node
+            .description
+            .as_ref()?
+            .devices_named(&resource.kind, name);
+        if meant.is_empty() {
+            return None;
+        }
+        for device in meant {
+            if !devices.contains(device) {
+                devices.push(device.clone());
+            }
+        }
+    }
+    Some(devices)
+}
+
+/// Whether `given` has exactly the devices of `node` that `asked` names, and the counts that it requests.
+pub(crate) fn covers(node: &Node, given: &[GenericResource], asked: &[GenericResource]) -> bool {
+    by_name(node, asked).is_some_and(|named| {
+        named.iter().all(|device| given.contains(device))
+            && counts(given) == counts(by_count(asked).chain(&named))
+    })
 }

@@ -8,6 +8,7 @@ mod balance;
 mod canaries;
 mod claims;
 mod deadlines;
+mod devices;
 mod failures;
 mod images;
 mod jobs;
@@ -92,6 +93,7 @@ impl Step<'_> {
 fn check_all(step: &Step<'_>, memory: &mut RuleState) -> CheckResult {
     transitions::check(step)?;
     placement::check(step)?;
+    devices::check(step)?;
     claims::check(step)?;
     memory.updates.note(step);
     slots::check(step, &memory.updates)?;

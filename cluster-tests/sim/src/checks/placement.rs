@@ -210,13 +210,16 @@ fn has_free_generic_resources(view: &Store, spec: &TaskSpec, node: &Node) -> boo
     for (kind, count) in counts {
         *left.entry(kind).or_default() -= count;
     }
-    asked.into_iter().all(|(kind, count)| {
-        let free = names
-            .iter()
-            .filter(|name| name.0 == kind && !taken.contains(name));
-        // A claim is of names or of a number, never of both.
-        free.count() as i64 >= count || left.get(kind).copied().unwrap_or(0) >= count
-    })
+    let named = super::devices::named(spec, node);
+    let is_free = |card: &&str| !taken.iter().any(|(_, name)| name == card);
+    named.is_some_and(|cards| cards.iter().all(is_free))
+        && asked.into_iter().all(|(kind, count)| {
+            let free = names
+                .iter()
+                .filter(|name| name.0 == kind && !taken.contains(name));
+            // A claim is of names or of a number, never of both.
+            free.count() as i64 >= count || left.get(kind).copied().unwrap_or(0) >= count
+        })
 }
 
 /// Whether the node can accept a task of this template, ignoring the limit of replicas per node.

@@ -136,7 +136,7 @@ fn invalid_options_are_refused_and_leave_nothing() -> Result<()> {
             ("--mount type=bind,src=/no/such,dst=/a", "does not exist"),
             ("--tmpfs /a:typo", "invalid tmpfs option"),
             ("--runtime other", "invalid runtime name"),
-            ("--gpus all", "--gpus"),
+            ("--gpus count=1,device=0", "both Count and DeviceIDs"),
             ("--storage-opt size=1G", "--storage-opt is not built"),
         ] {
             ensure_refused(

@@ -58,6 +58,10 @@ settings! {
         container_path: String::new(),
         permissions: "r".into(),
     });
+    cdi_devices: "CDI device", |s| task(s).resources.get_or_insert_default().generic.push(model::task::GenericResource {
+        kind: "acme.test/gpu".into(),
+        value: model::task::GenericValue::Discrete(1),
+    });
     monitor_socket: "starling.monitor-socket", |s| container(s).monitor_socket = Some("/run/api".into());
     added_capability: "--cap-add SYS_ADMIN", |s| container(s).cap_add.push("cap_sys_admin".into());
     all_capabilities: "--cap-add ALL", |s| container(s).cap_add.push("ALL".into());

@@ -70,7 +70,9 @@ pub(super) fn read(
 
 fn check(asked: &HostConfig) -> Result<(), ApiError> {
     // Docker's containers, and files written for them, use `runc` to mean the default runtime.
-    if !["", RUNTIME, "runc"].contains(&asked.runtime.as_str()) {
+    if !["", RUNTIME, "runc", super::device_requests::NVIDIA_RUNTIME]
+        .contains(&asked.runtime.as_str())
+    {
         return invalid(format!(
             "unknown or invalid runtime name: {}",
             asked.runtime

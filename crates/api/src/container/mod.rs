@@ -1,6 +1,7 @@
 //! Conversion between container JSON and the engine's types. Each file covers both directions of its topic: `read`
 //! fills a [`ContainerConfig`] and `show` converts it back, so that `create` accepts what `inspect` returns.
 
+mod device_requests;
 mod host;
 mod inspect;
 mod mounts;

@@ -33,7 +33,8 @@ const HOST_CONFIG: &str = r#"{
     "RestartPolicy": [{"Name": "on-failure", "MaximumRetryCount": 2}, {"Name": "always", "MaximumRetryCount": 0}, {"Name": "unless-stopped", "MaximumRetryCount": 0}],
     "AutoRemove": [true], "ContainerIDFile": ["/id"], "ConsoleSize": [[24, 80]], "Annotations": [{"a": "b"}], "Init": [true, false],
     "LogConfig": [{"Type": "syslog", "Config": {"tag": "t"}}, {"Type": "json-file", "Config": {}}, {"Type": "json-file", "Config": {"max-size": "1m"}}],
-    "Runtime": ["runc", "starling"], "Isolation": ["default"], "VolumeDriver": ["local", "other"],
+    "DeviceRequests": [[{"Driver": "cdi", "Count": 0, "DeviceIDs": ["a.test/gpu=0"], "Capabilities": [["gpu"]], "Options": {"a": "b"}}]],
+    "Runtime": ["runc", "starling", "nvidia"], "Isolation": ["default"], "VolumeDriver": ["local", "other"],
     "NetworkMode": ["bridge", "own"], "PublishAllPorts": [true], "Links": [["/db:/c/alias"]],
     "PortBindings": [{}, {"80": [{"HostIp": "[::1]", "HostPort": "0"}], "53/udp": []}, {"80/tcp": [{"HostIp": "", "HostPort": "1-2"}]}],
     "Dns": [[], ["192.0.2.1"]], "DnsOptions": [["ndots:1"]], "DnsSearch": [["s"]], "ExtraHosts": [["a:2001:db8::1", "b:host-gateway"], ["c:[::1]"]],
@@ -54,7 +55,7 @@ const HOST_CONFIG: &str = r#"{
 const REFUSED: &str = r#"{
     "Cgroup": "container:a", "StorageOpt": {"size": "1g"}, "BlkioWeightDevice": [{"Path": "/d", "Weight": 10}],
     "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "KernelMemory": 1, "KernelMemoryTCP": 1, "CpuCount": 1, "CpuPercent": 1,
-    "IOMaximumIOps": 1, "IOMaximumBandwidth": 1, "DeviceRequests": [{"Driver": "none", "Count": 1}]
+    "IOMaximumIOps": 1, "IOMaximumBandwidth": 1
 }"#;
 
 /// Some of the fields, each with one of its values.

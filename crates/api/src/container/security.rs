@@ -1,6 +1,6 @@
 //! A container's privileges: capabilities, devices and `--security-opt`.
 
-use super::{invalid, or_null, refuse_unbuilt};
+use super::{invalid, or_null};
 use crate::ApiError;
 use api_types::container::{DeviceMapping, HostConfig};
 use engine::{ContainerConfig, DeviceConfig, MASKED_PATHS, READONLY_PATHS, SeccompConfig};
@@ -14,11 +14,7 @@ const LABEL_PARTS: [(&str, &str); 4] = [
 ];
 
 pub(super) fn read(asked: &HostConfig, config: &mut ContainerConfig) -> Result<(), ApiError> {
-    let by_driver = asked
-        .device_requests
-        .as_ref()
-        .is_some_and(|it| !it.is_empty());
-    refuse_unbuilt(&[(by_driver, "--gpus, or a device by its CDI name,")])?;
+    super::device_requests::read(asked, config)?;
     config.privileged = asked.privileged;
     config.read_only = asked.readonly_rootfs;
     config.cap_add = asked.cap_add.clone().unwrap_or_default();
@@ -114,6 +110,7 @@ pub(super) fn show(config: &ContainerConfig, shown: &mut HostConfig) {
     shown.cap_drop = or_null(config.cap_drop.clone());
     shown.group_add = or_null(config.groups.clone());
     shown.devices = Some(devices.collect());
+    super::device_requests::show(config, shown);
     shown.device_cgroup_rules = or_null(config.device_rules.clone());
     shown.masked_paths = paths(&config.masked_paths, &MASKED_PATHS);
     shown.readonly_paths = paths(&config.readonly_paths, &READONLY_PATHS);

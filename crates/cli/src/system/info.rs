@@ -208,6 +208,10 @@ fn cluster_lines(page: &mut Page, cluster: &ClusterInfo) {
 }
 
 fn host(page: &mut Page, info: &Info) {
+    page.list(1, "CDI spec directories", &info.cdi_spec_dirs);
+    let devices = info.discovered_devices.iter();
+    let devices = Vec::from_iter(devices.map(|it| format!("{}: {}", it.source, it.id)));
+    page.list(1, "Discovered Devices", &devices);
     if !info.runtimes.is_empty() {
         page.line(
             1,

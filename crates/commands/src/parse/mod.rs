@@ -1,6 +1,7 @@
 //! Parsers that convert structured flag values to API types.
 
 pub mod env_file;
+pub(crate) mod gpus;
 pub mod lists;
 pub mod mount;
 pub mod network;

@@ -350,12 +350,7 @@ impl ListFlags {
         if self.generic_resource_add.is_empty() && self.generic_resource_rm.is_empty() {
             return Ok(());
         }
-        let kind = |resource: &GenericResource| {
-            resource
-                .discrete
-                .as_ref()
-                .map_or_else(String::new, |discrete| discrete.kind.clone())
-        };
+        let kind = super::devices::kind;
         let list = &mut spec::resources(spec)
             .reservations
             .get_or_insert_default()

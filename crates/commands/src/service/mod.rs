@@ -1,6 +1,7 @@
 //! `service`: manages swarm services.
 
 mod create;
+mod devices;
 mod flags;
 pub mod last_copies;
 pub mod list;

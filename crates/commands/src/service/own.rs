@@ -1,5 +1,6 @@
 //! The flags of `service create` and `service update` that Docker does not have, and what they do to a spec.
 
+use super::devices;
 use crate::parse::flag;
 use crate::plan::PlanFlags;
 use crate::session::Session;
@@ -19,6 +20,9 @@ pub(super) struct OwnFlags {
     /// Give extended privileges to the containers; each host's daemon must allow it
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = flag)]
     pub privileged: Option<bool>,
+    /// Set the GPUs that each task gets for itself: all, a number, or device=NAME; 0 for none
+    #[arg(long, value_name = "GPUS", value_parser = devices::gpus)]
+    pub gpus: Vec<devices::Gpus>,
     /// Give the containers an API socket with the monitor's read-only rights at this path; '' for none
     #[arg(long, value_name = "PATH")]
     pub monitor_socket: Option<String>,
@@ -53,7 +57,7 @@ pub(super) struct OwnFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Beyond Docker")]
 pub(super) struct OwnCreateFlags {
-    /// Add a host device (HOST[:CONTAINER[:rwm]]); each host's daemon must allow it
+    /// Reserve a CDI device (VENDOR/CLASS=NAME), or add a host device (HOST[:CONTAINER[:rwm]]), which each host's daemon must allow
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     pub device: Vec<Device>,
     /// Expose a secret as an environment variable
@@ -68,10 +72,10 @@ pub(super) struct OwnUpdateFlags {
     /// Update only if the service is still at this version, as shown by a dry run or 'service inspect'
     #[arg(long, value_name = "N")]
     pub if_version: Option<u64>,
-    /// Add or update a host device (HOST[:CONTAINER[:rwm]])
+    /// Add a CDI device (VENDOR/CLASS=NAME), or add or update a host device (HOST[:CONTAINER[:rwm]])
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     pub device_add: Vec<Device>,
-    /// Remove a device by its path in the container
+    /// Remove a device by its CDI name or its path in the container
     #[arg(long, value_name = "PATH")]
     pub device_rm: Vec<String>,
     /// Add or update a secret that is exposed as an environment variable
@@ -82,8 +86,14 @@ pub(super) struct OwnUpdateFlags {
     pub secret_env_rm: Vec<String>,
 }
 
-/// `/dev/a`, `/dev/a:/dev/b`, `/dev/a:rw` or `/dev/a:/dev/b:rw`.
+/// `/dev/a`, `/dev/a:/dev/b`, `/dev/a:rw` or `/dev/a:/dev/b:rw`; or a CDI name.
 fn device(text: &str) -> std::result::Result<Device, String> {
+    if notation::cdi::split(text).is_some() {
+        return Ok(Device {
+            host_path: text.to_owned(),
+            ..Device::default()
+        });
+    }
     let wrong = |why: &str| {
         format!("invalid device {text:?}: {why} (write for example /dev/fuse:/dev/fuse:rw)")
     };
@@ -141,6 +151,7 @@ fn dependency(text: &str) -> ServiceDependency {
 
 impl OwnFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+        devices::set_gpus(spec, &self.gpus);
         if let Some(privileged) = self.privileged {
             ours(spec).privileged = Change::Set(privileged);
         }
@@ -185,8 +196,9 @@ impl OwnFlags {
 
 impl OwnCreateFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
-        if !self.device.is_empty() {
-            ours(spec).devices = Change::Set(self.device.clone());
+        let paths = devices::add_named(spec, &self.device);
+        if !paths.is_empty() {
+            ours(spec).devices = Change::Set(paths);
         }
         if !self.secret_env.is_empty() {
             ours(spec).secret_env = Change::Set(self.secret_env.clone());
@@ -222,9 +234,11 @@ fn changed<T: Clone>(
 
 impl OwnUpdateFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
-        if !self.device_add.is_empty() || !self.device_rm.is_empty() {
+        let removed = devices::remove_named(spec, &self.device_rm)?;
+        let added = devices::add_named(spec, &self.device_add);
+        if !added.is_empty() || !removed.is_empty() {
             let ours = ours(spec);
-            ours.devices = changed(&ours.devices, &self.device_add, &self.device_rm, |device| {
+            ours.devices = changed(&ours.devices, &added, &removed, |device| {
                 &device.container_path
             })?;
         }

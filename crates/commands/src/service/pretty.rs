@@ -242,6 +242,9 @@ fn resources(sheet: &mut Sheet, service: &Service) {
             if let Some(discrete) = &resource.discrete {
                 sheet.line(format!("  {}:\t\t{}", discrete.kind, discrete.value));
             }
+            if let Some(named) = &resource.named {
+                sheet.line(format!("  Device:\t{}={}", named.kind, named.value));
+            }
         }
     }
     if limits != Default::default() {

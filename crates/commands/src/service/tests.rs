@@ -20,6 +20,49 @@ fn created(line: &str) -> ServiceSpec {
     }
 }
 
+#[test]
+fn cdi_devices_are_generic_resources() {
+    let reserved = |spec: &ServiceSpec| {
+        let resources = spec.task_template.resources.clone().unwrap();
+        let all = resources.reservations.unwrap().generic_resources;
+        let shown = all.into_iter().map(|it| match (it.named, it.discrete) {
+            (Some(it), _) => format!("{}={}", it.kind, it.value),
+            (_, it) => it.map(|it| format!("{}*{}", it.kind, it.value)).unwrap(),
+        });
+        Vec::from_iter(shown).join(" ")
+    };
+    let mut spec = created("--gpus 2 --device a.test/nic=x --device /dev/fuse a");
+    assert_eq!(reserved(&spec), "nvidia.com/gpu*2 a.test/nic=x");
+    assert_eq!(
+        spec.starling
+            .clone()
+            .unwrap()
+            .devices
+            .value()
+            .unwrap()
+            .len(),
+        1
+    );
+    for (flags, expected) in [
+        ("--gpus driver=amd,all", "a.test/nic=x amd.com/gpu=all"),
+        (
+            "--gpus 0 --device-rm a.test/nic=x --device-add a.test/nic=y",
+            "a.test/nic=y",
+        ),
+        ("--generic-resource-rm a.test/nic", ""),
+    ] {
+        update_args(&format!("{flags} web"))
+            .apply(&mut spec)
+            .unwrap();
+        assert_eq!(reserved(&spec), expected);
+    }
+    assert!(
+        update_args("--device-rm a.test/nic=x web")
+            .apply(&mut spec)
+            .is_err()
+    );
+}
+
 fn check(line: &str, json: &str) {
     assert_eq!(
         serde_json::to_string(&created(line)).unwrap(),

@@ -8,9 +8,6 @@ use crate::{
     UpdateConfig,
 };
 
-pub(super) const NO_DRIVERS: &str =
-    "devices that a driver chooses are not supported; list their paths under devices";
-
 pub(super) fn apply(
     service: &Service,
     host: &mut HostConfig,
@@ -42,10 +39,9 @@ pub(super) fn apply(
     let Reservations {
         cpus,
         memory,
-        devices,
+        devices: _,
         generic_resources,
     } = &resources.reservations;
-    remarks.refuse("deploy.resources.reservations.devices", devices, NO_DRIVERS)?;
     remarks.ignore("deploy.resources.reservations.cpus", cpus, ONLY_STACKS);
     remarks.ignore(
         "deploy.resources.reservations.generic_resources",
@@ -77,9 +73,13 @@ pub(super) fn apply(
         maximum_retry_count: signed(times),
     };
 
-    let by_name = service.devices.iter().any(|it| !it.source.starts_with('/'));
-    remarks.refuse("devices", &by_name, NO_DRIVERS)?;
-    host.devices = list(service.devices.iter().cloned().map(|it| DeviceMapping {
+    let requests = crate::devices::requests(service, remarks)?;
+    host.device_requests = list(requests.into_iter().map(|(_, request)| request));
+    let paths = service
+        .devices
+        .iter()
+        .filter(|it| !crate::devices::is_by_name(it));
+    host.devices = list(paths.cloned().map(|it| DeviceMapping {
         path_on_host: it.source,
         path_in_container: it.target,
         cgroup_permissions: it.permissions,

@@ -71,7 +71,7 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
     let Service {
         annotations, cap_add, cap_drop, cgroup, cgroup_parent, command, cpu_count, cpu_percent, cpu_period, cpu_quota,
         cpu_rt_period, cpu_rt_runtime, cpu_shares, cpuset, credential_spec, device_cgroup_rules, dns, dns_opt, dns_search,
-        domainname, entrypoint, environment, extra_hosts, gpus, group_add, healthcheck, hostname, init, ipc, isolation,
+        domainname, entrypoint, environment, extra_hosts, group_add, healthcheck, hostname, init, ipc, isolation,
         logging, mem_swappiness, memswap_limit, models, oom_kill_disable, oom_score_adj, pid, privileged, provider,
         read_only, runtime, shm_size, stdin_open, stop_grace_period, stop_signal, storage_opt, sysctls, tty,
         use_api_socket, user, userns_mode, uts, working_dir,
@@ -79,7 +79,7 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         image: _, labels: _, security_opt: _,
         // In `limits`.
         blkio_config: _, cpus: _, deploy: _, devices: _, mem_limit: _, mem_reservation: _, pids_limit: _, restart: _,
-        ulimits: _,
+        gpus: _, ulimits: _,
         // In `mounts`, `files` and `networks`.
         tmpfs: _, volumes: _, configs: _, secrets: _, expose: _, mac_address: _, network_mode: _, networks: _, ports: _,
         // In `instance` and the plan.
@@ -88,7 +88,6 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         attach: _, build: _, depends_on: _, develop: _, platform: _, post_start: _, pre_stop: _, profiles: _,
         pull_policy: _, pull_refresh_after: _, extensions,
     } = service.clone();
-    remarks.refuse("gpus", &gpus, limits::NO_DRIVERS)?;
     remarks.refuse("cpu_rt_period", &cpu_rt_period, NOT_BUILT)?;
     remarks.refuse("cpu_rt_runtime", &cpu_rt_runtime, NOT_BUILT)?;
     remarks.refuse("storage_opt", &storage_opt, NOT_BUILT)?;

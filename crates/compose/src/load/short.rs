@@ -115,6 +115,8 @@ pub(super) fn mount(at: &Node, text: &str, warn: &mut dyn FnMut(String)) -> Resu
 pub(super) fn device(at: &Node, text: &str) -> Result<Value, String> {
     let (source, target, permissions) = match text.split(':').collect::<Vec<_>>()[..] {
         [source] => (source, "", ""),
+        // The name of a partition of a GPU has a colon.
+        _ if notation::cdi::split(text).is_some() => (text, "", ""),
         [source, permissions] if permissions.chars().all(|c| "rwm".contains(c)) => {
             (source, "", permissions)
         }

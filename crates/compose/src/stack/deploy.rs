@@ -195,11 +195,10 @@ fn requirements(
     let Reservations {
         cpus,
         memory,
-        devices,
+        devices: _,
         generic_resources,
     } = reservations;
-    let why = "name the device's files in devices, and reserve it with generic_resources";
-    remarks.refuse("deploy.resources.reservations.devices", &devices, why)?;
+    let devices = crate::devices::of_stack(old, remarks)?;
     let generic = |GenericResource {
                        discrete_resource_spec: DiscreteResource { kind, value },
                    }| task::GenericResource {
@@ -209,7 +208,11 @@ fn requirements(
     let reservations = task::Resources {
         nano_cpus: cpus,
         memory_bytes: memory.max(old.mem_reservation),
-        generic_resources: generic_resources.into_iter().map(generic).collect(),
+        generic_resources: generic_resources
+            .into_iter()
+            .map(generic)
+            .chain(devices)
+            .collect(),
     };
     Ok(task::ResourceRequirements {
         limits: given(limits),

@@ -42,12 +42,12 @@ pub(super) fn convert(
         // Ignored or refused.
         annotations, attach, blkio_config, build, cgroup, cgroup_parent, container_name, cpu_count, cpu_percent,
         cpu_rt_period, cpu_rt_runtime, cpu_shares, cpuset, credential_spec, develop, device_cgroup_rules, domainname,
-        external_links, gpus, ipc, mac_address, mem_swappiness, memswap_limit, models, oom_kill_disable, pid, post_start,
+        external_links, ipc, mac_address, mem_swappiness, memswap_limit, models, oom_kill_disable, pid, post_start,
         pre_start, pre_stop, provider, pull_policy, pull_refresh_after, runtime, storage_opt, use_api_socket, userns_mode,
         uts, volumes_from,
         // In `deploy`.
         cpu_period: _, cpu_quota: _, cpus: _, depends_on: _, deploy: _, mem_limit: _, mem_reservation: _, pids_limit: _,
-        platform: _, restart: _, scale: _,
+        gpus: _, platform: _, restart: _, scale: _,
         // In `mounts` and `networks`.
         shm_size: _, tmpfs: _, volumes: _, links: _, network_mode: _, networks: _,
         // Handled by the project.
@@ -64,7 +64,6 @@ pub(super) fn convert(
     }
     refuse!("tasks may run on different nodes: mount a named volume in both services": volumes_from);
     refuse!("make it a service, and depend on it with service_completed_successfully": pre_start);
-    refuse!("name the GPU's files in devices, and reserve it with generic_resources": gpus);
     refuse!("a stack does not support it": models provider use_api_socket);
     ignore!("the services of a cluster have no such setting":
         annotations blkio_config cgroup cgroup_parent cpu_rt_period cpu_rt_runtime cpu_shares cpuset device_cgroup_rules
@@ -79,12 +78,9 @@ pub(super) fn convert(
     if build.is_some() {
         remarks.warn("build", super::NOT_BUILT.to_owned());
     }
-    let is_by_name = devices.iter().any(|it| !it.source.starts_with('/'));
-    remarks.refuse(
-        "devices",
-        &is_by_name,
-        "name a device by its path, not by CDI",
-    )?;
+    let devices = devices
+        .into_iter()
+        .filter(|it| !crate::devices::is_by_name(it));
 
     let (command, args) = container::process(entrypoint, command, remarks);
     let (capability_add, capability_drop) = container::capabilities(&cap_add, &cap_drop);
@@ -169,7 +165,7 @@ pub(super) fn convert(
         host_wait(&text).map_err(|why| Error::new(format!("services.{name}.{HOST_WAIT}: {why}")))
     });
     spec.starling = Some(StarlingServiceSpec {
-        devices: change(devices.into_iter().map(device).collect()),
+        devices: change(devices.map(device).collect()),
         privileged: change(privileged),
         host_wait: wait.transpose()?.map_or(Change::Keep, change),
         update_canary: deploy::canary(&service.deploy, &spec, remarks)?,

@@ -142,9 +142,7 @@ fn cases(text: &str) -> impl Iterator<Item = (String, String)> {
 
 #[test]
 fn unsupported_keys_are_refused() {
-    let all = "gpus gpus: all
-        devices devices: [vendor.example/gpu=all]
-        deploy.resources.reservations.devices deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}
+    let all = "devices devices: [fuse]
         storage_opt storage_opt: {size: 1G}
         cpu_rt_period cpu_rt_period: 1000
         cpu_rt_runtime cpu_rt_runtime: 1000

@@ -1,6 +1,7 @@
 //! The loader, and the conversion to containers and stacks.
 
 mod containers;
+mod devices;
 mod fuzz;
 mod keys;
 mod properties;

@@ -1,6 +1,6 @@
 //! The template of tasks: resources, restart, placement, logs.
 
-use super::{Invalid, container, first_duplicate, invalid, log_settings};
+use super::{Invalid, container, invalid, log_settings};
 use crate::constraint;
 use crate::task::{GenericResource, GenericValue, Placement, TaskSpec};
 
@@ -38,7 +38,7 @@ fn amounts(nano_cpus: i64, memory_bytes: i64) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Tasks can only request counts, although nodes also have named resources.
+/// Tasks can request CDI devices by name, and everything else only by count.
 fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
     for resource in resources {
         let kind = &resource.kind;
@@ -46,6 +46,8 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
             return invalid("invalid generic resource: Kind must be provided");
         }
         match resource.value {
+            GenericValue::Named(ref name)
+                if resource.is_device() && notation::cdi::is_name(name) => {}
             GenericValue::Named(_) => {
                 return invalid(format!("invalid argument for resource {kind}"));
             }
@@ -57,7 +59,9 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
             GenericValue::Discrete(_) => {}
         }
     }
-    match first_duplicate(resources.iter().map(|r| &r.kind)) {
+    let counted = resources.iter().filter(|r| r.name().is_none());
+    let is_repeated = |kind: &&String| resources.iter().filter(|r| r.kind == **kind).count() > 1;
+    match counted.map(|r| &r.kind).find(is_repeated) {
         Some(kind) => invalid(format!("generic resource {kind} is requested twice")),
         None => Ok(()),
     }

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use super::error::{Context, SetupError};
 use super::root::{Kind, Root};
 use crate::cgroup::DeviceRule;
-use crate::spec::ContainerSpec;
+use crate::spec::{ContainerSpec, Device};
 
 /// The host's device directory.
 const HOST_DEVICES: &str = "/dev";
@@ -73,20 +73,38 @@ pub(super) fn gather(spec: &ContainerSpec) -> Result<Vec<Node>, SetupError> {
         found.context(|| "cannot read the host's devices")?;
     }
     for device in &spec.devices {
-        let (host, target) = (&device.host, &device.container);
-        let found = add(host, target, &device.permissions, &mut nodes);
-        found.context(|| {
+        let (host, first) = (&device.host, nodes.len());
+        add(device, &mut nodes).context(|| {
             format!(
                 "error gathering device information while adding custom device \"{}\"",
                 host.display()
             )
         })?;
+        for node in &mut nodes[first..] {
+            node.mode = device.settings.mode.map_or(node.mode, |mode| mode & 0o777);
+            node.uid = device.settings.uid.unwrap_or(node.uid);
+            node.gid = device.settings.gid.unwrap_or(node.gid);
+        }
     }
     Ok(nodes)
 }
 
 /// Adds one node, or all nodes in a directory. Follows symlinks.
-fn add(host: &Path, target: &Path, permissions: &str, nodes: &mut Vec<Node>) -> io::Result<()> {
+fn add(device: &Device, nodes: &mut Vec<Node>) -> io::Result<()> {
+    let (host, target, permissions) = (&device.host, &device.container, &device.permissions);
+    if let Some((block, major, minor)) = device.settings.identity {
+        nodes.push(Node {
+            target: target.clone(),
+            block,
+            number: rustix::fs::makedev(major, minor),
+            // The default of runc.
+            mode: 0o666,
+            uid: 0,
+            gid: 0,
+            rule: DeviceRule::device(block, major, minor, permissions),
+        });
+        return Ok(());
+    }
     let found = std::fs::metadata(host)?;
     if found.is_dir() {
         return walk(host, target, permissions, 0, nodes);

@@ -28,7 +28,12 @@ pub(crate) fn validate(spec: &ContainerSpec) -> Result<(), String> {
 /// `apparmor_restrict_unprivileged_unconfined` stacks the profile on `unconfined`, which a custom profile may not
 /// expect. Later kernels check at exec, and stack it anyway.
 pub(super) fn request(spec: &ContainerSpec, module: &AppArmor) -> Result<(), SetupError> {
-    let Some(profile) = choose(spec, module)? else {
+    request_profile(choose(spec, module)?)
+}
+
+/// As [`request`], for the result of [`choose`].
+pub(super) fn request_profile(profile: Option<&str>) -> Result<(), SetupError> {
+    let Some(profile) = profile else {
         return Ok(());
     };
     let files = ["/proc/self/attr/apparmor/exec", "/proc/self/attr/exec"];
@@ -41,7 +46,10 @@ pub(super) fn request(spec: &ContainerSpec, module: &AppArmor) -> Result<(), Set
 }
 
 /// Selects the profile. Loads Docker's profile if it is selected and missing.
-fn choose<'a>(spec: &'a ContainerSpec, module: &AppArmor) -> Result<Option<&'a str>, SetupError> {
+pub(super) fn choose<'a>(
+    spec: &'a ContainerSpec,
+    module: &AppArmor,
+) -> Result<Option<&'a str>, SetupError> {
     Ok(match spec.apparmor_profile.as_deref() {
         _ if !module.is_active() => None,
         Some(profile) if profile != DEFAULT_PROFILE => Some(profile),

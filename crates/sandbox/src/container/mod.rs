@@ -12,6 +12,7 @@ pub(crate) mod exec;
 mod exec_failure;
 pub(crate) mod files;
 pub(crate) mod filesystems;
+mod hooks;
 mod init;
 pub(crate) mod labels;
 pub(crate) mod limits;
@@ -89,6 +90,7 @@ pub(crate) fn validate(
     mounts::validate(spec)?;
     devices::validate(spec)?;
     files::validate(spec)?;
+    hooks::validate(spec)?;
     labels::validate(spec)?;
     userns::validate(spec)?;
     namespaces::validate(spec)?;
@@ -124,6 +126,8 @@ impl ContainerPlan {
         spec.files = Vec::new();
         spec.mounts = Vec::new();
         spec.devices = Vec::new();
+        spec.hooks = None;
+        spec.mount_restrictions.clear();
         spec.sysctls = Vec::new();
         spec.args = Vec::new();
         spec.seccomp = Seccomp::Default;
@@ -146,7 +150,7 @@ fn set_up_and_exec(
     process::prepare(host, spec)?;
     let devices = devices::gather(spec)?;
     // Do this before the container's limits apply, because it may run a host command.
-    labels::request(spec, &AppArmor::new())?;
+    let profile = labels::choose(spec, &AppArmor::new())?;
     enter_cgroups(host, plan, &devices)?;
     namespaces::settle(spec)?;
     match &spec.network {
@@ -160,7 +164,7 @@ fn set_up_and_exec(
     let init = spec.init.then(Init::prepare).transpose()?;
     let socket = child_fds.extra.take();
     let users = Users::of(host, plan)?;
-    if let Some(terminal) = build_root(host, spec, &users, &devices, socket)? {
+    if let Some(terminal) = build_root(host, spec, &users, &devices, socket, profile)? {
         console::take(&terminal)?;
     }
     let program = Program {
@@ -205,6 +209,7 @@ fn build_root(
     users: &Users<'_>,
     devices: &[Node],
     socket: Option<OwnedFd>,
+    profile: Option<&str>,
 ) -> Result<Option<OwnedFd>, SetupError> {
     let prepared = mounts::prepare(spec)?;
     root::separate_from_host()?;
@@ -221,6 +226,9 @@ fn build_root(
     let terminal = socket.map(|socket| console::make(&root, socket.as_fd(), spec.terminal_size));
     let terminal = terminal.transpose()?;
     limits::apply_sysctls(spec, &mounted.proc)?;
+    hooks::run(spec)?;
+    // After the hooks, which would inherit the request, and which the container's profile would forbid to mount.
+    labels::request_profile(profile)?;
     if !spec.privileged {
         filesystems::protect(&root, spec, &mounted)?;
     }

@@ -10,7 +10,7 @@ use super::error::{Context, SetupError};
 use super::propagation;
 use super::root::{Kind, Root, attach, new_mount, stat};
 use super::userns::Users;
-use crate::spec::{ContainerSpec, Mount, Propagation, ReadOnlyRecursion};
+use crate::spec::{ContainerSpec, Mount, MountRestriction, Propagation, ReadOnlyRecursion};
 use crate::sys::{self, MountAttributes};
 
 /// A mount whose source has been opened.
@@ -75,7 +75,11 @@ pub(super) fn prepare(spec: &ContainerSpec) -> Result<Vec<Prepared>, SetupError>
                     recursive: *recursive,
                     propagation: *propagation,
                 };
-                bind(source, target, options)?
+                let prepared = bind(source, target, options)?;
+                if let Some(restrictions) = spec.mount_restrictions.get(target) {
+                    prepared.restrict(restrictions)?;
+                }
+                prepared
             }
             Mount::Tmpfs {
                 target,
@@ -179,6 +183,24 @@ fn propagation_flag(propagation: Propagation) -> (u64, bool) {
 }
 
 impl Prepared {
+    fn restrict(&self, restrictions: &[MountRestriction]) -> Result<(), SetupError> {
+        let Source::Bind { mount, .. } = &self.source else {
+            return Ok(());
+        };
+        let flags = restrictions.iter().map(|restriction| match restriction {
+            MountRestriction::NoSuid => MountAttrFlags::MOUNT_ATTR_NOSUID,
+            MountRestriction::NoDev => MountAttrFlags::MOUNT_ATTR_NODEV,
+            MountRestriction::NoExec => MountAttrFlags::MOUNT_ATTR_NOEXEC,
+        });
+        let change = MountAttributes {
+            flags: flags.collect::<MountAttrFlags>().bits().into(),
+            recursive: true,
+            ..MountAttributes::default()
+        };
+        sys::mount_setattr(mount.as_fd(), change)
+            .context(|| format!("cannot set the options of {}", self.target.display()))
+    }
+
     /// Maps the mount's owners for the container's user namespace.
     pub(super) fn for_users(mut self, users: &Users<'_>) -> Result<Prepared, SetupError> {
         match &mut self.source {

@@ -6,6 +6,7 @@ use sandbox::spec::{Device, Seccomp};
 
 fn device(host: &str, container: &str, permissions: &str) -> Device {
     Device {
+        settings: Default::default(),
         host: host.into(),
         container: container.into(),
         permissions: permissions.into(),

@@ -68,6 +68,18 @@ pub(super) fn node(line: &str) -> Node {
                 let number = GenericValue::Discrete(n.parse().expect("fpga"));
                 description.generic.push(generic("fpga", number));
             }
+            // CDI devices, which also have their positions as names.
+            Some(("cards", names)) => {
+                for (index, name) in names.split(',').enumerate() {
+                    let value = GenericValue::Named(name.into());
+                    description.generic.push(generic("a.test/gpu", value));
+                    description.device_aliases.push(model::device::DeviceAlias {
+                        kind: "a.test/gpu".into(),
+                        name: index.to_string(),
+                        devices: vec![name.into()],
+                    });
+                }
+            }
             Some(("gpu", names)) => {
                 let names = names.split(',').map(|n| GenericValue::Named(n.into()));
                 let gpus = names.map(|name| generic("gpu", name));
@@ -129,6 +141,13 @@ fn task_spec(text: &str) -> TaskSpec {
             ("prefer", text) => placement.preferences.push(text.into()),
             ("privileged", _) => spec.container.privileged = true,
             ("monitor", path) => spec.container.monitor_socket = Some(path.into()),
+            ("card", name) => {
+                asked_generic.push(generic("a.test/gpu", GenericValue::Named(name.into())))
+            }
+            ("cards", n) => {
+                let number = GenericValue::Discrete(n.parse().expect("cards"));
+                asked_generic.push(generic("a.test/gpu", number));
+            }
             (kind @ ("gpu" | "fpga"), n) => {
                 let number = GenericValue::Discrete(n.parse().expect(kind));
                 asked_generic.push(generic(kind, number));

@@ -1,3 +1,4 @@
+mod devices;
 mod lab;
 mod many;
 mod placement;

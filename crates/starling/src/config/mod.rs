@@ -107,6 +107,7 @@ struct Raw {
     unused_images_limit: String,
     builder: Given,
     node_generic_resources: Vec<String>,
+    cdi_spec_dirs: Option<Vec<String>>,
     allow_privileged_services: bool,
     swarm_default_advertise_addr: String,
     peer_addr: String,
@@ -303,6 +304,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             no_new_privileges: raw.no_new_privileges,
             init: raw.init,
             remap: remap::ids(&raw.userns_remap)?,
+            cdi: values::cdi(raw.cdi_spec_dirs, &raw.node_generic_resources)?,
             stop_timeout,
             dns: DnsConfig {
                 nameservers: values::addresses(raw.dns)?,

@@ -93,6 +93,7 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("unused-images-limit", "unused-images-limit", Text, "SIZE|off", "Disk space for pulled images that no container or service needs; above it, the least recently used are removed [default: 10g in a swarm, otherwise off]"),
         setting("builder", "builder", Map, "gc.NAME=VALUE", "Build cache limits: gc.defaultMaxUsedSpace (default 10% of the disk), gc.defaultMinFreeSpace (default 10%), gc.defaultReservedSpace (default 2%), gc.enabled (may be given several times)"),
         setting("node-generic-resources", "node-generic-resource", List, "KIND=VALUE", "Advertise a user-defined resource that services can reserve: KIND=NUMBER, or KIND=NAME for each named resource (may be given several times)"),
+        setting("cdi-spec-dirs", "cdi-spec-dir", List, "DIR", "Directory with CDI files, which describe GPUs and other devices; a later one wins (may be given several times) [default: /etc/cdi, /var/run/cdi]"),
         setting("allow-privileged-services", "allow-privileged-services", Switch, "BOOL", "Allow services to request host devices and privileges; anyone who can create services then has root access to this host"),
         setting("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "ADDRESS", "Default address or interface to advertise in 'swarm init' and 'swarm join'"),
         setting("peer-addr", "peer-addr", Text, "[IP]:PORT", "Address at which this node serves images to the other nodes of its swarm").or(":2378"),
@@ -248,7 +249,6 @@ pub(super) const FOREIGN: &[Foreign] = {
         ignored("oom-score-adjust", Number),
         ignored("shutdown-timeout", Number),
         ignored("resolv-conf", Text),
-        foreign("cdi-spec-dirs", "cdi-spec-dir", List, Warning("")),
         ignored("nri-opts", Map),
         // The daemon itself.
         ignored("raw-logs", Switch).idle(BOTH),

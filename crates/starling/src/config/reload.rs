@@ -60,6 +60,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         ("data-root", now.data_root == next.data_root),
         ("exec-root", now.exec_root == next.exec_root),
         ("userns-remap", old.remap == new.remap),
+        ("cdi-spec-dirs", old.cdi.spec_dirs == new.cdi.spec_dirs),
         ("pidfile", now.pidfile == next.pidfile),
         (
             "hosts",
@@ -110,6 +111,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         allow_privileged_services: now.allow_privileged_services,
         defaults: engine::ContainerDefaults {
             remap: old.remap,
+            cdi: old.cdi.clone(),
             ..next.defaults
         },
         ..next

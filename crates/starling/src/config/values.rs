@@ -221,6 +221,23 @@ pub(super) fn labels(texts: &[String]) -> anyhow::Result<BTreeMap<String, String
     Ok(labels)
 }
 
+/// As in Docker, an empty list or one empty directory turns CDI off.
+pub(super) fn cdi(
+    directories: Option<Vec<String>>,
+    generic: &[String],
+) -> anyhow::Result<engine::cdi::Settings> {
+    let directories =
+        directories.unwrap_or_else(|| engine::cdi::DEFAULT_SPEC_DIRS.map(String::from).into());
+    let directories = directories.iter().filter(|it| !it.is_empty());
+    let configured = generic_resources(generic)?.into_iter();
+    Ok(engine::cdi::Settings {
+        spec_dirs: directories
+            .map(std::path::absolute)
+            .collect::<Result<_, _>>()?,
+        configured_kinds: configured.map(|resource| resource.kind).collect(),
+    })
+}
+
 /// Parses Docker's notation: `gpu=2`, or `gpu=a` and `gpu=b`. One value may list several, separated by commas.
 pub(super) fn generic_resources(texts: &[String]) -> anyhow::Result<Vec<GenericResource>> {
     let mut resources: Vec<GenericResource> = Vec::new();

@@ -6,6 +6,7 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
+use model::device::DeviceAlias;
 use model::node::{Away, DrainConfig, ManagerStatus};
 use model::task::{Platform, Resources};
 use model::{Node, NodeDescription, NodeId, NodeSpec, NodeStatus, Timestamp};
@@ -79,6 +80,26 @@ impl TryFrom<pb::DrainConfig> for DrainConfig {
     }
 }
 
+impl From<&DeviceAlias> for pb::DeviceAlias {
+    fn from(alias: &DeviceAlias) -> Self {
+        pb::DeviceAlias {
+            kind: alias.kind.clone(),
+            name: alias.name.clone(),
+            devices: alias.devices.clone(),
+        }
+    }
+}
+
+impl From<pb::DeviceAlias> for DeviceAlias {
+    fn from(alias: pb::DeviceAlias) -> Self {
+        DeviceAlias {
+            kind: alias.kind,
+            name: alias.name,
+            devices: alias.devices,
+        }
+    }
+}
+
 impl From<&NodeDescription> for pb::NodeDescription {
     fn from(description: &NodeDescription) -> Self {
         pb::NodeDescription {
@@ -88,6 +109,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
             engine_version: description.engine_version.clone(),
             engine_labels: description.engine_labels.clone(),
             generic: description.generic.iter().map(Into::into).collect(),
+            device_aliases: description.device_aliases.iter().map(Into::into).collect(),
             allows_privileged: description.allows_privileged,
             confines_volumes: description.confines_volumes,
             unlock_fingerprint: description.unlock_fingerprint.clone(),
@@ -114,6 +136,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             engine_version: description.engine_version,
             engine_labels: description.engine_labels,
             generic: each(description.generic)?,
+            device_aliases: Vec::from_iter(description.device_aliases.into_iter().map(Into::into)),
             allows_privileged: description.allows_privileged,
             confines_volumes: description.confines_volumes,
             unlock_fingerprint: description.unlock_fingerprint,

@@ -83,6 +83,7 @@ impl From<&ResourceRequirements> for pb::ResourceRequirements {
             }),
             reservations: resources.reservations.map(Into::into),
             generic: resources.generic.iter().map(Into::into).collect(),
+            devices_by_name: resources.generic.iter().any(|it| it.name().is_some()),
         }
     }
 }

@@ -354,6 +354,25 @@ fn canaries_are_refused_by_name_while_older_managers_remain() {
 }
 
 #[test]
+fn older_managers_count_devices_but_do_not_know_their_names() {
+    use model::task::{GenericResource, GenericValue};
+    let news = |value| {
+        let (mut spec, kind) = (model::ServiceSpec::default(), "a.test/gpu".into());
+        let resources = Arc::make_mut(&mut spec.task)
+            .resources
+            .get_or_insert_default();
+        resources.generic.push(GenericResource { kind, value });
+        formats::news_of_write(&Write::CreateService(spec.into()), 3).map(|news| news.what)
+    };
+    assert_eq!(news(GenericValue::Discrete(1)), None);
+    let named = news(GenericValue::Named("all".into()));
+    assert_eq!(
+        named.unwrap(),
+        "\"devices by name\" in a ResourceRequirements"
+    );
+}
+
+#[test]
 fn fields_that_an_older_leader_would_skip_are_named() {
     let named = |write: &Write| {
         assert_eq!(formats::news_of_write(write, formats::NEWEST), None);

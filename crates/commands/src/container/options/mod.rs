@@ -51,7 +51,7 @@ pub(super) struct Options {
     /// Logging driver options, e.g. max-size=10m
     #[arg(long, value_name = "OPTION", value_parser = lists::key_value)]
     log_opt: Vec<(String, String)>,
-    /// Container runtime; only starling (alias runc) is supported
+    /// Container runtime: starling (alias runc), or nvidia for the GPUs in NVIDIA_VISIBLE_DEVICES
     #[arg(long, value_name = "NAME", hide = true)]
     runtime: Option<String>,
     #[command(flatten)]

@@ -1,7 +1,7 @@
 //! A container's privileges and shared namespaces.
 
 use super::{Parsed, list, set};
-use api_types::container::{DeviceMapping, HostConfig};
+use api_types::container::{DeviceMapping, DeviceRequest, HostConfig};
 use clap::Args;
 use client::{Error, Result};
 
@@ -18,7 +18,7 @@ pub(super) struct SecurityFlags {
     /// Add supplementary groups for the user
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Add a host device to the container
+    /// Add a host device, or a CDI device by its name (VENDOR/CLASS=NAME)
     #[arg(long, value_name = "DEVICE[:PATH][:rwm]", value_parser = device)]
     device: Vec<DeviceMapping>,
     /// Add a rule to the cgroup allowed devices list, e.g. 'c 188:* rw'
@@ -39,16 +39,18 @@ pub(super) struct SecurityFlags {
     /// Cgroup namespace to use: private or host
     #[arg(long, value_name = "MODE")]
     cgroupns: Option<String>,
-    /// Not supported
-    #[arg(long, value_name = "GPUS", hide = true, value_parser = no_gpus)]
-    gpus: Option<String>,
-}
-
-fn no_gpus(_: &str) -> Parsed<String> {
-    Err("--gpus is not supported: add the GPU devices with --device".to_owned())
+    /// Add GPUs: all, a number, or device=NAME
+    #[arg(long, value_name = "GPUS", value_parser = crate::parse::gpus::request)]
+    gpus: Vec<DeviceRequest>,
 }
 
 fn device(text: &str) -> Parsed<DeviceMapping> {
+    if notation::cdi::split(text).is_some() {
+        return Ok(DeviceMapping {
+            path_on_host: text.to_owned(),
+            ..DeviceMapping::default()
+        });
+    }
     let is_mode = |mode: &str| !mode.is_empty() && mode.chars().all(|c| "rwm".contains(c));
     let (outside, inside, mode) = match text.split(':').collect::<Vec<_>>()[..] {
         [path] => (path, path, "rwm"),
@@ -102,7 +104,12 @@ impl SecurityFlags {
         host.security_opt = list(&options);
         host.privileged = self.privileged;
         host.group_add = list(&self.group_add);
-        host.devices = list(&self.device);
+        let devices = self.device.iter().cloned();
+        let (named, paths): (Vec<_>, Vec<_>) =
+            devices.partition(|it| it.path_in_container.is_empty());
+        let named = compose::devices::by_names(named.into_iter().map(|it| it.path_on_host));
+        host.devices = list(&paths);
+        host.device_requests = list(&[&self.gpus[..], named.as_slice()].concat());
         host.device_cgroup_rules = list(&self.device_cgroup_rule);
         set(&mut host.pid_mode, &self.pid);
         set(&mut host.ipc_mode, &self.ipc);

@@ -225,6 +225,16 @@ fn resources_and_placement() {
     check_task("", |t| {
         t.resources = generic(vec![("gpu", GenericValue::Discrete(2))])
     });
+    let device = |name: &str| ("a.test/gpu", GenericValue::Named(name.into()));
+    check_task("", |t| {
+        t.resources = generic(vec![device("0"), device("1:0")])
+    });
+    check_task("invalid argument", |t| {
+        t.resources = generic(vec![device("")])
+    });
+    check_task("requested twice", |t| {
+        t.resources = generic(vec![device("0"), ("a.test/gpu", GenericValue::Discrete(1))]);
+    });
     check_task("invalid argument for resource gpu", |t| {
         t.resources = generic(vec![("gpu", GenericValue::Named("a".into()))]);
     });

@@ -547,6 +547,11 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             resources: d.2,
             engine_version: d.3,
             engine_labels: d.4,
+            device_aliases: Vec::from_iter(d.5.iter().map(|it| model::device::DeviceAlias {
+                kind: it.kind.clone(),
+                name: format!("{:?}", it.value),
+                devices: it.name().map(Into::into).into_iter().collect(),
+            })),
             generic: d.5,
             allows_privileged: d.6,
             confines_volumes: d.6 != d.7.0,
