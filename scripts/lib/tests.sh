@@ -33,6 +33,20 @@ install_test_tools() {
         echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/starling-tests.conf
     fi
     need postgres mke2fs
+    # Unpacked, not installed: the package would enable its service, and bring another `docker` command.
+    if [ -z "${STARLING_DOCKERD:-}" ] && [ ! -d "$target/dockerd" ] && is_root && have apt-get; then
+        run rm -rf "$target/dockerd.partial"
+        run mkdir -p "$target/dockerd.partial"
+        (
+            cd "$target/dockerd.partial"
+            packages="docker.io containerd runc tini libdevmapper1.02.1"
+            # shellcheck disable=SC2086
+            run apt-get download -q $packages || { run apt-get update -q && run apt-get download -q $packages; }
+            for package in *.deb; do run dpkg -x "$package" .; done
+            rm ./*.deb
+        ) </dev/null
+        run mv "$target/dockerd.partial" "$target/dockerd"
+    fi
     if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
         run python3 -m venv "$target/python"
         run "$target/python/bin/pip" install -q --disable-pip-version-check docker==7.1.0
@@ -51,6 +65,7 @@ install_test_tools() {
 # Exports the paths of those tools and of the released versions, unless the caller has set them.
 export_test_tools() {
     [ ! -x "$target/python/bin/python" ] || export STARLING_PYTHON="${STARLING_PYTHON:-$target/python/bin/python}"
+    [ ! -d "$target/dockerd" ] || export STARLING_DOCKERD="${STARLING_DOCKERD:-$target/dockerd}"
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
     [ ! -x "$target/traefik/bin/traefik" ] || export STARLING_TRAEFIK="${STARLING_TRAEFIK:-$target/traefik/bin/traefik}"
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"

@@ -41,7 +41,7 @@ pub struct Database {
 }
 
 /// The directory of PostgreSQL's programs, which Debian does not put on the PATH.
-fn programs() -> Option<PathBuf> {
+pub fn programs() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
     let directories = versions.map(|version| version.path().join("bin"));
     directories

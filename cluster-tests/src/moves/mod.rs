@@ -6,6 +6,6 @@ mod faults;
 mod holds;
 mod load;
 
-pub use database::{Database, SERVICE, VOLUME, is_installed};
+pub use database::{Database, SERVICE, VOLUME, is_installed, programs};
 pub use faults::{Step, Victim};
 pub use load::Load;

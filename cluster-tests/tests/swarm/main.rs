@@ -23,6 +23,7 @@ mod machines;
 mod main_path;
 mod manual;
 mod metrics;
+mod migration;
 mod networks;
 mod new_addresses;
 mod nodes_in_full;

@@ -83,6 +83,15 @@ impl Choice<'_> {
         }
     }
 
+    /// Returns a further daemon, by its address or the name of its context.
+    pub(crate) fn other_host(&self, text: &str) -> Result<Host> {
+        match text.contains([':', '/']) {
+            true => Host::with_tls(text, self.tls()),
+            false if text == DEFAULT_CONTEXT => self.default_host(),
+            false => Store::new(self.config)?.read(text)?.host(),
+        }
+    }
+
     fn address(&self) -> Option<&str> {
         let ours = self.host.or(self.environment.starling_host.as_deref());
         ours.or(self.environment.docker_host.as_deref())

@@ -51,6 +51,7 @@ Swarm:
   config      Manage swarm configs
   user        Manage users and their roles
   machine     Install Starling on hosts over SSH, and manage them
+  migrate     Copy a Docker swarm into this swarm
 
 Containers:
   run         Create and run a new container from an image
@@ -155,6 +156,8 @@ pub enum TopCommand {
     },
     /// Install Starling on hosts over SSH, and manage them
     Machine(Box<machine::MachineArgs>),
+    /// Copy a Docker swarm into this swarm
+    Migrate(migrate::MigrateArgs),
     /// Manage images
     Image {
         /// The subcommand
@@ -460,6 +463,9 @@ async fn execute(
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Machine(args) => Box::pin(machine::run(session, choice, args)).await,
+        TopCommand::Migrate(args) => {
+            Box::pin(migrate::run(session, args, |from| choice.other_host(from))).await
+        }
         TopCommand::Volume { command } => volume::run(session, command).await,
         TopCommand::Image { command } => image::run(session, command).await,
         TopCommand::Container { command } => container::run(session, command).await,

@@ -145,8 +145,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "commands",
             "deploy",
             "machine",
+            "migrate",
         ],
     ),
+    ("migrate", &["notation", "api-types", "client", "commands"]),
     ("disk", &[]),
     (
         "leader",

@@ -1,7 +1,7 @@
 //! `secret` and `config`: small files that the swarm stores and provides to the containers that use them.
 
 mod pretty;
-mod warnings;
+pub mod warnings;
 
 use crate::inspect::{InspectFormat, inspect_pretty};
 use crate::listing::{Format, Layout, Row, natural_order, row};

@@ -4,7 +4,7 @@
 const PASSWORD_BYTES: usize = 128;
 
 /// Returns warnings about the content, without quoting any of it.
-pub(super) fn find(kind: &str, data: &[u8]) -> Vec<String> {
+pub fn find(kind: &str, data: &[u8]) -> Vec<String> {
     let mut words = Vec::new();
     let mark = match data {
         [0xEF, 0xBB, 0xBF, ..] => "begins with a byte-order mark",

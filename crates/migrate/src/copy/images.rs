@@ -1,0 +1,148 @@
+//! Copies the image of a service to the manager, from which the other nodes get it.
+
+use super::Run;
+use super::stream::{Reader, Relay, collect};
+use crate::decide::images::{candidates, is_same, tags};
+use crate::decide::services::Migrant;
+use crate::report::Level;
+use api_types::image::{Image, ProgressMessage};
+use client::{Error, Result, escape};
+use commands::reference::Reference;
+use std::collections::BTreeSet;
+use std::future::ready;
+
+/// The start of the message that names a loaded image without a tag.
+const LOADED: &str = "Loaded image ID: ";
+
+impl Run<'_> {
+    /// Returns the image's name for the service in Starling.
+    pub(super) async fn image(&mut self, migrant: &Migrant<'_>, name: &str) -> Result<String> {
+        let reference = Reference::parse(name).map_err(Error::Failed)?;
+        let architectures = self
+            .swarms
+            .target
+            .nodes
+            .iter()
+            .map(|it| &it.description.platform.architecture);
+        // A host has the image of one platform, while a digest in a registry may stand for several.
+        let needs_registry =
+            reference.digest.is_some() && BTreeSet::from_iter(architectures).len() > 1;
+        let found = if needs_registry {
+            None
+        } else {
+            self.find_image(migrant, name).await?
+        };
+        let Some((host, image)) = found else {
+            let why = if needs_registry {
+                "the nodes have different architectures"
+            } else {
+                "no host of --from has it"
+            };
+            let advice = if self.args.with_registry_auth {
+                ""
+            } else {
+                "; for a private registry, log in and pass --with-registry-auth"
+            };
+            self.report.add(
+                Level::Note,
+                &migrant.object(),
+                format!("the nodes pull its image {name}, because {why}{advice}"),
+            );
+            return Ok(name.to_owned());
+        };
+        for (index, tag) in tags(&reference, &image).iter().enumerate() {
+            let copy = format!("{}:{tag}", reference.name);
+            let ours = match self.tagged.get(&copy) {
+                Some(ours) => Some(ours.clone()),
+                None => match self.session.client.get::<Image>(&inspect(&copy), &[]).await {
+                    Err(error) if error.is_not_found() => None,
+                    ours => Some(ours?),
+                },
+            };
+            match ours {
+                Some(ours) if !is_same(&ours, &image) => continue,
+                // The manager does not pin an image that it has pulled, so the tag could come to mean a newer one.
+                Some(ours) if !self.tagged.contains_key(&copy) && !ours.repo_digests.is_empty() => {
+                    return Ok(name.to_owned());
+                }
+                Some(_) if self.tagged.contains_key(&copy) => {}
+                Some(_) => self.unchanged(&format!("image {copy}"))?,
+                None => self.load(host, &image, &reference.name, tag).await?,
+            }
+            if index > 0 {
+                self.report.add(Level::Note, &migrant.object(), format!("its image is named {copy}, because Starling has another image with the tag of {name}"));
+            }
+            self.tagged.insert(copy.clone(), image);
+            let keeps_name = index == 0 && reference.digest.is_none();
+            return Ok(if keeps_name { name.to_owned() } else { copy });
+        }
+        Err(Error::Failed(format!(
+            "Starling has other images with the tags for {name}: remove them"
+        )))
+    }
+
+    async fn find_image(
+        &self,
+        migrant: &Migrant<'_>,
+        name: &str,
+    ) -> Result<Option<(usize, Image)>> {
+        for (host, name) in candidates(&self.swarms.source, migrant.docker, name) {
+            if let Some(image) = self.dockers[host].find(&inspect(&name)).await? {
+                return Ok(Some((host, image)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn load(
+        &mut self,
+        host: usize,
+        image: &Image,
+        repository: &str,
+        tag: &str,
+    ) -> Result<()> {
+        let object = format!("image {repository}:{tag}");
+        if self.args.check {
+            return self.did(&object, "copied");
+        }
+        // An archive that is requested by ID has no tags, so loading it moves none.
+        let from = self.dockers[host]
+            .download("/images/get", &[("names", &image.id)])
+            .await?;
+        let client = &self.session.client;
+        let relay = Relay {
+            console: &mut self.session.console,
+            title: format!("{object}: copying"),
+            from,
+        };
+        let send = async |reader: Reader| {
+            collect(
+                client
+                    .upload("/images/load", &[("quiet", "1")], reader)
+                    .await?,
+            )
+            .await
+        };
+        let (answer, size) = relay.to(send, ready(Ok(()))).await?;
+        let mut id = image.id.clone();
+        for line in answer.split(|byte| *byte == b'\n') {
+            let message: ProgressMessage = api_types::from_json(line).unwrap_or_default();
+            let error = message.error_detail.map_or(message.error, |it| it.message);
+            if !error.is_empty() {
+                return Err(Error::Failed(format!("cannot load its {object}: {error}")));
+            }
+            if let Some(loaded) = message.stream.strip_prefix(LOADED) {
+                id = loaded.trim().to_owned();
+            }
+        }
+        let path = format!("/images/{}/tag", escape(&id));
+        client
+            .post_action(&path, &[("repo", repository), ("tag", tag)])
+            .await?;
+        self.did(&object, &format!("copied ({size})"))
+    }
+}
+
+fn inspect(name: &str) -> String {
+    format!("/images/{}/json", escape(name))
+}

@@ -1,0 +1,94 @@
+//! Passes an archive from a response to its consumer, without storing it, and shows the progress.
+
+use bytes::Bytes;
+use client::{Download, Error, Result};
+use commands::console::Console;
+use notation::units::human_size;
+use std::io;
+use std::time::{Duration, Instant};
+use tokio::io::AsyncRead;
+use tokio::sync::mpsc;
+use tokio_util::io::StreamReader;
+
+/// The chunks on their way, which let both connections work at once.
+const QUEUED_CHUNKS: usize = 8;
+/// How often a terminal's line is redrawn.
+const REDRAW_EVERY: Duration = Duration::from_millis(200);
+/// How often a log gets a line.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+/// The significant digits of a size.
+const SIZE_DIGITS: usize = 3;
+/// Returns to the start of the line and erases it.
+const ERASE_LINE: &str = "\r\x1b[K";
+
+pub(super) type Reader = Box<dyn AsyncRead + Send + Unpin>;
+
+/// One archive on its way.
+pub(super) struct Relay<'a> {
+    pub(super) console: &'a mut Console,
+    /// The start of the progress line.
+    pub(super) title: String,
+    pub(super) from: Download,
+}
+
+impl Relay<'_> {
+    /// Returns the consumer's result, and the size as text. The consumer sees the end of the archive only after `confirm`
+    /// has succeeded, and otherwise an error, so it never takes a part for the whole.
+    pub(super) async fn to<T>(
+        mut self,
+        consume: impl AsyncFnOnce(Reader) -> Result<T>,
+        confirm: impl Future<Output = Result<()>>,
+    ) -> Result<(T, String)> {
+        let (sender, receiver) = mpsc::channel::<Option<Bytes>>(QUEUED_CHUNKS);
+        let chunks = futures_util::stream::try_unfold(receiver, |mut receiver| async move {
+            let chunk = receiver.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?;
+            Ok::<_, io::Error>(chunk.map(|chunk| (chunk, receiver)))
+        });
+        let reader: Reader = Box::new(StreamReader::new(Box::pin(futures_util::StreamExt::fuse(
+            chunks,
+        ))));
+        let pump = async {
+            let size = self.pump(&sender).await?;
+            confirm.await?;
+            // A consumer that has left reports why itself.
+            let _ = sender.send(None).await;
+            Ok(size)
+        };
+        let done = tokio::try_join!(consume(reader), pump);
+        if self.console.redraws {
+            self.console.write(ERASE_LINE.as_bytes())?;
+        }
+        done
+    }
+
+    async fn pump(&mut self, sender: &mpsc::Sender<Option<Bytes>>) -> Result<String> {
+        let (mut bytes, mut shown) = (0, Instant::now());
+        let size = |bytes: usize| human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS);
+        let broken = |error| Error::Failed(format!("the archive is incomplete: {error}"));
+        while let Some(chunk) = self.from.next().await.map_err(broken)? {
+            bytes += chunk.len();
+            if sender.send(Some(chunk)).await.is_err() {
+                break;
+            }
+            let (every, start, end) = match self.console.redraws {
+                true => (REDRAW_EVERY, ERASE_LINE, ""),
+                false => (LOG_EVERY, "", "\n"),
+            };
+            if shown.elapsed() >= every {
+                shown = Instant::now();
+                let line = format!("{start}{} {}{end}", self.title, size(bytes));
+                self.console.write(line.as_bytes())?;
+            }
+        }
+        Ok(size(bytes))
+    }
+}
+
+/// Reads a short response to its end.
+pub(super) async fn collect(mut response: Download) -> Result<Vec<u8>> {
+    let mut all = Vec::new();
+    while let Some(bytes) = response.next().await? {
+        all.extend_from_slice(&bytes);
+    }
+    Ok(all)
+}

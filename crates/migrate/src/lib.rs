@@ -1,0 +1,106 @@
+//! `starling migrate`: copies a Docker swarm into a Starling swarm, through the HTTP APIs of both.
+//!
+//! `survey` reads both swarms, `decide` derives what to copy without any I/O, and `copy` does it. The command keeps no
+//! state: each run compares the two swarms, and each write is atomic, so a run can be interrupted and repeated.
+#![forbid(unsafe_code)]
+
+mod copy;
+mod decide;
+mod docker;
+mod report;
+mod survey;
+
+use clap::Args;
+use client::{Error, Host, Result};
+use commands::session::Session;
+use docker::Docker;
+use report::Level;
+use std::path::PathBuf;
+
+const EXAMPLES: &str = "\
+Examples:
+  starling migrate --from ssh://m1 --from ssh://w1 --check
+  starling migrate --from ssh://m1 --from ssh://w1 --secrets-from-tasks
+  starling migrate --from ssh://m1 --from ssh://w1 --start";
+
+/// Arguments of `migrate`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct MigrateArgs {
+    /// Copy only these stacks or services, with what they use (default: all)
+    #[arg(value_name = "STACK|SERVICE")]
+    only: Vec<String>,
+    /// Address or context of a Docker daemon. Name a manager, and each host that has volumes or its own images
+    #[arg(long, required = true, value_name = "DOCKER_HOST")]
+    from: Vec<String>,
+    /// Only list what would be copied, would not work or would differ. The exit code is 3 if something would not work
+    #[arg(long)]
+    check: bool,
+    /// Also start the services that are complete here and no longer run in Docker
+    #[arg(long)]
+    start: bool,
+    /// Read each secret from the file of its name in this directory
+    #[arg(long, value_name = "DIR")]
+    secrets: Option<PathBuf>,
+    /// Read the secrets that have no file by running 'cat' in Docker's tasks
+    #[arg(long)]
+    secrets_from_tasks: bool,
+    /// Pair a Docker node with a Starling node that has another hostname
+    #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
+    node: Vec<(String, String)>,
+    /// Replace the files that this volume has in Starling
+    #[arg(long, value_name = "VOLUME")]
+    overwrite: Vec<String>,
+    /// Store this client's registry credentials with the services
+    #[arg(long)]
+    with_registry_auth: bool,
+}
+
+fn rename(text: &str) -> std::result::Result<(String, String), String> {
+    let pair = text.split_once('=');
+    let pair = pair.filter(|(old, new)| !old.is_empty() && !new.is_empty());
+    let (old, new) = pair.ok_or("write the two hostnames as OLD=NEW")?;
+    Ok((old.to_owned(), new.to_owned()))
+}
+
+/// Runs the command. `resolve` turns the value of a `--from` into an address.
+pub async fn run(
+    session: &mut Session,
+    args: &MigrateArgs,
+    resolve: impl Fn(&str) -> Result<Host>,
+) -> Result<()> {
+    if let Some(directory) = &args.secrets {
+        let what = format!("cannot read --secrets {}", directory.display());
+        std::fs::read_dir(directory).map_err(Error::file(what))?;
+    }
+    let mut dockers = Vec::new();
+    for from in &args.from {
+        dockers.push(Docker::new(from, resolve(from)?));
+    }
+    let swarms = decide::Swarms {
+        target: survey::target(&session.client).await?,
+        source: survey::source(&dockers).await?,
+        renames: args.node.clone(),
+    };
+    let report = copy::all(session, args, &dockers, &swarms).await?;
+    session.console.write(report.text().as_bytes())?;
+    let (errors, waits) = (report.count(Level::Error), report.count(Level::Wait));
+    if args.check && errors > 0 {
+        return Err(Error::WouldFail(format!(
+            "nothing was changed; problems that need your action: {errors}"
+        )));
+    }
+    if errors > 0 || (waits > 0 && args.start && !args.check) {
+        return Err(Error::Failed(
+            "the migration is incomplete: resolve what is listed above, and repeat the command"
+                .into(),
+        ));
+    }
+    session.console.line(match (args.check, args.start) {
+        (true, _) => "\nNothing was changed, and nothing prevents the migration.",
+        (false, true) => "\nThe migration is complete. 'starling service ls' shows the services.",
+        (false, false) => {
+            "\nNew services are stopped. To switch, pause and then drain all of Docker's nodes, and repeat the command with --start."
+        }
+    })
+}
