@@ -454,6 +454,7 @@ impl World {
             generic.push(GenericResource { kind, value });
         }
         (reserves || asks).then_some(ResourceRequirements {
+            swap: Default::default(),
             limits: None,
             reservations,
             generic,

@@ -5,6 +5,7 @@ mod json;
 mod limits;
 mod mounts;
 mod process;
+mod versions;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Cluster, Host, IMAGE};

@@ -48,7 +48,7 @@ fn version_reports_both_dockers_and_starlings() -> Result<()> {
     on_a_host(|host| {
         let own = env!("CARGO_PKG_VERSION");
         let version = host.api().get("/version")?;
-        assert_eq!(version["Version"], "28.2.0");
+        assert_eq!(version["Version"], "29.0.0");
         assert_eq!(version["Platform"]["Name"], "Starling");
         assert_eq!(version["Components"][0]["Version"], own);
         assert_eq!(host.api().get("/info")?["ServerVersion"], own);

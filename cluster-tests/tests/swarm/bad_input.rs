@@ -351,14 +351,14 @@ fn versions(api: &Api) -> Result<()> {
     refused(
         &get("/v1.99/version")?,
         400,
-        "client version 1.99 is too new. Maximum supported API version is 1.50",
+        "client version 1.99 is too new. Maximum supported API version is 1.52",
     )?;
     refused(
         &get("/v1.10/version")?,
         400,
         "client version 1.10 is too old. Minimum supported API version is 1.24",
     )?;
-    ensure!(get("/v1.24/version")?.status == 200 && get("/v1.50/version")?.status == 200);
+    ensure!(get("/v1.24/version")?.status == 200 && get("/v1.52/version")?.status == 200);
     let taken = api.get("/services/taken")?;
     let id = taken["ID"].as_str().context("no ID")?;
     let update = |query: &str| {

@@ -97,6 +97,7 @@ go_json! {
         /// Human-readable, such as `Up 5 minutes`.
         status: String = "Status",
         host_config: SummaryHostConfig = "HostConfig",
+        health: Option<HealthSummary> = "Health" omitempty,
         network_settings: Option<SummaryNetworkSettings> = "NetworkSettings",
         mounts: Vec<MountPoint> = "Mounts",
     }
@@ -105,6 +106,13 @@ go_json! {
     pub struct SummaryHostConfig {
         network_mode: String = "NetworkMode" omitempty,
         annotations: StringMap = "Annotations" omitempty,
+    }
+
+    /// The health of a container in a list.
+    pub struct HealthSummary {
+        /// `none` without a health check.
+        status: String = "Status",
+        failing_streak: i64 = "FailingStreak",
     }
 
     /// The networks of a container in a list.

@@ -23,8 +23,6 @@ go_json! {
         /// -1 when it was not counted.
         shared_size: i64 = "SharedSize",
         size: i64 = "Size",
-        /// Only for API versions before 1.44.
-        virtual_size: i64 = "VirtualSize" omitempty,
     }
 
     /// An image, as returned by `GET /images/{name}/json`.
@@ -47,8 +45,6 @@ go_json! {
         os: String = "Os",
         os_version: String = "OsVersion" omitempty,
         size: i64 = "Size",
-        /// Only for API versions before 1.44.
-        virtual_size: i64 = "VirtualSize" omitempty,
         graph_driver: DriverData = "GraphDriver",
         root_fs: RootFs = "RootFS",
         metadata: Metadata = "Metadata",

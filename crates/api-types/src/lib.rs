@@ -1,6 +1,6 @@
-//! The Docker Engine HTTP API's JSON, version 1.50, as Docker's clients send and expect it.
+//! The Docker Engine HTTP API's JSON, version 1.52, as Docker's clients send and expect it.
 //!
-//! Every type here mirrors one of Docker's Go structs (`api/types` of moby v28.2.2): it has the same key names, omits
+//! Every type here mirrors one of Docker's Go structs (`api/types` of moby v28.2.2 and v29): it has the same key names, omits
 //! the same empty keys, and prints `null` where Go prints a nil slice. A field that Docker always sends is always sent
 //! here too. The types do not depend on the daemon; callers convert them by hand at the API boundary.
 //!
@@ -46,7 +46,10 @@ use std::collections::BTreeMap;
 pub type StringMap = BTreeMap<String, String>;
 
 /// The newest version of the API that this crate describes.
-pub const API_VERSION: &str = "1.50";
+pub const API_VERSION: &str = "1.52";
+/// The first release of Docker with our API version. Clients compare `Version` of `/version` with Docker's releases,
+/// and Testcontainers for Java refuses one below 1.6.0.
+pub const DOCKER_VERSION: &str = "29.0.0";
 /// The oldest version of the API that clients may request.
 pub const MIN_API_VERSION: &str = "1.24";
 

@@ -27,6 +27,26 @@ go_json! {
         labels: StringMap = "Labels",
         peers: Vec<PeerInfo> = "Peers" omitempty,
         services: BTreeMap<String, ServiceInfo> = "Services" omitempty,
+        /// Not in lists.
+        status: Option<Status> = "Status" omitempty,
+    }
+
+    /// The current state of a network.
+    pub struct Status {
+        ipam: IpamStatus = "IPAM",
+    }
+
+    /// The use of a network's addresses.
+    pub struct IpamStatus {
+        subnets: BTreeMap<String, SubnetStatus> = "Subnets" omitempty,
+    }
+
+    /// The use of one subnet's addresses.
+    pub struct SubnetStatus {
+        /// Allocated or reserved.
+        ips_in_use: u64 = "IPsInUse",
+        /// Free within the subnet's range.
+        dynamic_ips_available: u64 = "DynamicIPsAvailable",
     }
 
     /// Body of `POST /networks/create`.

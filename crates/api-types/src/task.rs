@@ -207,6 +207,10 @@ go_json! {
     pub struct ResourceRequirements {
         limits: Option<Limit> = "Limits" omitempty,
         reservations: Option<Resources> = "Reservations" omitempty,
+        /// Swap in addition to the memory limit; -1 is unlimited.
+        swap_bytes: Option<i64> = "SwapBytes" omitempty,
+        /// From 0 to 100; -1 is the host's.
+        memory_swappiness: Option<i64> = "MemorySwappiness" omitempty,
     }
 
     /// The resource limits of a task.

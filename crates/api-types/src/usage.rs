@@ -19,6 +19,7 @@ go_json! {
         /// With its leading slash.
         name: String = "name" omitempty,
         id: String = "id" omitempty,
+        os_type: String = "os_type" omitempty,
         read: Timestamp = "read",
         preread: Timestamp = "preread",
         pids_stats: PidsStats = "pids_stats",
@@ -118,6 +119,26 @@ go_json! {
         containers: Option<Vec<container::Summary>> = "Containers",
         volumes: Option<Vec<volume::Volume>> = "Volumes",
         build_cache: Option<Vec<Value>> = "BuildCache",
+        /// Bytes of the build cache. Only before API 1.42.
+        builder_size: Option<i64> = "BuilderSize" omitempty,
+    }
+
+    /// What API 1.52 adds to [`DiskUsage`], and with `verbose` sends instead of it.
+    pub struct UsageByType {
+        images: Option<TypeUsage> = "ImageUsage" omitempty,
+        containers: Option<TypeUsage> = "ContainerUsage" omitempty,
+        volumes: Option<TypeUsage> = "VolumeUsage" omitempty,
+        build_cache: Option<TypeUsage> = "BuildCacheUsage" omitempty,
+    }
+
+    /// The disk usage of one type of object. Sizes are in bytes.
+    pub struct TypeUsage {
+        active_count: i64 = "ActiveCount" omitempty,
+        /// Only with `verbose`.
+        items: Vec<Value> = "Items" omitempty,
+        reclaimable: i64 = "Reclaimable" omitempty,
+        total_count: i64 = "TotalCount" omitempty,
+        total_size: i64 = "TotalSize" omitempty,
     }
 
     /// The response to `POST /build/prune`.

@@ -18,7 +18,7 @@ const SERVICE: &str = "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus Job
 const TASK: &str = "ID Version CreatedAt UpdatedAt Name Labels ServiceID Slot NodeID DesiredState NetworksAttachments \
     Status.Timestamp Status.State Status.ContainerStatus Status.PortStatus \
     Spec.ContainerSpec.Image Spec.ContainerSpec.Labels";
-const LISTED_CONTAINER: &str = "Id Names Image ImageID Created Ports Labels State Status NetworkSettings \
+const LISTED_CONTAINER: &str = "Id Names Image ImageID Created Ports Labels State Status Health NetworkSettings \
     HostConfig.NetworkMode";
 const CONTAINER: &str = "Id Name Image Created RestartCount NetworkSettings HostConfig.NetworkMode \
     State.Status State.Running State.Paused State.Restarting State.ExitCode State.StartedAt State.FinishedAt \

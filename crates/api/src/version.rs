@@ -1,14 +1,24 @@
 //! API versions: the path prefix, and the headers of every response.
 
+mod document;
+mod fields;
+mod history;
+pub(crate) mod values;
+
+pub(crate) use fields::Fields;
+
 use crate::{ApiError, ENGINE_VERSION};
 use api_types::{API_VERSION, MIN_API_VERSION};
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, Uri};
 
 /// A version as two numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u32, pub(crate) u32);
 
 impl Version {
+    /// The newest version of Starling 0.1.0 and 0.2.0.
+    pub(crate) const OF_0_2: Version = Version(1, 50);
+
     pub(crate) fn newest() -> Version {
         Version::parse(API_VERSION).expect("a version")
     }
@@ -45,6 +55,22 @@ pub(crate) fn split(path: &str) -> Result<(Version, &str), ApiError> {
     Ok((version, rest))
 }
 
+/// Whether a request names its version.
+pub(crate) fn is_named(uri: &Uri) -> bool {
+    split(uri.path()).is_ok_and(|(_, rest)| rest != uri.path())
+}
+
+/// The same request in a version that Starling 0.2.0 accepts.
+pub(crate) fn for_0_2(uri: Uri) -> Uri {
+    let Some((_, path)) = split(uri.path()).ok().filter(|it| it.0 > Version::OF_0_2) else {
+        return uri;
+    };
+    let query = uri.query().map(|query| format!("?{query}"));
+    let Version(major, minor) = Version::OF_0_2;
+    let older = format!("/v{major}.{minor}{path}{}", query.unwrap_or_default());
+    older.parse().unwrap_or(uri)
+}
+
 /// Adds the headers that Docker's version middleware puts on every response.
 pub(crate) fn add_headers(headers: &mut HeaderMap) {
     let server = format!("Starling/{ENGINE_VERSION} (linux)");
@@ -63,12 +89,22 @@ mod tests {
 
     #[test]
     fn versions_are_split_from_paths_and_checked() {
-        assert_eq!(split("/info"), Ok((Version(1, 50), "/info")));
+        assert_eq!(split("/info"), Ok((Version(1, 52), "/info")));
         assert_eq!(split("/v1.41/info"), Ok((Version(1, 41), "/info")));
-        assert_eq!(split("/version"), Ok((Version(1, 50), "/version")));
-        assert_eq!(split("/volumes"), Ok((Version(1, 50), "/volumes")));
+        assert_eq!(split("/version"), Ok((Version(1, 52), "/version")));
+        assert_eq!(split("/volumes"), Ok((Version(1, 52), "/volumes")));
         assert!(split("/v1.23/info").is_err_and(|e| e.message.contains("too old")));
-        assert!(split("/v1.51/info").is_err_and(|e| e.message.contains("too new")));
+        assert!(split("/v1.53/info").is_err_and(|e| e.message.contains("too new")));
         assert!(split("/v2.0/info").is_err());
+    }
+
+    #[test]
+    fn older_nodes_are_asked_in_a_version_that_they_know() {
+        let older = |uri| for_0_2(Uri::from_static(uri));
+        assert_eq!(
+            older("/v1.52/exec/a/json?b=%2F"),
+            "/v1.50/exec/a/json?b=%2F"
+        );
+        assert_eq!(older("/v1.41/_ping"), "/v1.41/_ping");
     }
 }

@@ -183,6 +183,21 @@ impl Client {
         Ok(!is_older_version(&self.version().await?, wanted))
     }
 
+    /// Refuses `what` if the negotiated API version is below `wanted`, because the daemon would ignore it.
+    pub async fn require_version(&self, wanted: &str, what: &str) -> Result<()> {
+        let version = self.version().await?;
+        if !is_older_version(&version, wanted) {
+            return Ok(());
+        }
+        let remedy = match self.fixed_version {
+            Some(_) => "unset DOCKER_API_VERSION",
+            None => "upgrade the daemon",
+        };
+        Err(Error::usage(format!(
+            "{what} requires API version {wanted}, but {version} is in use: {remedy}"
+        )))
+    }
+
     /// Sends a GET and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
         let bytes = self.get_bytes(path, query).await?;

@@ -13,7 +13,7 @@ use model::assignment::AssignedTask;
 use model::container::{
     AppArmorMode, ContainerSpec, Device, Healthcheck, SeccompOption, SelinuxContext, Ulimit,
 };
-use model::task::{GenericResource, GenericValue, Limits, Platform};
+use model::task::{GenericResource, GenericValue, Limits, Platform, Swap};
 use model::{Labels, NetworkId, NodeId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -118,7 +118,7 @@ pub fn container_config(
         sysctls: spec.sysctls.clone(),
         ulimits: spec.ulimits.iter().map(ulimit).collect(),
         oom_score_adj: oom_score_adj(spec.oom_score_adj)?,
-        resources: resources(task.spec.limits()),
+        resources: resources(task.spec.limits(), task.spec.swap()),
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec),
         log: match task.spec.log_driver.clone() {
@@ -275,14 +275,22 @@ fn oom_score_adj(score: i64) -> Result<Option<i32>, CreateError> {
     }
 }
 
-fn resources(limits: Limits) -> ResourceConfig {
+fn resources(limits: Limits, swap: Swap) -> ResourceConfig {
     let positive = |limit: i64| u64::try_from(limit).unwrap_or(0);
-    ResourceConfig {
+    let mut config = ResourceConfig {
         nano_cpus: positive(limits.nano_cpus),
         memory_bytes: positive(limits.memory_bytes),
         pids: positive(limits.pids),
         ..ResourceConfig::default()
-    }
+    };
+    // A container's limit is that of memory and swap together.
+    config.tuning.memory_swap = match swap.bytes {
+        None => 0,
+        Some(..0) => -1,
+        Some(bytes) => limits.memory_bytes.saturating_add(bytes),
+    };
+    config.tuning.swappiness = swap.swappiness.and_then(|it| u64::try_from(it).ok());
+    config
 }
 
 fn dns(spec: &ContainerSpec) -> DnsConfig {
@@ -302,6 +310,24 @@ pub(crate) mod tests {
     use model::{DesiredState, TaskSpec};
     use std::sync::Arc;
     use std::time::Duration;
+
+    #[test]
+    fn swap_is_added_to_the_memory_limit() {
+        let limits = Limits {
+            memory_bytes: 100,
+            ..Limits::default()
+        };
+        for (asked, applied) in [
+            ((None, None), (0, None)),
+            ((Some(0), Some(0)), (100, Some(0))),
+            ((Some(20), Some(60)), (120, Some(60))),
+            ((Some(-1), Some(-1)), (-1, None)),
+        ] {
+            let (bytes, swappiness) = asked;
+            let tuning = resources(limits, Swap { bytes, swappiness }).tuning;
+            assert_eq!((tuning.memory_swap, tuning.swappiness), applied);
+        }
+    }
 
     pub(crate) fn node() -> NodeContext {
         NodeContext {

@@ -36,21 +36,22 @@ impl Images {
         tar: impl AsyncRead + Send + Unpin + 'static,
         progress: Progress,
     ) -> Result<Vec<Loaded>, LoadError> {
-        self.load_for(tar, None, progress).await
+        self.load_for(tar, Vec::new(), progress).await
     }
 
-    /// Like [`Images::load`], but loads only the images for `platform`.
+    /// Like [`Images::load`], but loads only the images for `platforms`, if there are any. A name refers to one image:
+    /// that of the host's platform, or else of the first one.
     pub async fn load_for(
         &self,
         tar: impl AsyncRead + Send + Unpin + 'static,
-        platform: Option<Wanted>,
+        mut platforms: Vec<Wanted>,
         progress: Progress,
     ) -> Result<Vec<Loaded>, LoadError> {
         let _timer = metrics::RECORDED.image_actions.time("load");
+        platforms.sort_by_key(|platform| *platform != Wanted::host());
         let inner = self.inner.clone();
         let tar = SyncIoBridge::new(tar);
-        let work =
-            tokio::task::spawn_blocking(move || load(&inner, tar, platform.as_ref(), &progress));
+        let work = tokio::task::spawn_blocking(move || load(&inner, tar, &platforms, &progress));
         work.await
             .unwrap_or_else(|error| Err(StoreError::new("load the images", error.into()).into()))
     }
@@ -74,12 +75,21 @@ const QUIET: Duration = Duration::from_secs(2);
 fn load(
     inner: &Inner,
     tar: impl Read,
-    platform: Option<&Wanted>,
+    platforms: &[Wanted],
     progress: &Progress,
 ) -> Result<Vec<Loaded>, LoadError> {
     let tar = Counted::new(tar, progress, ("archive", "Receiving"), None, QUIET);
     let spool = Spool::read(&inner.store, tar)?;
-    let images = images_of(&spool, platform)?;
+    let mut images = images_of(&spool, platforms.first())?;
+    for platform in platforms.iter().skip(1) {
+        for mut image in images_of(&spool, Some(platform))? {
+            if images.iter().all(|other| other.config != image.config) {
+                let is_free = |name: &Reference| images.iter().all(|it| !it.names.contains(name));
+                image.names.retain(is_free);
+                images.push(image);
+            }
+        }
+    }
     let mut loading = Loading {
         inner,
         spool,

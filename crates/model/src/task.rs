@@ -78,9 +78,20 @@ pub struct ResourceRequirements {
     /// As sent.
     pub limits: Option<Limits>,
     /// As sent.
+    pub swap: Swap,
+    /// As sent.
     pub reservations: Option<Resources>,
     /// Generic resources to reserve, as sent. Only [devices](crate::device) can be requested by name.
     pub generic: Vec<GenericResource>,
+}
+
+/// How a container may use swap. Nodes up to 0.2.0 would ignore it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Swap {
+    /// Bytes in addition to the memory limit; -1 is unlimited. The default is as much as the memory limit.
+    pub bytes: Option<i64>,
+    /// From 0 to 100. The default, or -1, is the host's.
+    pub swappiness: Option<i64>,
 }
 
 /// A user-defined resource, such as a GPU. A node advertises it, and a task requests it.
@@ -254,6 +265,10 @@ impl TaskSpec {
     /// The generic resources that the scheduler must reserve.
     pub fn generic_reservations(&self) -> &[GenericResource] {
         self.resources.as_ref().map_or(&[], |r| &r.generic)
+    }
+    /// The use of swap that the kernel must enforce.
+    pub fn swap(&self) -> Swap {
+        self.resources.as_ref().map(|r| r.swap).unwrap_or_default()
     }
     /// The limits that the kernel must enforce.
     pub fn limits(&self) -> Limits {

@@ -47,6 +47,8 @@ pub(crate) struct Demand<'a> {
     needs_privileges: bool,
     /// Whether it cannot run on 0.1.0 nodes.
     pub(crate) needs_newer_node: bool,
+    /// Whether it sets a swap limit or swappiness, which nodes have known since they have had monitor sockets.
+    sets_swap: bool,
     /// Whether its node must check which stack its volumes belong to.
     confines_volumes: bool,
     /// Whether it has a monitor socket, which nodes up to 0.2.0 would omit.
@@ -150,6 +152,7 @@ impl<'a> Demand<'a> {
             platforms: spec.platforms(),
             needs_privileges: needs_privileges(spec),
             needs_newer_node: needs_newer_node(spec, endpoint),
+            sets_swap: spec.swap() != model::task::Swap::default(),
             confines_volumes: spec.volumes_of.is_some(),
             needs_monitor_socket: spec.container.monitor_socket.is_some(),
             ports: ports::wanted(endpoint).collect(),
@@ -343,6 +346,7 @@ impl<'a> Demand<'a> {
     fn is_new_enough(&self, node: &Node) -> bool {
         let description = node.description.as_ref();
         (!self.needs_newer_node || description.is_some_and(|d| d.has_networks))
+            && (!self.sets_swap || description.is_some_and(|d| d.has_monitor_socket))
             && (!self.confines_volumes || description.is_some_and(|d| d.confines_volumes))
             && (!self.needs_monitor_socket || description.is_some_and(|d| d.has_monitor_socket))
     }

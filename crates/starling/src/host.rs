@@ -18,9 +18,6 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 /// Starling's own version.
 const VERSION: &str = api::ENGINE_VERSION;
-/// The first release of Docker with our API version. Clients compare `Version` of `/version` with Docker's releases,
-/// and Testcontainers for Java refuses one below 1.6.0.
-const DOCKER_VERSION: &str = "28.2.0";
 
 /// Information about this host. Its configuration may change while the daemon runs.
 pub(crate) struct Host {
@@ -288,7 +285,7 @@ impl api::backend::Host for Host {
                 version: VERSION.into(),
                 details,
             }],
-            version: DOCKER_VERSION.into(),
+            version: api_types::DOCKER_VERSION.into(),
             api_version: api_types::API_VERSION.into(),
             min_api_version: api_types::MIN_API_VERSION.into(),
             os: "linux".into(),

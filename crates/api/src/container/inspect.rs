@@ -99,6 +99,13 @@ fn health(health: &engine::Health) -> json::Health {
     }
 }
 
+fn health_summary(health: Option<&engine::Health>) -> json::HealthSummary {
+    json::HealthSummary {
+        status: health.map_or("none", |it| it.status.name()).into(),
+        failing_streak: health.map_or(0, |it| signed(it.failing_streak)),
+    }
+}
+
 fn time(nanos: u64) -> String {
     match i64::try_from(nanos) {
         Ok(0) | Err(_) => "0001-01-01T00:00:00Z".into(),
@@ -119,6 +126,7 @@ pub(crate) fn summary(engine: &Engine, view: &ContainerView, now: i64) -> json::
         labels: record.process.labels.clone(),
         state: view.state.name().into(),
         status: status(&view.state, now.unsigned_abs()),
+        health: Some(health_summary(view.state.health.as_ref())),
         mounts: mounts::points(engine, &record.config.mounts),
         ..Default::default()
     };

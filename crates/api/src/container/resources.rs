@@ -75,8 +75,6 @@ pub(crate) fn check(asked: &HostConfig) -> Result<(), ApiError> {
         (weighs_disks, "--blkio-weight-device"),
         (asked.cpu_realtime_period != 0, "--cpu-rt-period"),
         (asked.cpu_realtime_runtime != 0, "--cpu-rt-runtime"),
-        (asked.kernel_memory != 0, "--kernel-memory"),
-        (asked.kernel_memory_tcp != 0, "KernelMemoryTCP"),
         (asked.cpu_count != 0, "--cpu-count"),
         (asked.cpu_percent != 0, "--cpu-percent"),
         (asked.io_maximum_iops != 0, "--io-maxiops"),

@@ -75,6 +75,11 @@ const CONTAINER: &[(Version, &str, Parent)] = &[
 
 /// Fields of the service itself, as above.
 const SERVICE: &[(Version, &str, Parent)] = &[
+    (
+        Version(1, 52),
+        "TaskTemplate.Resources.MemorySwappiness",
+        Make,
+    ),
     (Version(1, 41), "TaskTemplate.Resources.Limits.Pids", Make),
     (Version(1, 40), "TaskTemplate.Placement.MaxReplicas", Make),
     (
@@ -104,6 +109,19 @@ pub(crate) fn keep_unknown(mut sent: Value, current: &ServiceSpec, version: Vers
     if !has_mode && let Some(mode) = current.get("Mode") {
         set(spec, "Mode", mode.clone());
     }
+    // A swap limit needs a memory limit, so it goes when the client removes that.
+    let memory = at(spec, "TaskTemplate.Resources.Limits.MemoryBytes");
+    if version < Version(1, 52) && memory.and_then(Value::as_i64) > Some(0) {
+        keep(
+            spec,
+            &current,
+            &["TaskTemplate", "Resources", "SwapBytes"],
+            Need,
+        );
+    }
+    if version < Version(1, 44) {
+        prefer_changed_networks(spec, &current);
+    }
     for (since, path, parent) in SERVICE.iter().rev() {
         if version < *since {
             keep(
@@ -124,6 +142,23 @@ pub(crate) fn keep_unknown(mut sent: Value, current: &ServiceSpec, version: Vers
         }
     }
     sent
+}
+
+/// Before API 1.44, a client reads the networks both in the spec and in its task template. If it changes one list and
+/// sends the other back, the changed one applies.
+fn prefer_changed_networks(spec: &mut Map<String, Value>, current: &Value) {
+    let current = &current["TaskTemplate"]["Networks"];
+    let list = |path| at(spec, path).filter(|it| it.is_array()).cloned();
+    let (Some(outer), Some(inner)) = (list("Networks"), list("TaskTemplate.Networks")) else {
+        return;
+    };
+    if outer == *current {
+        spec.retain(|key, _| !key.eq_ignore_ascii_case("Networks"));
+    } else if inner == *current
+        && let Some(template) = find_mut(spec, "TaskTemplate").and_then(Value::as_object_mut)
+    {
+        set(template, "Networks", outer);
+    }
 }
 
 /// Like [`keep_unknown`] for a node. Docker's clients know its whole spec, and [`super::node_spec`] keeps Starling's
@@ -188,6 +223,14 @@ fn keep_in_mounts(items: &mut [Value], current: &Value, path: &[&str], parent: P
         if let Some(there) = current.iter().find(same) {
             keep(item, there, path, parent);
         }
+    }
+}
+
+/// The value at a dotted path.
+fn at<'a>(map: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    match path.split_once('.') {
+        Some((key, rest)) => at(find(map, key)?.as_object()?, rest),
+        None => find(map, path),
     }
 }
 

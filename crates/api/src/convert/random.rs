@@ -236,6 +236,7 @@ fn template() -> BoxedStrategy<Value> {
             "Resources",
             object(vec![
                 field("Limits", limits),
+                field("MemorySwappiness", number(-1..101)),
                 field("Reservations", reservations),
             ]),
         ),
@@ -377,7 +378,7 @@ proptest! {
         let echoed = serde_json::to_value(service_spec_out(&spec, false)).expect("JSON");
         prop_assert_eq!(&echoed, &sent);
         // An update with the echoed spec changes nothing, whichever API version the client uses.
-        for minor in [24, 40, 44, 50] {
+        for minor in [24, 40, 44, 50, 52] {
             let merged = keep_unknown(echoed.clone(), &service_spec_out(&spec, false), Version(1, minor));
             prop_assert_eq!(&merged, &echoed);
         }
@@ -387,7 +388,7 @@ proptest! {
     fn nonsense_is_refused_or_understood(
         mut sent in spec(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), wrong()), 1..4),
-        minor in 24_u32..=50,
+        minor in 24_u32..=52,
     ) {
         let current = accept(sent.clone()).expect("a good spec");
         for (at, value) in &changes {

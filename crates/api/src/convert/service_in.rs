@@ -180,6 +180,10 @@ fn resources(asked: json_task::ResourceRequirements) -> Result<ResourceRequireme
     let asked_for = asked.reservations.map(|r| r.generic_resources);
     let generic = asked_for.into_iter().flatten().map(generic);
     Ok(ResourceRequirements {
+        swap: model::task::Swap {
+            bytes: asked.swap_bytes,
+            swappiness: asked.memory_swappiness,
+        },
         limits: asked.limits.map(limits),
         reservations,
         generic: generic.collect::<Result<_, _>>()?,

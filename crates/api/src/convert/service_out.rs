@@ -231,6 +231,8 @@ fn insert_defaults(spec: &mut json_task::TaskSpec) {
 fn resources(asked: &ResourceRequirements) -> json_task::ResourceRequirements {
     let is_reserved = asked.reservations.is_some() || !asked.generic.is_empty();
     json_task::ResourceRequirements {
+        swap_bytes: asked.swap.bytes,
+        memory_swappiness: asked.swap.swappiness,
         limits: asked.limits.map(|l| json_task::Limit {
             nano_cpus: l.nano_cpus,
             memory_bytes: l.memory_bytes,

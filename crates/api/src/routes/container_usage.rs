@@ -56,6 +56,7 @@ fn document(record: &ContainerRecord, sample: Sample) -> Stats {
     Stats {
         name: format!("/{}", record.config.name),
         id: record.id.clone(),
+        os_type: "linux".into(),
         read: match sample.time {
             0 => Timestamp::default(),
             time => Timestamp::from_unix_nanos(time.cast_signed()),

@@ -8,6 +8,7 @@ use crate::body::{Body, json, json_with, malformed, read_json, read_json_if_any}
 use crate::container::{self, signed};
 use crate::error::image_error;
 use crate::router::Call;
+use crate::version::values;
 use crate::{ApiError, names};
 use api_types::container::{CreateRequest, CreateResponse, UpdateConfig, UpdateResponse};
 use engine::{CreateError, ResourceConfig, UpdateError};
@@ -24,11 +25,12 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .map(CreateRequest::from_value)
         .transpose()
         .map_err(malformed)?;
-    let Some(request) = request.filter(|request| !request.config.image.is_empty()) else {
+    let Some(mut request) = request.filter(|request| !request.config.image.is_empty()) else {
         return Err(ApiError::bad_request(
             "config cannot be empty in order to create a container: name an Image",
         ));
     };
+    values::fill_defaults(&mut request.host_config, call.version);
     let mut config = container::read(&request, &engine.defaults())?;
     let image = engine
         .images()
@@ -40,6 +42,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         &image,
         call.query.get("platform"),
     )?);
+    warnings.extend(values::kernel_memory_warning(&request.host_config));
     if config.network == engine::NetworkMode::Host && !config.networking.ports.is_empty() {
         warnings.push("Published ports are discarded when using host network mode".into());
     }
@@ -100,6 +103,7 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
         .engine()
         .map_err(|_| engine::FindError::NotFound(id.into()))?;
     let mut shown = container::inspected(&engine, &engine.inspect(id)?);
+    values::add_aliases(&mut shown, call.version);
     if call.query.flag("size") {
         let size = engine.container_size(&shown.id).await?;
         shown.size_rw = Some(signed(size.writable));
@@ -114,10 +118,11 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     container::resources::check(&asked)?;
     let restart = Some(&asked.restart_policy).filter(|policy| !policy.name.is_empty());
     let restart = restart.map(container::restart_policy).transpose()?;
+    let discarded = values::kernel_memory_warning(&asked);
     let edit = move |limits: &mut ResourceConfig| {
         container::resources::read(&asked, limits).map_err(|error| error.message)
     };
-    let warnings = engine.update(id, restart, edit).await.map_err(|error| {
+    let mut warnings = engine.update(id, restart, edit).await.map_err(|error| {
         let status = match error {
             UpdateError::Find(error) => return error.into(),
             UpdateError::Invalid(_) => StatusCode::BAD_REQUEST,
@@ -126,6 +131,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         };
         ApiError::new(status, format!("Cannot update container {id}: {error}"))
     })?;
+    warnings.extend(discarded);
     Ok(json(&UpdateResponse { warnings }))
 }
 

@@ -5,11 +5,12 @@ use crate::ApiError;
 use crate::body::{self, Body};
 use crate::events::{AUDIT, EventsExpired, Replay, TASK};
 use crate::router::Call;
+use crate::version::Version;
 use api_types::Filters;
 use api_types::events::Event;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
-use http::{Response, StatusCode};
+use http::{HeaderMap, Response, StatusCode, header};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,11 @@ const FILTERS: [&str; 15] = [
     "volume",
     "reload",
 ];
+
+/// RFC 7464: each event starts with a record separator.
+const JSON_SEQUENCE: &str = "application/json-seq";
+/// The content types that a client may choose. The others have one event on each line, like the default.
+const CONTENT_TYPES: [&str; 3] = ["application/x-ndjson", "application/jsonl", JSON_SEQUENCE];
 
 pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
@@ -68,6 +74,7 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     // The deadline applies only to new events. Past events are always sent, even if it has already passed.
     let events = stream::iter(past).chain(end_at(coming, wait));
     let actor = call.api.actor;
+    let knows_image_create = call.version >= Version(1, 46);
     // Trim before filtering, so that a filter cannot test for hidden text.
     let is_monitor = actor.grant.role == model::actor::UserRole::Monitor;
     let events = events.filter_map(move |event| match is_monitor {
@@ -78,13 +85,34 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
         future::ready(
             until.is_none_or(|u| e.time_nano <= u)
                 && (wants_tasks || e.kind != TASK)
+                && (knows_image_create || e.kind != "image" || e.action != "create")
                 && crate::scope::shows(&actor, e)
                 && (wants_audit || e.kind != AUDIT)
                 && passes(&filters, e),
         )
     });
-    let lines = events.map(|event| line(&event));
-    Ok(body::stream("application/json", lines))
+    let content_type = content_type(&call.headers);
+    let lines = events.map(move |event| line(&event, content_type));
+    Ok(body::stream(content_type, lines))
+}
+
+/// The first of the types in `Accept` that has the highest weight.
+fn content_type(headers: &HeaderMap) -> &'static str {
+    let mut best = ("application/json", 0.0);
+    let values = headers.get_all(header::ACCEPT).iter();
+    for accepted in values.flat_map(|value| value.to_str().unwrap_or_default().split(',')) {
+        let mut parts = accepted.split(';').map(str::trim);
+        let name = parts.next().unwrap_or_default();
+        let weight = parts.find_map(|part| part.strip_prefix("q=")?.parse::<f32>().ok());
+        let weight = weight.unwrap_or(1.0);
+        let known = CONTENT_TYPES
+            .iter()
+            .find(|it| it.eq_ignore_ascii_case(name));
+        if let Some(known) = known.filter(|_| weight > best.1) {
+            best = (*known, weight);
+        }
+    }
+    best.0
 }
 
 /// 410: the requested events are no longer retained.
@@ -99,8 +127,9 @@ fn gone(gone: EventsExpired) -> ApiError {
     ApiError::new(StatusCode::GONE, text)
 }
 
-fn line(event: &Arc<Event>) -> io::Result<Bytes> {
-    let mut line = serde_json::to_vec(&**event)?;
+fn line(event: &Arc<Event>, content_type: &str) -> io::Result<Bytes> {
+    let mut line = Vec::from_iter((content_type == JSON_SEQUENCE).then_some(0x1e_u8));
+    serde_json::to_writer(&mut line, &**event)?;
     line.push(b'\n');
     Ok(line.into())
 }

@@ -15,7 +15,6 @@ use crate::body::{self, Body, json};
 use crate::error::image_error;
 use crate::events::event;
 use crate::router::Call;
-use crate::version::Version;
 use crate::{Api, ApiError};
 use api_types::StringMap;
 use api_types::image as out;
@@ -25,18 +24,22 @@ use std::sync::Arc;
 
 /// The parameter `platform`: `os/architecture[/variant]`, or OCI's JSON.
 fn platform(call: &Call) -> Result<Option<WantedPlatform>, ApiError> {
-    let text = match call.query.get("platform") {
-        "" => return Ok(None),
-        text => match serde_json::from_str::<out::OciPlatform>(text) {
+    Ok(platforms(call)?.into_iter().next())
+}
+
+/// All values of [`platform`], which save and load accept several times.
+fn platforms(call: &Call) -> Result<Vec<WantedPlatform>, ApiError> {
+    let read = |text: String| {
+        let text = match serde_json::from_str::<out::OciPlatform>(&text) {
             Ok(p) => format!("{}/{}/{}", p.os, p.architecture, p.variant)
                 .trim_end_matches('/')
                 .to_owned(),
-            Err(_) => text.to_owned(),
-        },
+            Err(_) => text,
+        };
+        WantedPlatform::parse(&text).map_err(|e| ApiError::bad_request(e.to_string()))
     };
-    WantedPlatform::parse(&text)
-        .map(Some)
-        .map_err(|e| ApiError::bad_request(e.to_string()))
+    let given = call.query.all("platform").into_iter();
+    given.filter(|text| !text.is_empty()).map(read).collect()
 }
 
 /// Finds an image by name, and checks that it matches the requested platform.
@@ -95,11 +98,6 @@ pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError
         os: record.os.clone(),
         os_version: record.os_version.clone(),
         size,
-        virtual_size: if call.version < Version(1, 44) {
-            size
-        } else {
-            0
-        },
         graph_driver: out::DriverData {
             data: None,
             name: "overlay2".into(),

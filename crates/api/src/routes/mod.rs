@@ -22,6 +22,7 @@ pub(crate) mod missing;
 pub(crate) mod moves;
 pub(crate) mod network_endpoints;
 mod network_members;
+mod network_status;
 pub(crate) mod networks;
 pub(crate) mod node_engine;
 pub(crate) mod nodes;

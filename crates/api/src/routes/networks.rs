@@ -5,7 +5,8 @@ use crate::convert::local_network;
 use crate::events::event;
 use crate::filter::Expressions;
 use crate::router::Call;
-use crate::routes::network_members;
+use crate::routes::{network_members, network_status};
+use crate::version::Version;
 use crate::{Api, ApiError, convert};
 use api_types::network::{CreateRequest, CreateResponse, Network, PruneReport};
 use api_types::{Filters, Timestamp};
@@ -127,6 +128,11 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             })
         });
     }
+    if call.version < Version(1, 28) {
+        for network in &mut listed {
+            network_members::add_containers(&call.api, network);
+        }
+    }
     Ok(json(&listed))
 }
 
@@ -164,6 +170,9 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
         network_members::fill(&call.api, &mut network, verbose).await?;
     }
     network_members::add_containers(&call.api, &mut network);
+    if call.version >= Version(1, 52) {
+        network.status = network_status::of(&call.api, &network).await?;
+    }
     Ok(json(&network))
 }
 

@@ -63,7 +63,11 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
         auth: auth::of_service(&call.headers)?,
         dry_run: call.query.boolean("dryRun")?,
         resolves_image: call.query.boolean(RESOLVE_IMAGE)?,
-        api_version: call.version,
+        api_version: match crate::version::is_named(&call.uri) {
+            true => call.version,
+            // Such a client may be older than the newest fields.
+            false => crate::version::Version::OF_0_2,
+        },
     })
 }
 

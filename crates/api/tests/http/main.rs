@@ -17,6 +17,7 @@ mod requests;
 mod services;
 mod updates;
 mod users;
+mod versions;
 
 use client::Server;
 use fake::Fake;

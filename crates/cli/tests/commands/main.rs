@@ -726,7 +726,7 @@ fn without_a_daemon() {
         "unix:///does/not/exist.sock",
         &["version", "--format", "{{.Client.DefaultAPIVersion}}"],
     );
-    assert_eq!((cmd.code, cmd.out.as_str()), (1, "1.50\n"));
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, "1.52\n"));
     assert!(run_at("npipe://x", &["ps"]).err.contains("unable to parse"));
 }
 

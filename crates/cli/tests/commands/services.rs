@@ -12,6 +12,21 @@ fn node(id: &str) -> MockResponse {
 }
 
 #[test]
+fn flags_that_an_older_daemon_would_ignore_are_refused() {
+    let daemon = start("older", |request| error(500, &request.path));
+    for line in [
+        "service create --limit-memory 1g --memory-swap -1 nginx",
+        "service update --memory-swappiness 0 web",
+        "load --platform linux/amd64,linux/arm64",
+    ] {
+        let cmd = run(&daemon, &Vec::from_iter(line.split(' ')));
+        let refusal = "requires API version 1.52, but 1.50 is in use: upgrade the daemon";
+        assert!(cmd.err.contains(refusal), "{line}: {}", cmd.err);
+    }
+    assert!(daemon.request_lines().is_empty());
+}
+
+#[test]
 fn a_dry_run_prints_the_full_plan() {
     let daemon = start("plan", |request| match request.path.as_str() {
         "/services/web?insertDefaults=false" => json(SERVICE),

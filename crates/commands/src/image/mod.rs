@@ -126,9 +126,9 @@ pub struct LoadArgs {
     /// Suppress progress output
     #[arg(short, long)]
     pub quiet: bool,
-    /// Load only this platform from a multi-platform archive
-    #[arg(long, value_name = "OS/ARCHITECTURE")]
-    pub platform: Option<String>,
+    /// Load only these platforms from a multi-platform archive
+    #[arg(long, value_name = "OS/ARCHITECTURE", value_delimiter = ',')]
+    pub platform: Vec<String>,
 }
 
 /// Flags of `image save`.
@@ -140,9 +140,9 @@ pub struct SaveArgs {
     /// Write to a file instead of STDOUT
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Save only this platform
-    #[arg(long, value_name = "OS/ARCHITECTURE")]
-    pub platform: Option<String>,
+    /// Save only these platforms
+    #[arg(long, value_name = "OS/ARCHITECTURE", value_delimiter = ',')]
+    pub platform: Vec<String>,
 }
 
 /// Flags of `image import`.

@@ -19,11 +19,7 @@ const SIZE_DIGITS: usize = 4;
 pub(super) async fn load(session: &mut Session, args: &LoadArgs) -> Result<()> {
     let quiet = args.quiet || !session.console.terminal;
     let mut query = vec![("quiet", if quiet { "1" } else { "0" })];
-    query.extend(
-        args.platform
-            .as_deref()
-            .map(|platform| ("platform", platform)),
-    );
+    query.extend(platforms(session, &args.platform).await?);
     let answer = match &args.input {
         Some(path) => {
             session
@@ -46,6 +42,15 @@ pub(super) async fn load(session: &mut Session, args: &LoadArgs) -> Result<()> {
     follow(session, answer, args.quiet).await
 }
 
+/// The query parameters of `--platform`. An older daemon would use only the first.
+async fn platforms<'a>(session: &Session, all: &'a [String]) -> Result<Vec<(&'a str, &'a str)>> {
+    if all.len() > 1 {
+        let what = "--platform with several platforms";
+        session.client.require_version("1.52", what).await?;
+    }
+    Ok(all.iter().map(|one| ("platform", one.as_str())).collect())
+}
+
 async fn open(path: &Path) -> Result<tokio::fs::File> {
     tokio::fs::File::open(path)
         .await
@@ -61,11 +66,7 @@ pub(super) async fn save(session: &mut Session, args: &SaveArgs) -> Result<()> {
         .iter()
         .map(|name| ("names", name.as_str()))
         .collect();
-    query.extend(
-        args.platform
-            .as_deref()
-            .map(|platform| ("platform", platform)),
-    );
+    query.extend(platforms(session, &args.platform).await?);
     save_archive(session, "/images/get", &query, args.output.as_deref()).await
 }
 

@@ -120,6 +120,7 @@ impl CreateArgs {
                 generic_resources: self.generic_resource.clone(),
                 ..Resources::default()
             }),
+            ..ResourceRequirements::default()
         };
         let placement = Placement {
             constraints: self.constraint.clone(),
@@ -215,6 +216,7 @@ impl CreateArgs {
 /// Creates a service and waits until it converges, unless `--detach` is set.
 pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<()> {
     let mut spec = args.spec(|warning| session.console.line_err(warning))?;
+    args.shared.resources.check(&session.client).await?;
     spec.task_template.networks = spec::resolve_networks(session, &args.network).await?;
     attach_files(session, &mut spec, &args.secret, &args.config).await?;
     resolve_secret_env(session, &mut spec).await?;

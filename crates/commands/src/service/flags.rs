@@ -3,7 +3,7 @@
 use super::own::OwnFlags;
 use super::spec;
 use crate::container::flags::{ContainerFlags, HealthFlags, set};
-use crate::parse::{flag, unsigned, words};
+use crate::parse::{bytes_or_unlimited, flag, unsigned, words};
 use api_types::service::ServiceSpec;
 use api_types::task::ContainerSpec;
 use clap::Args;
@@ -79,6 +79,12 @@ pub(super) struct ResourceFlags {
     /// Limit memory per task, e.g. 512M
     #[arg(long, value_name = "BYTES", value_parser = positive_memory)]
     pub limit_memory: Option<i64>,
+    /// Swap per task, in addition to --limit-memory; -1 for unlimited
+    #[arg(long, value_name = "BYTES", value_parser = bytes_or_unlimited)]
+    pub memory_swap: Option<i64>,
+    /// Tune swappiness (0 to 100), -1 for the host's
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    pub memory_swappiness: Option<i64>,
     /// Limit the number of processes per task, 0 for unlimited
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub limit_pids: Option<i64>,
@@ -263,12 +269,28 @@ impl TaskFlags {
 }
 
 impl ResourceFlags {
+    /// Refuses the flags that the daemon would ignore.
+    pub(super) async fn check(&self, client: &client::Client) -> Result<()> {
+        match (self.memory_swap, self.memory_swappiness) {
+            (Some(_), _) => client.require_version("1.52", "--memory-swap").await,
+            (_, Some(_)) => client.require_version("1.52", "--memory-swappiness").await,
+            (None, None) => Ok(()),
+        }
+    }
+
     fn apply(&self, spec: &mut ServiceSpec) {
         if self.limit_cpu.is_some() || self.limit_memory.is_some() || self.limit_pids.is_some() {
             let limits = spec::resources(spec).limits.get_or_insert_default();
             set(&mut limits.nano_cpus, &self.limit_cpu);
             set(&mut limits.memory_bytes, &self.limit_memory);
             set(&mut limits.pids, &self.limit_pids);
+        }
+        // A swap limit needs a memory limit, so it goes with that.
+        if self.memory_swap.is_some() || self.limit_memory == Some(0) {
+            spec::resources(spec).swap_bytes = self.memory_swap;
+        }
+        if let Some(swappiness) = self.memory_swappiness {
+            spec::resources(spec).memory_swappiness = Some(swappiness).filter(|it| *it != -1);
         }
         if self.reserve_cpu.is_some() || self.reserve_memory.is_some() {
             let reservations = spec::resources(spec).reservations.get_or_insert_default();

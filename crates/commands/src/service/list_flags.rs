@@ -384,8 +384,9 @@ impl ListFlags {
         if self.network_add.is_empty() && self.network_rm.is_empty() {
             return Ok(());
         }
+        let deprecated = std::mem::take(&mut spec.networks);
         if spec.task_template.networks.is_empty() {
-            spec.task_template.networks = std::mem::take(&mut spec.networks);
+            spec.task_template.networks = deprecated;
         }
         let mut removed = Vec::new();
         for name in &self.network_rm {

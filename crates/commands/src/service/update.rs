@@ -165,6 +165,7 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
     if args.rollback {
         return rollback(session, &only_rollback(args)?).await;
     }
+    args.shared.resources.check(&session.client).await?;
     let mut service = read(session, &args.service).await?;
     if let Some(wanted) = args.own.if_version
         && wanted != service.version.index

@@ -217,6 +217,7 @@ fn requirements(
     Ok(task::ResourceRequirements {
         limits: given(limits),
         reservations: given(reservations),
+        ..Default::default()
     })
 }
 

@@ -405,6 +405,35 @@ async fn invalid_archives_change_nothing() {
     }
 }
 
+#[tokio::test]
+async fn several_platforms_are_loaded_and_the_first_gets_the_name() {
+    let layer = simple_layer("x");
+    let amd64 = String::from_utf8(config(&[&layer], "a")).unwrap();
+    let architectures = ["ppc64le", "riscv64", "s390x"];
+    let listed = architectures
+        .map(|it| serde_json::json!({"Config": it, "RepoTags": ["a:1"], "Layers": ["l"]}));
+    let mut members =
+        Vec::from(architectures.map(|it| Member::file(it, amd64.replace("amd64", it).as_bytes())));
+    members.push(Member::file("l", &layer));
+    members.push(Member::file(
+        "manifest.json",
+        &serde_json::to_vec(&listed).unwrap(),
+    ));
+    let store = TestStore::new();
+    let load = |platforms: [&str; 2]| {
+        let platforms = platforms.map(|it| images::WantedPlatform::parse(it).unwrap());
+        let archive = Cursor::new(tar(&members));
+        store
+            .images
+            .load_for(archive, platforms.into(), Progress::none())
+    };
+    let missing = load(["linux/s390x", "linux/mips"]).await;
+    assert!(matches!(missing, Err(LoadError::Platform(_))));
+    load(["linux/s390x", "linux/ppc64le"]).await.unwrap();
+    assert_eq!(store.images.list().len(), 2);
+    assert_eq!(store.images.inspect("a:1").unwrap().architecture, "s390x");
+}
+
 /// If the second image of an archive is invalid, the first is not loaded either.
 #[tokio::test]
 async fn an_archive_is_loaded_atomically() {

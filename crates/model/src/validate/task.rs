@@ -2,7 +2,7 @@
 
 use super::{Invalid, container, invalid, log_settings};
 use crate::constraint;
-use crate::task::{GenericResource, GenericValue, Placement, TaskSpec};
+use crate::task::{GenericResource, GenericValue, Placement, Swap, TaskSpec};
 
 /// The minimum CPU request: the kernel's quota is in steps of 1 ms per 100 ms at best.
 pub const MIN_NANO_CPUS: i64 = 1_000_000;
@@ -15,11 +15,27 @@ pub(super) fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     let reservations = spec.reservations();
     amounts(limits.nano_cpus, limits.memory_bytes)?;
     amounts(reservations.nano_cpus, reservations.memory_bytes)?;
+    swap(spec.swap(), limits.memory_bytes)?;
     generic(spec.generic_reservations())?;
     spec.placement.as_ref().map_or(Ok(()), placement)?;
     match &spec.log_driver {
         Some(driver) => log_settings(driver).map(|_| ()),
         None => Ok(()),
+    }
+}
+
+fn swap(swap: Swap, memory_bytes: i64) -> Result<(), Invalid> {
+    match (swap.bytes, swap.swappiness) {
+        (Some(_), _) if memory_bytes == 0 => {
+            invalid("memory swap provided, but no memory-limit was set: limit the memory too")
+        }
+        (Some(bytes @ ..-1), _) => invalid(format!(
+            "invalid swap limit {bytes}: use a number of bytes, or -1 for no limit"
+        )),
+        (_, Some(value @ (..-1 | 101..))) => invalid(format!(
+            "invalid memory swappiness {value}: use 0 to 100, or -1 for the host's"
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -132,10 +132,12 @@ fn task_spec(text: &str) -> TaskSpec {
     let mut asked = Resources::default();
     let mut placement = Placement::default();
     let mut asked_generic = Vec::new();
+    let mut swap = model::task::Swap::default();
     for word in text.split_whitespace() {
         match word.split_once('=').expect("name=value") {
             ("cpu", n) => asked.nano_cpus = n.parse().expect("cpu"),
             ("mem", n) => asked.memory_bytes = n.parse().expect("mem"),
+            ("swap", n) => swap.bytes = n.parse().ok(),
             ("constraint", text) => placement.constraints.push(text.into()),
             ("max", n) => placement.max_replicas = n.parse().expect("max"),
             ("prefer", text) => placement.preferences.push(text.into()),
@@ -160,6 +162,7 @@ fn task_spec(text: &str) -> TaskSpec {
     }
     spec.placement = Some(placement);
     spec.resources = Some(ResourceRequirements {
+        swap,
         limits: None,
         reservations: Some(asked),
         generic: asked_generic,

@@ -43,6 +43,14 @@ fn a_host_port_is_assigned_to_one_task_per_node() {
 }
 
 #[test]
+fn old_nodes_get_no_task_with_a_swap_limit() {
+    let mut fixture = Fixture::new("a 0.2.0");
+    fixture.service("db", "swap=0", 1..=1);
+    let reason = "1: no suitable node (starling needs an upgrade on 1 node)";
+    fixture.check("db", reason);
+}
+
+#[test]
 fn old_nodes_get_no_task_with_a_monitor_socket() {
     let mut fixture = Fixture::new("a 0.2.0\nb");
     fixture.service("proxy", "monitor=/api.sock max=1", 1..=2);

@@ -76,6 +76,8 @@ impl From<pb::NetworkAttachment> for NetworkAttachment {
 impl From<&ResourceRequirements> for pb::ResourceRequirements {
     fn from(resources: &ResourceRequirements) -> Self {
         pb::ResourceRequirements {
+            memory_swap: resources.swap.bytes,
+            memory_swappiness: resources.swap.swappiness,
             limits: resources.limits.map(|limits| pb::Limits {
                 nano_cpus: limits.nano_cpus,
                 memory_bytes: limits.memory_bytes,
@@ -92,6 +94,10 @@ impl TryFrom<pb::ResourceRequirements> for ResourceRequirements {
     type Error = DecodeError;
     fn try_from(resources: pb::ResourceRequirements) -> Result<Self, DecodeError> {
         Ok(ResourceRequirements {
+            swap: model::task::Swap {
+                bytes: resources.memory_swap,
+                swappiness: resources.memory_swappiness,
+            },
             limits: resources.limits.map(|limits| Limits {
                 nano_cpus: limits.nano_cpus,
                 memory_bytes: limits.memory_bytes,

@@ -106,11 +106,6 @@ fn summary(call: &Call, image: &ImageRecord, usage: Option<&Usage>, count: bool)
         repo_tags: image.repo_tags(),
         shared_size: shared.copied().map_or(-1, signed),
         size,
-        virtual_size: if call.version < Version(1, 44) {
-            size
-        } else {
-            0
-        },
     };
     // Older clients print no line for an image without names.
     if call.version < Version(1, 43) && image.tags.is_empty() && image.digests.is_empty() {

@@ -1,7 +1,7 @@
 //! Image transfers: pull, push, import, load and save.
 
 use super::progress::{OnDisconnect, progress_stream};
-use super::{platform, publish_image_event};
+use super::{platform, platforms, publish_image_event};
 use crate::body::{self, Body, incoming};
 use crate::error::image_error;
 use crate::router::Call;
@@ -128,14 +128,14 @@ async fn import(call: Call) -> Result<Response<Body>, ApiError> {
 }
 
 pub(crate) async fn load(call: Call) -> Result<Response<Body>, ApiError> {
-    let (platform, api) = (platform(&call)?, call.api);
+    let (platforms, api) = (platforms(&call)?, call.api);
     let (body, quiet) = (call.body, call.query.flag("quiet"));
     let work = move |progress| async move {
         let progress = if quiet { Progress::none() } else { progress };
         let reader = StreamReader::new(Box::pin(incoming(body)));
         let loaded = api
             .images
-            .load_for(reader, platform, progress)
+            .load_for(reader, platforms, progress)
             .await
             .map_err(|e| image_error(e.kind(), e.to_string()))?;
         let mut lines = Vec::new();
@@ -162,8 +162,10 @@ pub(crate) async fn save(call: Call, names: Vec<String>) -> Result<Response<Body
         .save(&names)
         .await
         .map_err(|e| image_error(e.kind(), e.to_string()))?;
-    if let Some(platform) = platform(&call)? {
-        for image in saved.images() {
+    let platforms = platforms(&call)?;
+    for image in saved.images() {
+        let fitting = platforms.iter().find(|platform| platform.fits(image));
+        if let Some(platform) = fitting.or(platforms.first()) {
             platform
                 .require(image.id.as_str(), image)
                 .map_err(|e| image_error(e.kind(), e.to_string()))?;

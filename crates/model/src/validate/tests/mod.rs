@@ -206,6 +206,25 @@ fn resources_and_placement() {
             ..Default::default()
         });
     });
+    for (problem, memory_bytes, bytes, swappiness) in [
+        ("", 8 << 20, Some(0), Some(100)),
+        ("", 8 << 20, Some(-1), Some(-1)),
+        ("", 0, None, Some(0)),
+        ("no memory-limit was set", 0, Some(0), None),
+        ("invalid swap limit -2", 8 << 20, Some(-2), None),
+        ("invalid memory swappiness 101", 0, None, Some(101)),
+        ("invalid memory swappiness -2", 0, None, Some(-2)),
+    ] {
+        check_task(problem, |t| {
+            t.resources = Some(ResourceRequirements {
+                swap: crate::task::Swap { bytes, swappiness },
+                ..limits(Limits {
+                    memory_bytes,
+                    ..Default::default()
+                })
+            })
+        });
+    }
     check_task("", |t| {
         t.resources = Some(limits(Limits {
             pids: -2,

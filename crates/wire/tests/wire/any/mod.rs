@@ -115,6 +115,10 @@ pub fn task_spec() -> BoxedStrategy<TaskSpec> {
     let requirements =
         (of(limits), of(resources()), generic()).prop_map(|(limits, reservations, generic)| {
             ResourceRequirements {
+                swap: model::task::Swap {
+                    bytes: limits.map(|it| it.pids / 2),
+                    swappiness: reservations.map(|it| it.nano_cpus % 101),
+                },
                 limits,
                 reservations,
                 generic,
