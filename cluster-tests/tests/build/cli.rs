@@ -31,7 +31,7 @@ RUN false",
     )?;
     shell.says(
         r#"for flags in --squash --sbom=true '-t UPPER' --push '-o type=local' '-o app/a' '-o type=odd' '--add-host x' \
-            '--secret id=s,src=nope' '--ssh k=app/a' '-f nope' '--cache-to type=gha' '--build-context more=nope'; do
+            '--secret id=s,src=nope' '--ssh k=app/a' '-f nope' '--cache-to type=odd' '--build-context more=nope'; do
             $S build $flags app 2>said || echo $?; if grep '^#' said; then exit 1; fi
         done"#,
         "1 1 1 1 125 1 1 125 1 1 1 1 1",

@@ -25,7 +25,7 @@ const BRIDGE_CAPS: &[&str] = &[
     "gateway.evaluate",
     "gateway.solve.evaluate",
 ];
-/// The two caches are advertised so that using them fails explicitly. Otherwise clients would drop them silently.
+/// The two caches are advertised so that using them causes a warning. Otherwise clients would drop them silently.
 const BUILDER_CAPS: &[&str] = &[
     "exporter.multiple",
     "gc.freespacefilter",

@@ -45,6 +45,17 @@ fn required<'a>(attributes: &'a Attributes, key: &str, otherwise: &str) -> Resul
     attributes.get(key).ok_or_else(|| Error::invalid(otherwise))
 }
 
+fn switch(attributes: &Attributes, key: &str) -> Result<Option<bool>> {
+    match attributes.get(key).map(String::as_str) {
+        None => Ok(None),
+        Some("" | "true" | "1") => Ok(Some(true)),
+        Some("false" | "0") => Ok(Some(false)),
+        Some(other) => Err(Error::invalid(format!("{key}={other}: use true or false"))),
+    }
+}
+
+/// BuildKit's caches in the services of CI and clouds. A file that names them must also build elsewhere.
+const CACHES_OF_CI: [&str; 3] = ["gha", "s3", "azblob"];
 const NO_REF: &str = "a cache of type registry needs ref=NAME";
 const ONLY_OURS: &str =
     "a cache of type local needs `starling build`; with other clients, use type=inline";
@@ -66,14 +77,7 @@ impl Output {
             .filter(|name| !name.is_empty())
             .map(str::to_owned)
             .collect();
-        let push = match attributes.get("push").map(String::as_str) {
-            None => kind == "registry",
-            Some("" | "true" | "1") => true,
-            Some("false" | "0") => false,
-            Some(other) => {
-                return Err(Error::invalid(format!("push={other}: use true or false")));
-            }
-        };
+        let push = switch(attributes, "push")?.unwrap_or(kind == "registry");
         let (output, known): (_, &[&str]) = match kind {
             // For this type the client does the push itself.
             "moby" => (Self::Image { names, push: false }, &["name", "push"]),
@@ -96,20 +100,18 @@ impl Output {
 }
 
 impl CacheSource {
-    /// Parses a `--cache-from` entry. Our client adds `upload=NAME` to entries of type `local`.
+    /// Parses a `--cache-from` entry. Our client adds `upload=NAME` to entries of type `local`. Other attributes are
+    /// ignored, because files often repeat those of `--cache-to`.
     pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
-        let source = match kind {
+        Ok(match kind {
             "registry" => Self::Image(required(attributes, "ref", NO_REF)?.clone()),
-            "local" => Self::Upload(required(attributes, "upload", ONLY_OURS)?.clone()),
-            _ => return Err(unknown_cache(kind)),
-        };
-        refuse_others(
-            "a cache",
-            kind,
-            attributes,
-            &["ref", "src", "upload", "mode"],
-        )?;
-        Ok(source)
+            "local" => match attributes.get("upload") {
+                Some(name) => Self::Upload(name.clone()),
+                None => Self::Skipped(ONLY_OURS.to_owned()),
+            },
+            // As in BuildKit, no cache that is only read can fail a build.
+            _ => Self::Skipped(unknown_cache(kind).message),
+        })
     }
 }
 
@@ -123,9 +125,17 @@ impl CacheTarget {
                 let number = required(attributes, "output", ONLY_OURS)?.parse();
                 CacheDestination::File(number.map_err(|_| Error::invalid(ONLY_OURS))?)
             }
+            _ if CACHES_OF_CI.contains(&kind) => {
+                return Ok(Self {
+                    destination: CacheDestination::Skipped(unknown_cache(kind).message),
+                    all_stages: false,
+                    ignores_error: false,
+                });
+            }
             _ => return Err(unknown_cache(kind)),
         };
-        refuse_others("a cache", kind, attributes, &["ref", "output", "mode"])?;
+        let known = ["ref", "output", "mode", "ignore-error"];
+        refuse_others("a cache", kind, attributes, &known)?;
         let all_stages = match attributes.get("mode").map(String::as_str) {
             None | Some("min") => false,
             Some("max") => true,
@@ -134,6 +144,7 @@ impl CacheTarget {
         Ok(Self {
             destination,
             all_stages,
+            ignores_error: switch(attributes, "ignore-error")?.unwrap_or(false),
         })
     }
 }

@@ -103,7 +103,7 @@ pub(crate) struct Cached {
     pub(crate) snapshot: Snapshot,
 }
 
-/// Key and parent: the key of `COPY --link` is the same on all parents.
+/// Key and parent: the key of `COPY --link` can be the same on several parents.
 type Slot = (String, String);
 
 struct Entry {

@@ -8,6 +8,7 @@ mod copy;
 pub(crate) mod disk;
 mod hash;
 pub(crate) mod layer;
+mod linked;
 mod select;
 pub(crate) mod spool;
 #[cfg(test)]
@@ -34,6 +35,7 @@ use copy::{CopyJob, Part};
 use disk::Disk;
 use hash::{FileHasher, Hashed};
 use layer::Layer;
+use linked::Consulted;
 use select::Selector;
 use tree::{Content, Index, Listed, Node, Owner, Tree};
 
@@ -50,6 +52,7 @@ pub(crate) enum Source {
 }
 
 /// A COPY or an ADD whose files are known.
+#[derive(Clone)]
 pub(crate) struct Prepared {
     /// The files' contribution to the step's cache key.
     pub(crate) hash: String,
@@ -221,22 +224,64 @@ impl Files {
     pub(crate) async fn copy(&self, prepared: Prepared, onto: &Snapshot) -> Result<Snapshot> {
         let (files, onto) = (self.clone(), onto.clone());
         blocking(move |cancel| {
-            let view = snapshot::view(&files.images, &onto)?;
-            let chown = prepared.copying.step.chown.as_deref();
-            let owner = chown
-                .map(|chown| {
-                    owner(&view, chown)
-                        .map_err(|why| Error::invalid(format!("--chown={chown}: {why}")))
-                })
-                .transpose()?;
-            let below = Disk::new(Root(view));
-            let mut layer = Layer::above(&below);
-            prepared
-                .copying
-                .run(&*files.tree(&prepared.source)?, &mut layer, owner, cancel)?;
+            let (below, owner) = files.destination(&prepared, &onto)?;
+            let layer = files.place(&prepared, &below, owner, cancel)?;
             files.commit(&layer, &onto, cancel)
         })
         .await
+    }
+
+    /// Returns the contribution of `onto` to the cache key of a `COPY --link`, and warns about what the step replaces.
+    pub(crate) async fn hash_below(
+        &self,
+        prepared: &Prepared,
+        onto: &Snapshot,
+        vertex: &Vertex,
+    ) -> Result<String> {
+        let (files, prepared, onto) = (self.clone(), prepared.clone(), onto.clone());
+        let (hash, replaced) = blocking(move |cancel| {
+            let (below, owner) = files.destination(&prepared, &onto)?;
+            let below = Consulted::new(&below);
+            let replaced = files.place(&prepared, &below, owner, cancel)?.replaced;
+            Ok((below.hash(), replaced))
+        })
+        .await?;
+        if let Some(path) = replaced.iter().flatten().next() {
+            vertex.warn(format!(
+                "--link replaces {}, although only one of the two is a directory; Docker may refuse that: remove it in an earlier step",
+                tree::shown(path)
+            ));
+        }
+        Ok(hash)
+    }
+
+    /// The files that a step copies onto, and the owner that its `--chown` names there.
+    fn destination(
+        &self,
+        prepared: &Prepared,
+        onto: &Snapshot,
+    ) -> Result<(impl Tree + use<>, Option<Owner>)> {
+        let view = snapshot::view(&self.images, onto)?;
+        let chown = prepared.copying.step.chown.as_deref();
+        let owner = chown
+            .map(|chown| {
+                owner(&view, chown).map_err(|why| Error::invalid(format!("--chown={chown}: {why}")))
+            })
+            .transpose()?;
+        Ok((Disk::new(Root(view)), owner))
+    }
+
+    fn place<'a>(
+        &self,
+        prepared: &Prepared,
+        below: &'a dyn Tree,
+        owner: Option<Owner>,
+        cancel: &Cancel,
+    ) -> Result<Layer<'a>> {
+        let (job, mut layer) = (&prepared.copying, Layer::above(below));
+        layer.replaced = job.step.link.then(Vec::new);
+        job.run(&*self.tree(&prepared.source)?, &mut layer, owner, cancel)?;
+        Ok(layer)
     }
 
     /// WORKDIR.

@@ -105,6 +105,8 @@ pub enum CacheSource {
     Image(String),
     /// A cache written by [`CacheDestination::File`], identified by its name for [`crate::Session::upload`].
     Upload(String),
+    /// A cache that cannot be read, with the reason. The build warns and goes on without it.
+    Skipped(String),
 }
 
 /// Where the result of a build goes.
@@ -146,6 +148,8 @@ pub struct CacheTarget {
     pub destination: CacheDestination,
     /// `mode=max`: export the steps of all stages, not only those whose layers are in the result.
     pub all_stages: bool,
+    /// `ignore-error=true`: a failure to write the cache is only a warning.
+    pub ignores_error: bool,
 }
 
 /// Where a cache is written.
@@ -157,6 +161,8 @@ pub enum CacheDestination {
     Registry(String),
     /// Into the file that [`crate::Session::write_file`] opens for this number.
     File(usize),
+    /// Nowhere, for this reason. The build warns.
+    Skipped(String),
 }
 
 /// The result of an export.

@@ -205,6 +205,7 @@ impl<'a> Build<'a> {
         let name = match source {
             CacheSource::Image(name) => name,
             CacheSource::Upload(_) => "a directory of the client",
+            CacheSource::Skipped(_) => "--cache-from",
         };
         let vertex = self
             .progress
@@ -228,6 +229,7 @@ impl<'a> Build<'a> {
                 return Imported::of_file(self.session.upload(name).await?, &self.shared.directory)
                     .await;
             }
+            CacheSource::Skipped(why) => return Err(Error::unsupported(why.clone())),
             CacheSource::Image(name) => name,
         };
         let images = self.shared.images.clone();

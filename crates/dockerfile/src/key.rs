@@ -6,6 +6,9 @@ use crate::{Input, Mount, Op, Step};
 
 /// Incremented when the meaning of an unchanged step changes.
 const KEY_FORMAT: u32 = 1;
+/// Stands for the parent of `COPY --link`. Version 0.2.0 has `null` here, so its layers, which reset the directories
+/// above their target, are not found in any cache.
+const ANY_PARENT: &str = "any";
 
 impl Step {
     /// The step's inputs besides its parent, in order: the `from` of a copy, or of each bind and cache mount.
@@ -25,10 +28,12 @@ impl Step {
     }
 
     /// Returns the layer's key as 64 hex digits. `parent` identifies the files below (empty for scratch) and is ignored
-    /// for `COPY --link`. `contents` identifies the inputs: the hashes of copied or mounted files, or an image's ID.
+    /// for `COPY --link`. `contents` identifies the inputs: the hashes of copied or mounted files, an image's ID, and for
+    /// `COPY --link` the parent's files at its destination.
     pub fn key(&self, parent: &str, contents: &[String]) -> String {
         let linked = matches!(&self.op, Op::Copy(copy) if copy.link);
-        let all = (KEY_FORMAT, (!linked).then_some(parent), &self.op, contents);
+        let parent = if linked { ANY_PARENT } else { parent };
+        let all = (KEY_FORMAT, parent, &self.op, contents);
         let bytes = serde_json::to_vec(&all).expect("a step holds only strings and numbers");
         Sha256::digest(bytes)
             .iter()

@@ -167,7 +167,7 @@ pub struct CopyFiles {
     pub chown: Option<String>,
     /// `--chmod`.
     pub chmod: Option<Chmod>,
-    /// Whether the layer is built on an empty base and then stacked on the parent. Never set with names in `chown`.
+    /// Whether the layer is reused on other parents with the same destination. Never set with names in `chown`.
     pub link: bool,
     /// `--parents`.
     pub parents: bool,

@@ -17,6 +17,24 @@ pub(super) fn listed(steps: &[Arc<Cached>]) -> Value {
     steps.iter().map(|step| json!(step.made)).collect()
 }
 
+/// Writes a cache. With `ignore-error=true`, a failure is only a warning.
+async fn attempt<T>(
+    target: &CacheTarget,
+    vertex: &Vertex,
+    write: impl Future<Output = Result<T>>,
+) -> Result<()> {
+    let written = async {
+        match write.await {
+            Err(error) if target.ignores_error => {
+                vertex.warn(format!("no cache is written: {error}"));
+                Ok(())
+            }
+            written => written.map(drop),
+        }
+    };
+    vertex.during(written).await
+}
+
 impl Exporter<'_> {
     pub(super) async fn cache(&self, target: &CacheTarget) -> Result<()> {
         match &target.destination {
@@ -28,13 +46,18 @@ impl Exporter<'_> {
                 vertex.finish(Ok(()))
             }
             CacheDestination::Inline => Ok(()),
+            CacheDestination::Skipped(why) => {
+                let vertex = self.progress.start("exporting cache");
+                vertex.warn(format!("no cache is written: {why}"));
+                vertex.finish(Ok(()))
+            }
             CacheDestination::File(number) => {
                 let vertex = self.progress.expect("exporting cache to client directory");
                 let write = async {
                     self.archive(*number, self.bundle(target, &vertex).await?, &[])
                         .await
                 };
-                vertex.during(write).await
+                attempt(target, &vertex, write).await
             }
             CacheDestination::Registry(name) => {
                 let vertex = self.progress.expect("exporting cache to registry");
@@ -42,7 +65,7 @@ impl Exporter<'_> {
                     self.push(&self.bundle(target, &vertex).await?, &tag(name)?, &vertex)
                         .await
                 };
-                vertex.during(push).await.map(drop)
+                attempt(target, &vertex, push).await
             }
         }
     }

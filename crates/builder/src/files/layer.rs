@@ -16,6 +16,8 @@ const SET_GROUP: u32 = 0o2000;
 pub(crate) struct Layer<'a> {
     below: &'a dyn Tree,
     pub(crate) changes: Index,
+    /// With `--link`, files and directories replace each other where that is otherwise an error. These are their paths.
+    pub(crate) replaced: Option<Vec<Vec<u8>>>,
 }
 
 impl<'a> Layer<'a> {
@@ -23,6 +25,7 @@ impl<'a> Layer<'a> {
         Self {
             below,
             changes: Index::default(),
+            replaced: None,
         }
     }
 
@@ -38,7 +41,13 @@ impl<'a> Layer<'a> {
         let mut here = Vec::new();
         for part in parts(&self.resolve(path)?) {
             here = rooted::join(&here, part);
-            match self.get(&here)? {
+            let mut found = self.get(&here)?;
+            if let Some(replaced) = &mut self.replaced
+                && found.take_if(|node| !node.is_directory()).is_some()
+            {
+                replaced.push(here.clone());
+            }
+            match found {
                 None => {
                     let made = self.new_directory(&here).owned_by(owner);
                     self.changes.insert(Arc::new(made))?;
@@ -96,7 +105,9 @@ impl<'a> Layer<'a> {
             if node.is_directory() && self.leads_to_directory(&path)? {
                 return Ok(());
             }
-            if !forced {
+            if !forced && let Some(replaced) = &mut self.replaced {
+                replaced.push(path.clone());
+            } else if !forced {
                 return Err(io::Error::other(match node.is_directory() {
                     true => format!("cannot copy to non-directory: {}", shown(&path)),
                     false => format!("cannot replace to directory {} with file", shown(&path)),

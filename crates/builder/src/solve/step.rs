@@ -84,11 +84,18 @@ impl Graph<'_> {
     async fn by_content(&self, index: usize) -> Result<(StepResult, bool)> {
         let (step, node) = (&self.plan.steps[index], &self.nodes[index]);
         let early = lock(&self.readings[index]).take();
-        let reading = match early {
+        let mut reading = match early {
             Some(reading) => reading?,
             None => self.read(index, true).await?,
         };
         let parent = self.result(node.parent);
+        if let (Op::Copy(copy), Some(prepared)) = (&step.op, &reading.prepared)
+            && copy.link
+        {
+            let (files, vertex) = (&self.build.shared.files, &self.vertexes[index]);
+            let below = files.hash_below(prepared, &parent.snapshot, vertex).await?;
+            reading.hashes.push(below);
+        }
         let key = step.key(&parent.state, &reading.hashes);
         // A second build finds the result of the first. If the first fails or is cancelled, the second runs the step.
         let _turn = self.build.shared.cache.turn(&key).await;
@@ -158,10 +165,6 @@ impl Graph<'_> {
         match (&self.plan.steps[index].op, reading.prepared) {
             (Op::Run(run), _) => Box::pin(self.command(index, run, parent)).await,
             (Op::Mkdir(mkdir), _) => files.workdir(mkdir, parent).await,
-            (Op::Copy(copy), Some(prepared)) if copy.link => {
-                self.restack(files.copy(prepared, &Snapshot::default()).await?, parent)
-                    .await
-            }
             (_, Some(prepared)) => files.copy(prepared, parent).await,
             (_, None) => Err(Error::failed("the step's files were not read")),
         }

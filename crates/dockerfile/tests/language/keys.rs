@@ -117,3 +117,27 @@ fn the_key_includes_a_declared_proxy_but_not_a_sources_origin() {
         key("FROM a AS n\nRUN y\nFROM b\nCOPY --from=n ./x .")
     );
 }
+
+#[test]
+fn only_linked_steps_have_other_keys_than_in_0_2_0() {
+    use sha2::{Digest, Sha256};
+    for (line, parent, is_same) in [
+        ("COPY a /", Some(""), true),
+        ("COPY --link a /", None, false),
+        ("ADD --link a /", None, false),
+    ] {
+        let step = planned(&format!("FROM a\n{line}"))
+            .unwrap()
+            .steps
+            .pop()
+            .unwrap();
+        let released = serde_json::to_vec(&(1, parent, &step.op, ["files"])).unwrap();
+        let released = Sha256::digest(released);
+        let released: String = released.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(
+            step.key("", &["files".into()]) == released,
+            is_same,
+            "{line}"
+        );
+    }
+}
