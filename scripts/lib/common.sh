@@ -50,6 +50,7 @@ have() {
     busybox) command -v busybox >/dev/null && is_static "$(command -v busybox)" ;;
     # Debian does not install it on the PATH.
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
+    go-gelf) [ -d /usr/share/gocode/src/github.com/Graylog2/go-gelf ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;
     esac
@@ -61,6 +62,8 @@ package_of() {
     busybox) echo busybox-static ;;
     cc) echo build-essential ;;
     dockerd) echo docker.io ;;
+    go) echo golang-go ;;
+    go-gelf) echo golang-github-graylog2-go-gelf-dev ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
     promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;

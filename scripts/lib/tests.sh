@@ -16,6 +16,18 @@ run_tests() {
     fi
 }
 
+# Debian and conda-forge have no Fluentd or Graylog, so the tests use the servers in those projects' libraries.
+install_log_receivers() {
+    receivers=$target/log-receivers
+    need go go-gelf
+    run env GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE="$receivers/cache" CGO_ENABLED=0 \
+        go build -o "$receivers/gelf" cluster-tests/tests/engine/files/collectors/gelf.go
+    if [ ! -d "$receivers/node_modules/@fluent-org/logger" ] && have npm; then
+        run ln -sf "$(node -p process.execPath)" "$receivers/node"
+        run npm install --prefix "$receivers" --ignore-scripts --no-audit --no-fund @fluent-org/logger@1.0.10 @msgpack/msgpack@2.8.0
+    fi
+}
+
 # The programs that tests drive, and Docker's clients that Debian does not have.
 install_test_tools() {
     # The package enables its service for the next boot. Tests start their own sshd, with their own keys and users.
@@ -27,6 +39,7 @@ install_test_tools() {
         apparmor_parser curl iptables sshd sudo
     need prometheus promtool
     need pebble
+    install_log_receivers
     # The package would create a database cluster, and start it at the next boot. Tests create their own.
     if ! have postgres && is_root && have apt-get; then
         run mkdir -p /etc/postgresql-common/createcluster.d
@@ -66,6 +79,7 @@ install_test_tools() {
 export_test_tools() {
     [ ! -x "$target/python/bin/python" ] || export STARLING_PYTHON="${STARLING_PYTHON:-$target/python/bin/python}"
     [ ! -d "$target/dockerd" ] || export STARLING_DOCKERD="${STARLING_DOCKERD:-$target/dockerd}"
+    [ ! -d "$target/log-receivers" ] || export STARLING_LOG_RECEIVERS="${STARLING_LOG_RECEIVERS:-$target/log-receivers}"
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
     [ ! -x "$target/traefik/bin/traefik" ] || export STARLING_TRAEFIK="${STARLING_TRAEFIK:-$target/traefik/bin/traefik}"
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"

@@ -1,6 +1,7 @@
 //! Inspecting containers with Docker's CLI: their files, processes, statistics and logs.
 
 mod changes;
+mod collectors;
 mod copying;
 mod logs;
 mod usage;

@@ -317,8 +317,8 @@ fn unimplemented_features(api: &Api) -> Result<()> {
     let container = "/TaskTemplate/ContainerSpec";
     let cases = [
         (
-            valid().with("/TaskTemplate/LogDriver", json!({"Name": "gelf"})),
-            "gelf",
+            valid().with("/TaskTemplate/LogDriver", json!({"Name": "splunk"})),
+            "splunk",
         ),
         (
             valid().with(
@@ -341,9 +341,9 @@ fn unimplemented_features(api: &Api) -> Result<()> {
     let driven = json!({"Name": "s", "Driver": {"Name": "vault"}});
     let reply = api.send_json(Method::POST, "/secrets/create", &driven)?;
     refused(&reply, 501, "driver")?;
-    let logged = json!({"Image": "x", "HostConfig": {"LogConfig": {"Type": "gelf"}}});
+    let logged = json!({"Image": "x", "HostConfig": {"LogConfig": {"Type": "splunk"}}});
     let reply = api.send_json(Method::POST, "/containers/create", &logged)?;
-    refused(&reply, 501, "gelf")
+    refused(&reply, 501, "splunk")
 }
 
 fn versions(api: &Api) -> Result<()> {

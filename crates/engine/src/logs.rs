@@ -1,8 +1,10 @@
 //! Container logs: the log drivers, and reading and following Docker's json-file format across rotations.
 
 mod driver;
+mod fluentd;
 mod follow;
 mod forward;
+mod gelf;
 mod line;
 mod link;
 mod marks;

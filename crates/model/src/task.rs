@@ -251,6 +251,14 @@ impl TaskSpec {
                 .then_some("this log driver or its options")
         }
     }
+    /// Names the log driver, if nodes up to 0.2.0 lack it or the options that it is given.
+    pub fn log_newer_than_0_2(&self) -> Option<String> {
+        let log = self.log_driver.as_ref()?;
+        let is_used =
+            |name: &&str| log.name == *name || log.options.keys().any(|key| key.starts_with(*name));
+        let name = ["fluentd", "gelf"].into_iter().find(is_used)?;
+        Some(format!("the log driver {name}"))
+    }
     /// The restart policy with defaults filled in.
     pub fn restart_policy(&self) -> RestartPolicy {
         self.restart.clone().unwrap_or_default()

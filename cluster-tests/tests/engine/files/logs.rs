@@ -90,7 +90,8 @@ fn logs_are_filtered_tagged_and_followed() -> Result<()> {
     ensure_refused(host, "logs silent", "does not support reading")?;
     shell(host, "! grep -r 777777x data/containers")?;
     for (flags, expected) in [
-        ("--log-driver gelf", "not built yet"),
+        ("--log-driver splunk", "not built yet"),
+        ("--log-driver gelf", "gelf-address is a required parameter"),
         (
             "--log-opt colour=red",
             "unknown log opt 'colour' for json-file",

@@ -76,6 +76,12 @@ settings! {
     host_network_by_name: "network host", |s| join(s, "host", &[]);
     host_network_by_id: "network host", |s| join(s, model::task::HOST_NETWORK_ID, &[]);
     log_driver_with_a_receiver: "--log-driver syslog", |s| task(s).log_driver = Some(driver("syslog", &[]));
+    log_driver_for_the_hosts_fluentd: "--log-driver fluentd", |s| task(s).log_driver = Some(driver("fluentd", &[]));
+    log_driver_gelf: "--log-driver gelf", |s| task(s).log_driver = Some(driver("gelf", &[]));
+    fluentd_address_for_the_default_driver: "--log-opt fluentd-address",
+        |s| task(s).log_driver = Some(driver("", &[("fluentd-address", "unix:///run/x")]));
+    gelf_address_for_the_default_driver: "--log-opt gelf-address",
+        |s| task(s).log_driver = Some(driver("", &[("gelf-address", "udp://logs:1")]));
     log_address_for_the_default_driver: "--log-opt syslog-address",
         |s| task(s).log_driver = Some(driver("", &[("syslog-address", "unix:///run/x")]));
     published_port_22: "port 22", |s| publish(s, 22, PublishMode::Host);

@@ -179,8 +179,8 @@ fn unimplemented_fields_are_refused_by_name() {
     }
     for (rest, field) in [
         (
-            r#""TaskTemplate":{"LogDriver":{"Name":"fluentd"}}"#,
-            "LogDriver fluentd",
+            r#""TaskTemplate":{"LogDriver":{"Name":"splunk"}}"#,
+            "LogDriver splunk",
         ),
         (
             r#""TaskTemplate":{"LogDriver":{"Options":{"syslog-tls-key":"a"}}}"#,

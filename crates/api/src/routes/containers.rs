@@ -37,6 +37,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .inspect(&config.image)
         .map_err(CreateError::from)?;
     let mut warnings = config.discard_unsupported();
+    warnings.extend(model::validate::log_warning(&config.log.asked()));
     warnings.extend(check_platform(
         &config.image,
         &image,

@@ -132,6 +132,14 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     warnings.extend(note);
     warnings.extend(convert::selinux_warning(&new));
     let old = &service.spec;
+    if old.task.log_driver != new.task.log_driver {
+        warnings.extend(
+            new.task
+                .log_driver
+                .as_ref()
+                .and_then(model::validate::log_warning),
+        );
+    }
     if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
         warnings.extend(super::claims::warnings(&api, &service.id, &new).await);
     }

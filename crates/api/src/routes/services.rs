@@ -130,6 +130,12 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         Written::Service(id) => {
             let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
             warnings.extend(tolerated);
+            warnings.extend(
+                spec.task
+                    .log_driver
+                    .as_ref()
+                    .and_then(model::validate::log_warning),
+            );
             warnings.extend(note);
             warnings.extend(convert::selinux_warning(&spec));
             let answer = json_service::ServiceCreateResponse {

@@ -291,9 +291,9 @@ async fn the_cluster_and_its_tokens() {
         ("Raft", json!({"ElectionTick": -1}), 400, "ElectionTick"),
         (
             "TaskDefaults",
-            json!({"LogDriver": {"Name": "gelf"}}),
+            json!({"LogDriver": {"Name": "splunk"}}),
             501,
-            "TaskDefaults.LogDriver gelf",
+            "TaskDefaults.LogDriver splunk",
         ),
         (
             "Orchestration",

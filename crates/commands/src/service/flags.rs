@@ -152,7 +152,7 @@ pub(super) struct SharedFlags {
     /// Endpoint mode: vip or dnsrr (default vip)
     #[arg(long, value_name = "MODE")]
     pub endpoint_mode: Option<String>,
-    /// Logging driver: json-file, local, syslog, journald or none
+    /// Logging driver: json-file, local, syslog, journald, fluentd, gelf or none
     #[arg(long, value_name = "DRIVER")]
     pub log_driver: Option<String>,
     /// Logging driver options, e.g. max-size=10m and max-file=3 to limit a container's log files

@@ -44,6 +44,9 @@ impl LogConfig {
             driver.options = options;
         }
         let settings = log_settings(&driver).map_err(|invalid| invalid.to_string())?;
+        if driver.name == "gelf" && settings.receiver.is_none() {
+            return Err("gelf-address is a required parameter: set this log opt to udp://HOST:PORT or tcp://HOST:PORT".into());
+        }
         check_marks(&driver.options)?;
         Ok(LogConfig {
             max_size: settings.max_size.unwrap_or(rotation.max_size),
@@ -102,6 +105,7 @@ impl Engine {
                 &self.0.logs.writes,
                 receiver,
                 settings.buffer,
+                settings.timing,
             )?;
         }
         if settings.compress {

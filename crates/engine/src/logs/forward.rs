@@ -1,16 +1,16 @@
-//! Forwards a container's log to syslog or journald. The log file is the buffer, so the container never blocks. Lines
+//! Forwards a container's log to its receiver. The log file is the buffer, so the container never blocks. Lines
 //! written while the daemon or the receiver is down are sent later, unless rotation has deleted them.
 
 use super::Watched;
 use super::follow::{self, Batch};
-use super::link::Link;
+use super::link::{Link, Message};
 use super::message::Sender;
 use super::notices::DirWatcher;
 use super::parts::Log;
 use super::position::Start;
 use crate::container::Container;
 use model::logs::LogOptions;
-use model::validate::{LogAddress, LogFormat};
+use model::validate::{LogAddress, LogFormat, LogTiming};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read};
@@ -19,8 +19,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Delay between attempts to reach a receiver. A receiver that accepts no line for this long is stalled.
+/// The default delay after the first failure. A receiver that accepts no line for this long is stalled.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The shortest delay between attempts, so that a receiver that is down costs little CPU.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// Delays grow up to this, which leaves a removed container several attempts.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// How long to wait for a stalled receiver after the container is removed. Its files use disk space until then.
 const LAST_PATIENCE: Duration = Duration::from_secs(30);
 /// Suffix of the file that stores the forwarded position as `FILE OFFSET`. It is not synced, since losing it only
@@ -35,6 +39,7 @@ struct Forwarder {
     life: Watched,
     sender: Sender,
     link: Link,
+    first_pause: Duration,
     cursor: File,
     backlog: Backlog,
 }
@@ -55,6 +60,7 @@ pub(super) fn spawn(
     notices: &DirWatcher,
     (address, format): (LogAddress, LogFormat),
     room: Option<u64>,
+    timing: LogTiming,
 ) -> io::Result<()> {
     // Open the log before the container writes to it, since the container may be removed a moment later.
     log.beside("")?;
@@ -74,7 +80,8 @@ pub(super) fn spawn(
         container: Arc::downgrade(container),
         life: Watched::life(container),
         sender: Sender::new(container.record(), format),
-        link: Link::new(address),
+        link: Link::new(address, timing),
+        first_pause: timing.retry_wait.unwrap_or(PAUSE).max(MIN_PAUSE),
         cursor,
         backlog: Backlog {
             reader,
@@ -92,8 +99,10 @@ impl Forwarder {
             if let Some(container) = self.container.upgrade() {
                 self.sender.update(container.record());
             }
-            for (line, end) in batch.lines.iter().zip(&batch.ends) {
-                if let Some(message) = self.sender.message(line)
+            let mut done = 0;
+            while done < batch.lines.len() {
+                let (count, message) = self.sender.message(&batch.lines[done..]);
+                if let Some(message) = message
                     && !self.deliver(&message).await
                 {
                     tracing::warn!(
@@ -102,24 +111,28 @@ impl Forwarder {
                     );
                     return;
                 }
+                done += count;
+                let end = batch.ends[done - 1];
                 let position = format!("{:CURSOR_LENGTH$}", format!("{} {end}", batch.part));
                 // Keep forwarding even if the disk is full.
                 let _ = self.cursor.write_all_at(position.as_bytes(), 0);
             }
         }
+        self.link.close().await;
     }
 
     /// Sends a message, with retries. Returns false if it gives up.
-    async fn deliver(&mut self, message: &[u8]) -> bool {
+    async fn deliver(&mut self, message: &Message) -> bool {
         let container = self.sender.id();
         let sent = async {
-            let mut is_logged = false;
+            let (mut is_logged, mut pause) = (false, self.first_pause);
             while let Err(error) = self.link.send(message).await {
                 if !std::mem::replace(&mut is_logged, true) {
                     let receiver = &self.link;
                     tracing::warn!(container, %receiver, %error, "the container's log will be forwarded once the receiver is reachable");
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(pause).await;
+                pause = longer(pause);
             }
         };
         let given_up = async {
@@ -134,6 +147,11 @@ impl Forwarder {
             () = given_up => false,
         }
     }
+}
+
+/// The next delay. It grows by half, as in Docker.
+fn longer(pause: Duration) -> Duration {
+    (pause + pause / 2).min(MAX_PAUSE).max(pause)
 }
 
 impl Backlog {
@@ -209,6 +227,12 @@ mod tests {
         }
         assert_eq!(backlog.room, room);
         String::from_utf8(sent).unwrap()
+    }
+
+    #[test]
+    fn pauses_grow_up_to_a_limit_unless_the_first_is_longer() {
+        let after = |millis| longer(Duration::from_millis(millis)).as_millis();
+        assert_eq!([1000, 9000, 60_000].map(after), [1500, 10_000, 60_000]);
     }
 
     #[tokio::test]

@@ -1,11 +1,13 @@
-//! Formats a line for syslog or journald, with Docker's fields.
+//! Formats lines for a receiver, with Docker's fields.
 
-use super::LogLine;
+use super::link::Message;
 use super::marks::{LogAttributes, short};
+use super::{LogLine, fluentd, gelf};
 use crate::record::ContainerRecord;
 use crate::{clock, host};
 use model::logs::LogStream;
 use model::validate::{LogFormat, SyslogFormat};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// Severities of standard output and error.
@@ -15,7 +17,7 @@ const ERROR: u8 = 3;
 const TO_SECONDS: usize = 19;
 const TO_MICROS: usize = 26;
 /// Nanoseconds per second.
-const NANOS: i64 = 1_000_000_000;
+pub(super) const NANOS: i64 = 1_000_000_000;
 
 /// Formats the messages of one container.
 pub(super) struct Sender {
@@ -23,6 +25,7 @@ pub(super) struct Sender {
     format: LogFormat,
     marks: LogAttributes,
     host: String,
+    long_lines: fluentd::LongLines,
 }
 
 impl Sender {
@@ -31,6 +34,7 @@ impl Sender {
             // The options were validated when the container was created.
             marks: LogAttributes::of(&record).unwrap_or_default(),
             host: host::hostname(),
+            long_lines: fluentd::LongLines::default(),
             record,
             format,
         }
@@ -39,7 +43,10 @@ impl Sender {
     /// Updates the record, since the container may have been renamed.
     pub(super) fn update(&mut self, record: Arc<ContainerRecord>) {
         if !Arc::ptr_eq(&record, &self.record) {
-            *self = Sender::new(record, self.format);
+            *self = Sender {
+                long_lines: std::mem::take(&mut self.long_lines),
+                ..Sender::new(record, self.format)
+            };
         }
     }
 
@@ -51,24 +58,51 @@ impl Sender {
         self.marks.tag.as_deref().unwrap_or(short(self.id()))
     }
 
-    /// Formats a line. Returns `None` for an empty line to syslog.
-    pub(super) fn message(&self, line: &LogLine) -> Option<Vec<u8>> {
+    /// Formats the first of `lines`, or all for Fluentd, and returns their number. There is no message for an empty
+    /// line to syslog or in GELF.
+    pub(super) fn message(&mut self, lines: &[LogLine]) -> (usize, Option<Message>) {
+        let line = &lines[0];
         let severity = match line.stream {
             LogStream::Stdout => INFO,
             LogStream::Stderr => ERROR,
         };
         let time = line.time.0;
         let text = line.data.strip_suffix(b"\n").unwrap_or(&line.data);
-        match self.format {
-            LogFormat::Journal => {
-                Some(self.entry(severity, time, text, text.len() == line.data.len()))
+        let packets = match self.format {
+            LogFormat::Fluentd { sub_second, ack } => {
+                let mut long_lines = std::mem::take(&mut self.long_lines);
+                let encoder = fluentd::Encoder {
+                    record: &self.record,
+                    tag: self.tag(),
+                    chosen: &self.marks.chosen,
+                    sub_second,
+                    ack,
+                };
+                let message = encoder.message(lines, &mut long_lines);
+                self.long_lines = long_lines;
+                return (lines.len(), Some(message));
             }
-            LogFormat::Syslog { .. } if text.is_empty() => None,
+            LogFormat::Journal => Some(vec![self.entry(
+                severity,
+                time,
+                text,
+                text.len() == line.data.len(),
+            )]),
+            _ if text.is_empty() => None,
             LogFormat::Syslog { facility, format } => {
                 let head = format!("<{}>{}", facility * 8 + severity, self.head(format, time));
-                Some([head.as_bytes(), text, b"\n"].concat())
+                Some(vec![[head.as_bytes(), text, b"\n"].concat()])
             }
-        }
+            LogFormat::Gelf(encoding) => {
+                let fields = gelf::fields(&self.record, &self.host, self.tag(), &self.marks.chosen);
+                let packets = gelf::packets(fields, (severity, time, text), encoding);
+                if let Err(error) = &packets {
+                    tracing::warn!(container = self.id(), %error, "dropping a log line");
+                }
+                packets.ok()
+            }
+        };
+        (1, packets.map(|packets| Message { packets, ack: None }))
     }
 
     fn head(&self, format: SyslogFormat, time: i64) -> String {
@@ -114,6 +148,11 @@ impl Sender {
     }
 }
 
+/// A number for IDs that no other host or call is likely to choose. It need not be secret.
+pub(super) fn unique() -> u64 {
+    RandomState::new().hash_one(())
+}
+
 fn fixed(time: i64) -> String {
     notation::time::format_fixed(time / NANOS, u32::try_from(time % NANOS).unwrap_or(0))
 }
@@ -153,9 +192,8 @@ mod tests {
             time: model::Timestamp(61_500_000_000),
             data: data.into(),
         };
-        sender
-            .message(&line)
-            .map(|bytes| String::from_utf8(bytes).unwrap())
+        let message = sender.message(&[line]).1?;
+        Some(String::from_utf8(message.packets.concat()).unwrap())
     }
 
     /// Five hours behind UTC in January.

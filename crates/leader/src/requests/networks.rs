@@ -104,6 +104,9 @@ pub(super) fn connect(
     if let Some(what) = ports.or(spec.task.newer_than_0_1()) {
         ensure_all_nodes_support(context, what)?;
     }
+    if let Some(what) = spec.task.log_newer_than_0_2() {
+        ensure_all_nodes(context, &what, |node| node.has_claims)?;
+    }
     ports_are_free(context, service, &spec)?;
     let mut before = Vec::new();
     let has_ingress = context.view.networks().any(|network| network.spec.ingress);
@@ -158,13 +161,21 @@ fn all_can_encrypt(context: &RequestContext<'_>) -> Result<(), Rejected> {
 
 /// Checks that no node runs 0.1.0, the version without networks, where a task would fail or run without `what`.
 fn ensure_all_nodes_support(context: &RequestContext<'_>, what: &str) -> Result<(), Rejected> {
+    ensure_all_nodes(context, what, |node| node.has_networks)
+}
+
+fn ensure_all_nodes(
+    context: &RequestContext<'_>,
+    what: &str,
+    knows: fn(&model::node::NodeDescription) -> bool,
+) -> Result<(), Rejected> {
     let described = context
         .view
         .nodes()
         .filter_map(|node| node.description.as_ref());
     match described
         .into_iter()
-        .find(|description| !description.has_networks)
+        .find(|description| !knows(description))
     {
         Some(old) => precondition(format!(
             "node {} runs a version of starling that does not know {what}: upgrade it first",

@@ -32,6 +32,12 @@ pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
     {
         return Err(unknown(what));
     }
+    if let Write::CreateService(spec) | Write::UpdateService { spec, .. } = write
+        && format < FORMAT_WITH_CLAIMS
+        && let Some(what) = spec.task.log_newer_than_0_2()
+    {
+        return Err(unknown(&what));
+    }
     Ok(())
 }
 

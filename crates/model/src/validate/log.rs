@@ -1,16 +1,25 @@
 //! Log drivers and their options.
 
 use super::syslog::{self, LogAddress, LogFormat};
-use super::{Invalid, invalid};
+use super::{Invalid, fluentd, gelf, invalid};
 use crate::Driver;
+use std::time::Duration;
 
 /// The maximum number of files of a container's log. Opening a log examines each of them.
 pub const MAX_LOG_FILES: u32 = 1000;
 
 /// The supported log drivers.
-pub const LOG_DRIVERS: [&str; 5] = ["journald", "json-file", "local", "none", "syslog"];
+pub const LOG_DRIVERS: [&str; 7] = [
+    "fluentd",
+    "gelf",
+    "journald",
+    "json-file",
+    "local",
+    "none",
+    "syslog",
+];
 /// Docker's other log drivers on Linux.
-const OTHER_DRIVERS: [&str; 5] = ["awslogs", "fluentd", "gcplogs", "gelf", "splunk"];
+const OTHER_DRIVERS: [&str; 3] = ["awslogs", "gcplogs", "splunk"];
 
 /// Options of all drivers. The cache is the local file of drivers that forward lines. As in Docker, the other drivers
 /// accept the cache options too, so that one daemon default works for all.
@@ -29,6 +38,12 @@ const COMMON_OPTIONS: [&str; 11] = [
 ];
 const FILE_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
 const SYSLOG_OPTIONS: [&str; 3] = ["syslog-address", "syslog-facility", "syslog-format"];
+/// The options with which Docker drops lines instead of blocking the container.
+const LOSS_OPTIONS: [&str; 3] = [
+    "fluentd-buffer-limit",
+    "fluentd-max-retries",
+    "gelf-tcp-max-reconnect",
+];
 
 /// Where systemd's journal listens.
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -52,6 +67,32 @@ pub struct LogSettings {
     pub receiver: Option<(LogAddress, LogFormat)>,
     /// The bytes kept for a stalled receiver; `None` keeps all that the files hold.
     pub buffer: Option<u64>,
+    /// The times of the connection to the receiver.
+    pub timing: LogTiming,
+}
+
+/// The times of the connection to a log receiver.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogTiming {
+    /// The delay after the first failure. `None` uses the engine's default.
+    pub retry_wait: Option<Duration>,
+    /// How long the receiver may take to accept a message.
+    pub write_timeout: Option<Duration>,
+    /// How long it may take to acknowledge one.
+    pub read_timeout: Option<Duration>,
+    /// The age at which a connection is replaced, so that the receiver's name is resolved again.
+    pub reconnect_interval: Option<Duration>,
+}
+
+/// A warning about options that have no effect.
+pub fn log_warning(driver: &Driver) -> Option<String> {
+    let unused = LOSS_OPTIONS
+        .into_iter()
+        .filter(|name| driver.options.contains_key(*name));
+    let unused = unused.collect::<Vec<_>>().join(" and ");
+    (!unused.is_empty()).then(|| {
+        format!("ignoring {unused}: lines wait in the container's log files until the receiver takes them; cache-max-size and cache-max-file limit those files")
+    })
 }
 
 /// The first requested feature that Docker has but Starling does not implement yet: a driver's name, or
@@ -86,10 +127,14 @@ pub fn log_settings(driver: &Driver) -> Result<LogSettings, Invalid> {
     }
     check_names(driver)?;
     let syslog = syslog::receiver(driver)?;
-    let receiver = match name {
-        "syslog" => Some(syslog),
-        "journald" => Some((LogAddress::Unix(JOURNAL.into()), LogFormat::Journal)),
-        _ => None,
+    let (fluentd, gelf) = (fluentd::receiver(driver)?, gelf::receiver(driver)?);
+    let journal = (LogAddress::Unix(JOURNAL.into()), LogFormat::Journal);
+    let (receiver, timing) = match name {
+        "syslog" => (Some(syslog), LogTiming::default()),
+        "journald" => (Some(journal), LogTiming::default()),
+        "fluentd" => (Some(fluentd.0), fluentd.1),
+        "gelf" => gelf,
+        _ => (None, LogTiming::default()),
     };
     let prefix = if receiver.is_some() { "cache-" } else { "" };
     let local = (name == "local").then_some(LOCAL_ROTATION);
@@ -98,9 +143,11 @@ pub fn log_settings(driver: &Driver) -> Result<LogSettings, Invalid> {
         max_files: value(driver, &format!("{prefix}max-file"), files)?
             .or(local.map(|local| local.1)),
         compress: value(driver, &format!("{prefix}compress"), boolean)?.unwrap_or(local.is_some()),
-        unreadable: value(driver, "cache-disabled", boolean)? == Some(true) && name == "syslog",
+        unreadable: value(driver, "cache-disabled", boolean)? == Some(true)
+            && matches!(name, "syslog" | "fluentd" | "gelf"),
         buffer: buffer(driver)?,
         receiver,
+        timing,
     })
 }
 
@@ -113,9 +160,20 @@ fn check_names(driver: &Driver) -> Result<(), Invalid> {
         ));
     }
     let (name, mut known) = match driver.name.as_str() {
-        "" => ("json-file", [FILE_OPTIONS, SYSLOG_OPTIONS].concat()),
+        "" => (
+            "json-file",
+            [
+                &FILE_OPTIONS[..],
+                &SYSLOG_OPTIONS,
+                &fluentd::OPTIONS,
+                &gelf::OPTIONS,
+            ]
+            .concat(),
+        ),
         name @ ("json-file" | "local") => (name, FILE_OPTIONS.to_vec()),
         name @ "syslog" => (name, SYSLOG_OPTIONS.to_vec()),
+        name @ "fluentd" => (name, fluentd::OPTIONS.to_vec()),
+        name @ "gelf" => (name, gelf::OPTIONS.to_vec()),
         name @ "journald" => (name, Vec::new()),
         name => {
             return invalid(format!(
@@ -151,7 +209,7 @@ fn buffer(driver: &Driver) -> Result<Option<u64>, Invalid> {
 }
 
 /// Parses an option. The error of `read` describes the valid values.
-fn value<T>(
+pub(super) fn value<T>(
     driver: &Driver,
     option: &str,
     read: fn(&str) -> Result<T, String>,
@@ -167,12 +225,16 @@ fn value<T>(
 }
 
 /// Parses a boolean as Go's `strconv.ParseBool` does.
-fn boolean(text: &str) -> Result<bool, String> {
+pub(super) fn boolean(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
         _ => Err("true or false".into()),
     }
+}
+
+pub(super) fn count(text: &str) -> Result<u32, String> {
+    text.parse().map_err(|_| "a whole number from 0 up".into())
 }
 
 fn files(text: &str) -> Result<u32, String> {
@@ -194,14 +256,14 @@ fn size(text: &str) -> Result<u64, String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     fn read(options: &[(&str, &str)]) -> Result<LogSettings, String> {
         of("json-file", options)
     }
 
-    fn of(name: &str, options: &[(&str, &str)]) -> Result<LogSettings, String> {
+    pub(crate) fn of(name: &str, options: &[(&str, &str)]) -> Result<LogSettings, String> {
         let options = options.iter().map(|(k, v)| (k.to_string(), v.to_string()));
         let driver = Driver {
             name: name.into(),
@@ -256,7 +318,7 @@ mod tests {
         let said = log_settings(&other("sislog")).unwrap_err().to_string();
         assert!(said.contains("no log driver named 'sislog'"), "{said}");
         assert!(!said.contains("not built yet"), "{said}");
-        let said = log_settings(&other("gelf")).unwrap_err().to_string();
+        let said = log_settings(&other("splunk")).unwrap_err().to_string();
         assert!(said.contains("not built yet"), "{said}");
     }
 

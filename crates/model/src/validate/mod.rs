@@ -6,6 +6,8 @@
 mod cluster;
 mod container;
 mod files;
+mod fluentd;
+mod gelf;
 mod limits;
 mod log;
 mod mount;
@@ -19,8 +21,11 @@ mod template;
 mod user;
 
 pub use cluster::{MIN_CERT_EXPIRY, cluster, node, token};
+pub use gelf::GelfEncoding;
 pub use limits::CAPABILITIES;
-pub use log::{LOG_DRIVERS, LogSettings, MAX_LOG_FILES, log_settings, unbuilt_log};
+pub use log::{
+    LOG_DRIVERS, LogSettings, LogTiming, MAX_LOG_FILES, log_settings, log_warning, unbuilt_log,
+};
 pub use name::{MAX_NAME_LEN, secret_or_config_name, service_name};
 pub use network::network;
 pub use secret_or_config::secret_or_config;

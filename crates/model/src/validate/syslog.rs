@@ -1,6 +1,6 @@
 //! Log receivers, and the options of the `syslog` driver.
 
-use super::{Invalid, invalid};
+use super::{GelfEncoding, Invalid, invalid};
 use crate::Driver;
 
 /// The standard syslog port, for UDP and TCP.
@@ -20,6 +20,8 @@ pub enum LogAddress {
     /// `host:port`.
     Tcp(String),
     /// `host:port`.
+    Tls(String),
+    /// `host:port`.
     Udp(String),
     /// The path of a socket, for datagrams or for a stream.
     Unix(String),
@@ -30,6 +32,15 @@ pub enum LogAddress {
 pub enum LogFormat {
     /// The fields of systemd's journal.
     Journal,
+    /// Fluentd's forward protocol.
+    Fluentd {
+        /// Times have nanoseconds.
+        sub_second: bool,
+        /// The receiver acknowledges each message.
+        ack: bool,
+    },
+    /// The Graylog Extended Log Format.
+    Gelf(GelfEncoding),
     /// Lines of syslog.
     Syslog {
         /// 0 to 23.
@@ -91,23 +102,25 @@ pub(super) fn receiver(driver: &Driver) -> Result<(LogAddress, LogFormat), Inval
 
 fn address(text: &str) -> Option<LogAddress> {
     match text.split_once("://")? {
-        ("tcp", authority) => with_port(authority).map(LogAddress::Tcp),
-        ("udp", authority) => with_port(authority).map(LogAddress::Udp),
-        ("unix" | "unixgram", path) if path.starts_with('/') && path.len() <= MAX_SOCKET_PATH => {
-            Some(LogAddress::Unix(path.into()))
-        }
+        ("tcp", authority) => with_port(authority, Some(PORT)).map(LogAddress::Tcp),
+        ("udp", authority) => with_port(authority, Some(PORT)).map(LogAddress::Udp),
+        ("unix" | "unixgram", path) => unix(path),
         _ => None,
     }
 }
 
-fn with_port(authority: &str) -> Option<String> {
+pub(super) fn unix(path: &str) -> Option<LogAddress> {
+    (path.starts_with('/') && path.len() <= MAX_SOCKET_PATH).then(|| LogAddress::Unix(path.into()))
+}
+
+pub(super) fn with_port(authority: &str, default: Option<u16>) -> Option<String> {
     let authority = authority.trim_end_matches('/');
     let (host, port) = match authority
         .rsplit_once(':')
         .filter(|_| !authority.ends_with(']'))
     {
         Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
-        None => (authority, PORT),
+        None => (authority, default?),
     };
     let is_host = match host
         .strip_prefix('[')

@@ -99,7 +99,7 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("peer-addr", "peer-addr", Text, "[IP]:PORT", "Address at which this node serves images to the other nodes of its swarm").or(":2378"),
         setting("unlock-key-file", "unlock-key-file", Text, "PATH", "File with the swarm's unlock key, which a locked manager reads by itself"),
         setting("unlock-key-command", "unlock-key-command", Text, "COMMAND", "Shell command that prints the swarm's unlock key, which a locked manager runs by itself"),
-        setting("log-driver", "log-driver", Text, "DRIVER", "Default driver for container logs: json-file, local, syslog, journald or none").or("json-file"),
+        setting("log-driver", "log-driver", Text, "DRIVER", "Default driver for container logs: json-file, local, syslog, journald, fluentd, gelf or none").or("json-file"),
         setting("log-opts", "log-opt", Map, "NAME=VALUE", "Default log driver option for containers, such as max-size=10m or max-file=3 (may be given several times)"),
         setting("default-ulimits", "default-ulimit", Ulimits, "NAME=SOFT[:HARD]", "Default ulimit for containers, such as nofile=1024:2048 (may be given several times)"),
         setting("default-stop-timeout", "default-stop-timeout", Number, "SECONDS", "Default time to wait after the stop signal before killing a container").or("10"),

@@ -291,11 +291,14 @@ fn invalid_values_and_typos_are_reported() {
              log-opt (did you mean log-opts?)",
         ),
     );
-    let (config, said) = warned(&[], r#"{"log-driver":"fluentd","log-opts":{"tag":"x"}}"#);
+    let (config, said) = warned(&[], r#"{"log-driver":"splunk","log-opts":{"tag":"x"}}"#);
     assert!(
-        said.contains("log-driver fluentd is not built yet"),
+        said.contains("log-driver splunk is not built yet"),
         "{said}"
     );
+    assert_eq!(config.defaults.log.name(), "json-file");
+    let (config, said) = warned(&[], r#"{"log-driver":"gelf"}"#);
+    assert!(said.contains("gelf-address is a required"), "{said}");
     assert_eq!(config.defaults.log.name(), "json-file");
     let (config, said) = warned(&[], r#"{"log-opts":{"mode":"fast","max-file":"7"}}"#);
     assert!(said.contains("not supported: fast"), "{said}");

@@ -4,7 +4,7 @@ use anyhow::{anyhow, bail};
 use engine::{LogConfig, UlimitConfig};
 use model::Driver;
 use model::task::{GenericResource, GenericValue};
-use model::validate::unbuilt_log;
+use model::validate::{log_warning, unbuilt_log};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -155,9 +155,13 @@ pub(super) fn log(
         ));
         driver = Driver::default();
     }
+    warnings.extend(log_warning(&driver));
     LogConfig::default().with(driver.clone()).or_else(|why| {
         // Version 0.1.0 starts with any of these values, so later versions must too.
-        if matches!(driver.name.as_str(), "syslog" | "journald") {
+        if matches!(
+            driver.name.as_str(),
+            "syslog" | "journald" | "fluentd" | "gelf"
+        ) {
             driver = Driver::default();
         }
         driver

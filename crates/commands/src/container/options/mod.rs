@@ -45,7 +45,7 @@ pub(super) struct Options {
     /// Seconds to wait after the stop signal before killing the container (default 10)
     #[arg(long, value_name = "SECONDS")]
     stop_timeout: Option<i64>,
-    /// Logging driver: json-file, local, syslog, journald or none
+    /// Logging driver: json-file, local, syslog, journald, fluentd, gelf or none
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Logging driver options, e.g. max-size=10m

@@ -364,10 +364,10 @@ fn clusters_nodes_and_tokens() {
     assert!(text(|s| s.election_tick = 1).contains("election tick"));
     assert!(
         text(|s| s.log_driver = Some(Driver {
-            name: "gelf".into(),
+            name: "splunk".into(),
             ..Default::default()
         }))
-        .contains("gelf")
+        .contains("splunk")
     );
     assert!(text(|s| s.labels = Labels::from([(String::new(), String::new())])).contains("no key"));
     let spec = NodeSpec {
