@@ -75,6 +75,10 @@ package_of() {
     qemu-system-x86_64) echo qemu-system-x86 ;;
     # Newer Debian has the command line in a package of its own.
     docker) if apt-cache show docker-cli >/dev/null 2>&1; then echo docker-cli; else echo docker.io; fi ;;
+    qemu-system-aarch64) echo qemu-system-arm ;;
+    qemu-*-static) echo qemu-user-static ;;
+    aarch64-linux-gnu-gcc) echo gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;
+    x86_64-linux-gnu-gcc) echo gcc-x86-64-linux-gnu libc6-dev-amd64-cross ;;
     qemu-img) echo qemu-utils ;;
     modprobe) echo kmod ;;
     sfdisk) echo fdisk ;;

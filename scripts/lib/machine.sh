@@ -1,11 +1,18 @@
 # Virtual machines with Debian's kernel: sourced after common.sh by the scripts that try something on one. Their processor is
 # emulated, so they are slow. `kernel` is the file to boot, `release` its version.
+# With `arm64_root`, a directory with an unpacked kernel for arm64, the machine is an arm64 without AppArmor.
 
 is_root || die "this needs root"
-need qemu-system-x86_64 cpio busybox modprobe
-kernel=$(ls /boot/vmlinuz-*cloud* 2>/dev/null | tail -n 1)
+need cpio busybox modprobe
+if [ -n "${arm64_root:-}" ]; then
+    qemu="qemu-system-aarch64 -M virt -cpu neoverse-n1" console="console=ttyAMA0 apparmor=0"
+else
+    qemu="qemu-system-x86_64 -M q35 -cpu max" console=console=ttyS0
+fi
+need "${qemu%% *}"
+kernel=$(ls "${arm64_root:-}"/boot/vmlinuz-*cloud* 2>/dev/null | tail -n 1)
 [ -n "$kernel" ] || die "no kernel for the machine: apt-get install linux-image-cloud-amd64"
-release=${kernel#/boot/vmlinuz-}
+release=${kernel##*/vmlinuz-}
 
 # add_modules ROOT MODULE...: with what they need, in ROOT/modules, named in the order in which they have to be loaded.
 add_modules() {
@@ -13,7 +20,7 @@ add_modules() {
     shift
     mkdir -p "$into"
     for module in "$@"; do
-        modprobe -S "$release" --show-depends "$module" | sed -n 's/^insmod \([^ ]*\).*/\1/p'
+        modprobe -d "${arm64_root:-/}" -S "$release" --show-depends "$module" | sed -n 's/^insmod \([^ ]*\).*/\1/p'
     done | while read -r file; do
         [ -e "$into/"*"-${file##*/}" ] || cp "$file" "$into/$(date +%s%N)-${file##*/}"
     done
@@ -38,8 +45,9 @@ try_machine() {
     machine=$1
     shift
     archive "$machine/root" >"$machine/initrd"
-    timeout 900 qemu-system-x86_64 -M q35 -accel tcg,thread=multi -cpu max -m 3000 -smp 2 -nodefaults -no-reboot -display none \
+    # shellcheck disable=SC2086 # words on purpose
+    timeout 900 $qemu -accel tcg,thread=multi -m 3000 -smp 2 -nodefaults -no-reboot -display none \
         -serial stdio -monitor none -nic none "$@" -kernel "$kernel" -initrd "$machine/initrd" \
-        -append "console=ttyS0 quiet panic=-1 mitigations=off" </dev/null 2>&1 | tee "$machine/console"
+        -append "$console quiet panic=-1 mitigations=off" </dev/null 2>&1 | tee "$machine/console"
     grep -q '^ALL-IS-WELL' "$machine/console" || die "a test failed, or the machine did: see $machine/console"
 }
