@@ -6,6 +6,17 @@ target=$(cargo_target_dir)
 # same set as for the whole workspace, and nothing is built twice.
 same_features="-p starling -p test-support"
 
+# From here on, clippy compiles the workspace's crates. A separate `cargo clippy` would analyse them and all their
+# dependencies a second time. Clippy leaves out some of the compiler's optimizations, so this is not for benchmarks.
+compile_with_clippy() { export RUSTC_WORKSPACE_WRAPPER=clippy-driver; }
+
+# build_without_warnings CARGO-ARGUMENTS...  Cargo repeats the warnings of crates that it does not build again.
+build_without_warnings() {
+    run cargo build --locked "$@"
+    messages=$(cargo build --locked --quiet --message-format json "$@")
+    case $messages in *'"level":"warning"'*) die "the warnings above count as errors; scripts/fix corrects some of them" ;; esac
+}
+
 # run_tests CARGO-ARGUMENTS... -- FILTER...
 run_tests() {
     if cargo nextest --version >/dev/null 2>&1; then
