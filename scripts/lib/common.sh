@@ -80,7 +80,7 @@ package_of() {
     aarch64-linux-gnu-gcc) echo gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;
     x86_64-linux-gnu-gcc) echo gcc-x86-64-linux-gnu libc6-dev-amd64-cross ;;
     qemu-img) echo qemu-utils ;;
-    modprobe) echo kmod ;;
+    modprobe | depmod) echo kmod ;;
     sfdisk) echo fdisk ;;
     mke2fs) echo e2fsprogs ;;
     apparmor_parser) echo apparmor ;;
