@@ -85,18 +85,18 @@ fn only_changed_steps_rerun_even_after_a_kill() -> Result<()> {
         same "$(inside a cat v source | xargs)" 'new two'
 
         tar cf c/t.tar -C c source
-        file "FROM $I" 'ARG V' 'RUN mkdir -p /usr/opt /d/home; ln -s usr/opt /l; chown $V /d/home; chmod 1777 /d; touch /f' \
-            'COPY --link --chown=200 source /d/home/new/' 'COPY --link source /l/' 'ADD --link t.tar /d' 'COPY --link source /f/'
+        file "FROM $I" 'ARG V' 'RUN mkdir -p /usr/opt /d/own; ln -s usr/opt /l; chown $V /d/own; chmod 1777 /d; touch /f' \
+            'COPY --link --chown=200 source /d/own/new/' 'COPY --link source /l/' 'ADD --link t.tar /d' 'COPY --link source /f/'
         for owner in 5 6; do
             build --build-arg V=$owner -t a; logged '--link replaces /f'
-            same "$(inside a stat -c %a:%u /d /d/home /d/home/new /l | xargs)" "1777:0 755:$owner 755:200 777:0"
-            same "$(inside a cat /d/home/new/source /usr/opt/source /d/source /f/source | xargs)" 'two two two two'
+            same "$(inside a stat -c %a:%u /d /d/own /d/own/new /l | xargs)" "1777:0 755:$owner 755:200 777:0"
+            same "$(inside a cat /d/own/new/source /usr/opt/source /d/source /f/source | xargs)" 'two two two two'
         done
 
         file "FROM $I" 'RUN echo ran-ci'
         build --cache-from type=gha --cache-from type=s3,bucket=b --cache-to type=gha,mode=max,token=hidden \
             --cache-to type=registry,ref=127.0.0.1:1/cache,ignore-error=true
-        ran ci; logged 'cannot import a cache'; same $(grep -c 'no cache is written' log) 2; not logged hidden
+        ran ci; logged 'cannot import a cache'; same $(grep -c 'no cache is written' log) 2; grep -v ^+ log | not grep hidden
         not build --cache-to type=registry,ref=127.0.0.1:1/cache
 
         build --build-arg SOURCE_DATE_EPOCH=86400 -t a; same "$(starling image inspect -f '{{.Created}}' a)" 1970-01-02T00:00:00Z"#,
