@@ -13,7 +13,7 @@ use test_support::DEADLINE;
 
 const DEPLOY: &str = "stack deploy --resolve-image never";
 const BASE: &str = r#"
-version: "3.9"
+version: "3.13"
 x-quick: &quick {update_config: {monitor: 200ms}, restart_policy: {delay: 100ms}}
 x-base: &base {image: "IMAGE", command: [sh, -c, "RUNS"], deploy: *quick}
 "#;
@@ -26,7 +26,7 @@ services:
     environment: {B: "2", A: "1", A.b: "3"}
     ports: ["8081:81", "8080:80"]
     networks: {front: {aliases: [www]}, default: }
-    volumes: ["data:/data", "/etc:/host:ro", /anonymous, {type: tmpfs, target: /t}]
+    volumes: ["data:/data:z", "/etc:/host:ro", /anonymous, {type: tmpfs, target: /t}]
     secrets: [key]
     configs: [{source: site, target: /site, mode: 0440}]
     extra_hosts: ["b:10.0.0.2", "a:10.0.0.1"]
@@ -302,7 +302,9 @@ fn both_tools(shell: &Shell) -> Result<()> {
     let normalized = shell.write("elsewhere/understood.yaml", &normalized)?;
     host.cli_words(DEPLOY, &["-c", &normalized, "old"])?;
     ensure!(shell.objects()? == before, "something was written");
-    host.docker_words("stack config -c", &[&normalized])?;
+    host.docker_words(DEPLOY, &["-c", &normalized, "old"])?;
+    let printed = [spec("old_web")?, spec("old_agent")?];
+    ensure!(ours == printed, "{}\n{}", json!(ours), json!(printed));
     let modes = "{{.Spec.EndpointSpec.Mode}} {{.Endpoint.Spec.Mode}}";
     ensure_contains(
         host.docker_words("service inspect old_web -f", &[modes])?,
@@ -347,6 +349,10 @@ fn lax(shell: &Shell) -> Result<()> {
     host.docker_words(&deploy, &[])?;
     let network = &api.get("/services/lax_app")?["Spec"]["TaskTemplate"]["Networks"][0];
     ensure!(network["DriverOpts"] == json!({"a": "b"}), "{network}");
+    // Its maximum of one replica per node does not block an update.
+    for change in ["--constraint-rm node.labels.x==1", "--force"] {
+        host.cli_words(&format!("service update {change} lax_agent"), &[])?;
+    }
     let nowhere = shell.deploy("lax2", &LAX.replace("mode: global, ", ""))? + " --dry-run";
     let tried = host.try_cli(&Vec::from_iter(nowhere.split(' ')))?;
     ensure_contains(

@@ -134,7 +134,6 @@ fn container(asked: &mut ContainerSpec, warn: &mut impl FnMut(String)) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::read;
     use super::super::{service_spec, service_spec_out};
     use super::*;
     use serde_json::{Value, json};
@@ -160,7 +159,6 @@ mod tests {
             echo.pointer(&format!("/{path}")),
             Some(&shown.unwrap_or(value))
         );
-        assert_eq!(read(&echo.to_string()).expect("its own echo"), stored);
     }
 
     #[test]

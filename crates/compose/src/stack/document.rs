@@ -34,6 +34,16 @@ fn of_service(key: &[&str], node: &mut Node) {
             }
         }
         (["ports", _], None) => port(node),
+        // Docker refuses bind options on a volume, and replaces the tasks for empty ones.
+        (["volumes", _], None) => {
+            let options = node.get("bind").map_or(&[][..], Node::entries);
+            let is_default = |(key, it): &(String, Node)| {
+                key == "create_host_path" && it.text() == Some("false")
+            };
+            if node.text_of("type") == "volume" || options.iter().all(is_default) {
+                node.take("bind");
+            }
+        }
         (["devices", _], None) if node.text_of("source").starts_with('/') => {
             let parts = ["source", "target", "permissions"].map(|key| node.text_of(key));
             node.value = Value::Text(

@@ -76,7 +76,7 @@ impl Case {
                 stack::convert(&project, &self.files, &mut Vec::new())?;
                 let printed = project.document().for_stacks();
                 let files = Texts::from([("/app/compose.yaml".into(), printed.to_yaml())]);
-                options.files.clear();
+                (options.files, options.env_files) = Default::default();
                 assert_eq!(
                     compose::load(&options, &files)?.project.services,
                     project.services

@@ -79,6 +79,10 @@ impl Merger<'_> {
                 base.value = Value::Null;
             }
         }
+        // Docker's stacks refuse a secret or config without a source.
+        if matches!(path[0], "secrets" | "configs") && !over.has("file") && !is_external(over) {
+            return;
+        }
         let kept = base.entries().iter().map(|it| it.0.as_str());
         let kept =
             Vec::from_iter(kept.filter(|key| over.get(key).is_none() && !key.starts_with("x-")));
