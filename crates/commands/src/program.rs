@@ -13,8 +13,7 @@ pub const COMPOSE: &str = "docker-compose";
 /// The name of Docker's former tool for creating hosts.
 pub const MACHINE: &str = "docker-machine";
 
-/// The versions of Docker's programs whose commands and output are matched.
-const CLI_VERSION: &str = "29.0.0";
+/// The versions of Docker's plugins whose commands and output are matched.
 const COMPOSE_VERSION: &str = "5.5.1";
 const BUILDX_VERSION: &str = "0.34.1";
 
@@ -78,7 +77,7 @@ impl Part {
     pub fn version(self) -> &'static str {
         match self {
             _ if !is_docker() => env!("CARGO_PKG_VERSION"),
-            Part::Cli => CLI_VERSION,
+            Part::Cli => api_types::DOCKER_VERSION,
             Part::Compose => COMPOSE_VERSION,
             Part::Buildx => BUILDX_VERSION,
         }

@@ -15,6 +15,14 @@ struct Answer {
 }
 
 impl App<'_> {
+    fn link_names(&self) -> Result<()> {
+        fs::create_dir_all(self.dir.join("bin"))?;
+        for name in ["docker", "docker-compose", "starling"] {
+            std::os::unix::fs::symlink(self.host.binary()?, self.dir.join("bin").join(name))?;
+        }
+        Ok(())
+    }
+
     /// Runs a shell's command line in the project, where our binary has all its names.
     fn try_line(&self, line: &str) -> Result<Answer> {
         let dir = self.dir.display();
@@ -62,10 +70,7 @@ impl App<'_> {
 #[test]
 fn other_tools_take_the_cli_for_dockers() -> Result<()> {
     with_app(|_, app| {
-        fs::create_dir_all(app.dir.join("bin"))?;
-        for name in ["docker", "docker-compose", "starling"] {
-            std::os::unix::fs::symlink(app.host.binary()?, app.dir.join("bin").join(name))?;
-        }
+        app.link_names()?;
         app.write(
             "src/Dockerfile",
             "FROM IMAGE\nENTRYPOINT [\"false\"]\nCMD [\"echo\", \"hi\"]",
@@ -74,6 +79,20 @@ fn other_tools_take_the_cli_for_dockers() -> Result<()> {
         builders(app)?;
         progress(app)?;
         entrypoints_and_proxies(app)
+    })
+}
+
+#[test]
+#[ignore = "needs the tools; scripts/try-tools installs them and runs it"]
+fn the_real_tools_work() -> Result<()> {
+    let tools = std::env::var("STARLING_TOOLS").context("STARLING_TOOLS")?;
+    let story = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/tools/story");
+    with_app(|_, app| {
+        app.link_names()?;
+        let answer = app.try_line(&format!("timeout 900 {story} {tools} 2>&1"))?;
+        println!("{}", answer.out);
+        ensure!(answer.code == Some(0), "the last tool above failed");
+        Ok(())
     })
 }
 
@@ -213,7 +232,9 @@ fn entrypoints_and_proxies(app: &App<'_>) -> Result<()> {
   plain: {image: hi, network_mode: none}
   direct: {image: hi, network_mode: none, entrypoint: env, environment: [http_proxy=]}",
     )?;
-    assert_eq!(app.line("starling compose run --rm cleared")?, "hi");
+    let cleared = app.try_line("starling compose run --rm cleared")?;
+    assert_eq!(cleared.out, "hi");
+    ensure_contains(&cleared.err, "direct.environment: http_proxy is set")?;
     assert_eq!(
         app.line("starling compose run --rm --entrypoint '' plain")?,
         "hi"

@@ -55,6 +55,10 @@ pub(super) fn diagnostic(text: &str) -> String {
     match text.strip_prefix("WARNING: ") {
         Some(text) => json!({"level": "warning", "msg": text}).to_string(),
         None if text.starts_with('{') => text.to_owned(),
+        // A failed build reports itself, after an excerpt of the Dockerfile.
+        None if text.lines().any(|line| line.starts_with("ERROR: ")) => {
+            json!({"level": "error", "msg": text}).to_string()
+        }
         None => json!({"level": "info", "msg": text}).to_string(),
     }
 }
@@ -75,6 +79,18 @@ mod tests {
             json!({"id": "Container a", "status": "Working", "text": "Recreate", "details": "image changed"})
         );
         assert_eq!(event("Container a", "Running")["status"], "Done");
+    }
+
+    #[test]
+    fn messages_have_a_level() {
+        for (text, level) in [
+            ("WARNING: a", "warning"),
+            ("Dockerfile:1\nERROR: failed to build", "error"),
+            ("a", "info"),
+        ] {
+            let record: Value = serde_json::from_str(&diagnostic(text)).unwrap();
+            assert_eq!(record["level"], level);
+        }
     }
 
     #[test]
