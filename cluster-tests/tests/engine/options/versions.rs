@@ -15,7 +15,6 @@ const FIELDS: &[(&str, &str, u32, u32)] = &[
     ("/containers/c/json", "/NetworkSettings/Networks/n/DNSNames", 44, 52),
     ("/containers/c/json", "/NetworkSettings/Networks/n/Aliases/0", 24, 44),
     ("/containers/c/json", "/HostConfig/KernelMemory", 24, 41),
-    ("/containers/c/json", "/HostConfig/KernelMemoryTCP", 40, 41),
     ("/containers/c/stats?stream=0&one-shot=1", "/os_type", 52, 52),
     ("/images/json", "/0/VirtualSize", 24, 43),
     ("/images/IMAGE/json", "/VirtualSize", 24, 43),

@@ -54,7 +54,7 @@ const HOST_CONFIG: &str = r#"{
 /// Values of `HostConfig` that are refused, since they could not be applied.
 const REFUSED: &str = r#"{
     "Cgroup": "container:a", "StorageOpt": {"size": "1g"}, "BlkioWeightDevice": [{"Path": "/d", "Weight": 10}],
-    "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "KernelMemory": 1, "KernelMemoryTCP": 1, "CpuCount": 1, "CpuPercent": 1,
+    "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "CpuCount": 1, "CpuPercent": 1,
     "IOMaximumIOps": 1, "IOMaximumBandwidth": 1
 }"#;
 
@@ -147,6 +147,8 @@ fn every_field_comes_back_or_is_refused() {
     for name in field_names::<HostConfig>()
         .iter()
         .filter(|name| host.get(name).is_none())
+        // These are discarded with a warning.
+        .filter(|name| !name.starts_with("KernelMemory"))
     {
         let request =
             CreateRequest::from_value(json!({"HostConfig": {*name: refused[name]}})).unwrap();

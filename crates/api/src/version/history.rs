@@ -27,7 +27,8 @@ pub(super) enum Former {
     CopyOf(&'static str),
 }
 
-/// A path below an object, the names of fields there, and their rule. Rows apply in order.
+/// A path below an object, the names of fields there, and their rule. Rows apply in order, and none removes
+/// what another one adds.
 pub(super) type Row = (&'static str, &'static str, Rule);
 
 /// The objects in the response of the route with this name: their paths and their rows.
@@ -69,7 +70,6 @@ const INFO: &[Row] = &[
     ("", "CDISpecDirs", Added(44)),
     ("Runtimes.*", "status", Added(44)),
     ("", "KernelMemory KernelMemoryTCP", Before(42, FALSE)),
-    ("", "KernelMemoryTCP", Added(40)),
 ];
 
 const EVENT: &[Row] = &[("", "status id from", Removed(52))];
@@ -97,7 +97,6 @@ const CONTAINER: &[Row] = &[
         IPv6Gateway MacAddress", Removed(52)),
     ("NetworkSettings.Networks.*", "DNSNames", Added(44)),
     ("HostConfig", "KernelMemory KernelMemoryTCP", Before(42, Json("0"))),
-    ("HostConfig", "KernelMemoryTCP", Added(40)),
 ];
 
 const LISTED_IMAGE: &[Row] = &[("", "VirtualSize", Before(44, CopyOf("Size")))];

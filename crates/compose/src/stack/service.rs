@@ -67,7 +67,8 @@ pub(super) fn convert(
     refuse!("a stack does not support it": models provider use_api_socket);
     ignore!("the services of a cluster have no such setting":
         annotations blkio_config cgroup cgroup_parent cpu_rt_period cpu_rt_runtime cpu_shares cpuset device_cgroup_rules
-        domainname ipc mac_address mem_swappiness memswap_limit oom_kill_disable pid runtime storage_opt userns_mode uts);
+        domainname ipc mac_address oom_kill_disable pid runtime storage_opt userns_mode uts);
+    ignore!("set it with service update --memory-swap or --memory-swappiness": mem_swappiness memswap_limit);
     ignore!("it is for Windows": cpu_count cpu_percent credential_spec);
     ignore!("it applies only to `compose`": attach develop);
     ignore!("tasks have no hooks: put the command into the entrypoint": post_start pre_stop);
