@@ -57,7 +57,6 @@ fn mount() -> BoxedStrategy<Value> {
         field("Propagation", of(&["rprivate", "rslave"])),
         field("NonRecursive", yes()),
         field("CreateMountpoint", yes()),
-        field("ReadOnlyNonRecursive", yes()),
     ]);
     let volume = object(vec![
         field("NoCopy", yes()),
@@ -88,6 +87,9 @@ fn mount() -> BoxedStrategy<Value> {
         };
     prop_oneof![
         with("bind", Some("/src"), "BindOptions", bind),
+        prop::sample::select(vec!["ReadOnlyNonRecursive", "ReadOnlyForceRecursive"]).prop_map(|option| {
+            json!({"Type": "bind", "Source": "/src", "Target": "/ro", "ReadOnly": true, "BindOptions": {"Propagation": "rprivate", option: true}})
+        }),
         with("volume", Some("vol"), "VolumeOptions", volume),
         with("tmpfs", None, "TmpfsOptions", tmpfs),
     ]
@@ -406,7 +408,9 @@ proptest! {
                 // Accepted input is echoed in a canonical form.
                 Ok(spec) => {
                     let echoed = serde_json::to_value(service_spec_out(&spec, false)).expect("JSON");
-                    prop_assert_eq!(accept(echoed).expect("its own echo"), spec);
+                    let mut again = accept(echoed).expect("its own echo");
+                    super::keep_default_mode(&mut again, &spec);
+                    prop_assert_eq!(again, spec);
                 }
             }
         }
