@@ -142,6 +142,8 @@ impl Site {
         let replacements = [
             ("stop-delay: 20s", &*delay),
             ("interval: 5s", "interval: 500ms"),
+            // During a start period, probes are 5 s apart whatever the interval is.
+            ("start_period: 1m", "retries: 100"),
         ];
         let mut volumes = LIBRARIES.map(String::from).to_vec();
         volumes.push(format!("{CLIENTS}/keep_alive_server.py:/server.py:ro"));

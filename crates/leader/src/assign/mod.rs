@@ -140,7 +140,9 @@ impl Leader {
             let Some(session) = self.sessions.get_mut(node) else {
                 continue;
             };
-            let desired = self.leaving.desired(task);
+            // A dismissal and its stop delay are two events, and the first alone would stop the task.
+            let delayed = step.view.task(&task.id).filter(|it| it.is_stop_delayed());
+            let desired = self.leaving.desired(delayed.unwrap_or(task));
             let changes = session.learn(step.view, task, desired, *exists);
             if !changes.is_empty() {
                 news.entry(node.clone()).or_default().extend(changes);
