@@ -86,11 +86,10 @@ pub(crate) async fn route(
     audited.admitted(&mut call).await;
     crate::scope::confine(&mut call.api);
     let is_monitor = call.api.actor.grant.role == model::actor::UserRole::Monitor;
-    let fields = version::Fields::of(version, &call.uri, &call.headers);
     let response = audited
         .ended((route.handler)(call, parameter).await)
         .await?;
-    let response = fields.apply(route.name, response).await?;
+    let response = version::Fields(version).apply(route.name, response).await?;
     match is_monitor {
         true => crate::monitor::trim(route.name, response).await,
         false => Ok(response),

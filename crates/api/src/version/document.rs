@@ -51,11 +51,6 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Whether Go's `omitempty` would omit it.
-    pub(super) fn is_empty(&self) -> bool {
-        matches!(self, Node::Text("null" | "\"\"" | "[]" | "{}"))
-    }
-
     pub(super) fn write(&self, out: &mut String) {
         match self {
             Node::Text(text) => out.push_str(text),

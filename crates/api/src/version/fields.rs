@@ -1,33 +1,18 @@
 //! Gives a response the fields of the version that was requested, by the rules of [`history`].
 
+use super::Version;
 use super::document::{self, Members, Node};
 use super::history::{self, Former, Rule};
-use super::{Version, is_named};
 use crate::ApiError;
 use crate::body::{Body, full};
 use bytes::Bytes;
-use http::{HeaderMap, Response, Uri, header};
+use http::Response;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 
-/// The `User-Agent` of clients that choose the daemon's newest version for their users, and hand them the raw JSON.
-/// Scripts that use them never asked for another version than the one that they were written against.
-const NEGOTIATING: [&str; 5] = [
-    "Docker-Client/",
-    "starling/",
-    "docker-sdk-python/",
-    "docker-py/",
-    // That of aiodocker.
-    "aiohttp/",
-];
-
-/// The fields that a client expects.
+/// The fields that a client of this version expects.
 #[derive(Clone, Copy)]
-pub(crate) struct Fields {
-    version: Version,
-    /// Whether it may have been written against Starling 0.1.0 or 0.2.0, and so keeps all that they answered.
-    keeps_removed: bool,
-}
+pub(crate) struct Fields(pub(crate) Version);
 
 /// A change of one field, in each object at the path `object`, then `below`.
 struct Edit {
@@ -38,26 +23,13 @@ struct Edit {
 }
 
 impl Fields {
-    pub(crate) fn of(version: Version, uri: &Uri, headers: &HeaderMap) -> Fields {
-        let agent = headers.get(header::USER_AGENT);
-        let agent = agent.and_then(|it| it.to_str().ok()).unwrap_or_default();
-        let negotiates = || NEGOTIATING.iter().any(|name| agent.contains(name));
-        Fields {
-            version,
-            keeps_removed: version == Version::OF_0_2
-                || (version > Version::OF_0_2 && (!is_named(uri) || negotiates())),
-        }
-    }
-
     fn needs(self, rule: Rule) -> bool {
-        let is_before = |minor| self.version < Version(1, minor);
+        // Starling 0.1.0 and 0.2.0 ended at 1.50. Their programs take the newest version if they negotiate or name none.
+        let version = self.0.min(Version::OF_0_2);
         match rule {
-            Rule::Added(minor) => is_before(minor),
-            Rule::Removed(minor) | Rule::OmittedIfEmpty(minor) => {
-                !is_before(minor) && !self.keeps_removed
-            }
-            Rule::Before(minor, _) if self.keeps_removed => Version::OF_0_2 < Version(1, minor),
-            Rule::Before(minor, _) => is_before(minor),
+            Rule::Added(minor) => self.0 < Version(1, minor),
+            Rule::Removed(minor) => Version(1, minor) <= version && version < Version::OF_0_2,
+            Rule::Before(minor, _) => version < Version(1, minor),
         }
     }
 
@@ -126,9 +98,6 @@ impl Edit {
     fn apply(&self, members: &mut Members<'_>) {
         match self.rule {
             Rule::Added(_) | Rule::Removed(_) => members.retain(|(name, _)| name != self.field),
-            Rule::OmittedIfEmpty(_) => {
-                members.retain(|(name, value)| name != self.field || !value.is_empty());
-            }
             Rule::Before(..) if members.iter().any(|(name, _)| name == self.field) => {}
             Rule::Before(_, former) => {
                 let value = match former {
@@ -145,44 +114,26 @@ impl Edit {
 mod tests {
     use super::*;
 
-    fn fields(prefix: &str, agent: &str) -> Fields {
-        let uri: Uri = format!("{prefix}/info").parse().unwrap();
-        let headers = HeaderMap::from_iter([(header::USER_AGENT, agent.parse().unwrap())]);
-        let (version, _) = crate::version::split(uri.path()).unwrap();
-        Fields::of(version, &uri, &headers)
+    fn fields(prefix: &str) -> Fields {
+        Fields(crate::version::split(&format!("{prefix}/info")).unwrap().0)
     }
 
-    fn answer(route: &str, prefix: &str, agent: &str, json: &'static str) -> String {
-        let edits = fields(prefix, agent).edits(route);
+    fn answer(route: &str, prefix: &str, json: &'static str) -> String {
+        let edits = fields(prefix).edits(route);
         String::from_utf8(edited(json.into(), &edits).into()).unwrap()
     }
 
     #[test]
     fn programs_of_earlier_releases_keep_their_fields() {
-        let event = "{\"status\":\"die\",\"id\":\"c\",\"Type\":\"container\"}\n";
-        let without = "{\"Type\":\"container\"}\n";
-        for (prefix, agent, expected) in [
-            ("", "curl/8", event),
-            ("/v1.24", "curl/8", event),
-            ("/v1.51", "curl/8", event),
-            ("/v1.52", "curl/8", without),
-            ("/v1.52", "Go-http-client/1.1", without),
-            ("/v1.52", "docker-sdk-python/7.1.0", event),
-            ("/v1.52", "docker-compose/1.29.2 docker-py/5.0.3", event),
-            ("/v1.52", "Docker-Client/29.5.2 (linux)", event),
-        ] {
-            let got = answer("system.events", prefix, agent, event);
-            assert_eq!(got, expected, "{prefix} {agent}");
-        }
         let image = r#"{"Parent":"","ContainerConfig":{}}"#;
         for (prefix, expected) in [
             ("", image),
             ("/v1.49", r#"{"Parent":""}"#),
             ("/v1.50", image),
-            ("/v1.51", r#"{"Parent":""}"#),
-            ("/v1.52", "{}"),
+            ("/v1.51", image),
+            ("/v1.52", image),
         ] {
-            assert_eq!(answer("image.inspect", prefix, "", image), expected);
+            assert_eq!(answer("image.inspect", prefix, image), expected);
         }
     }
 
@@ -190,13 +141,13 @@ mod tests {
     fn all_but_the_edited_fields_stays_as_it_was() {
         let list = r#"[{"Z":1.50,"Health":{"Status":"none"},"Labels":{"Health":"é\n"},"\"":null},{"HostConfig":null}]"#;
         assert_eq!(
-            answer("container.list", "/v1.41", "", list),
+            answer("container.list", "/v1.41", list),
             r#"[{"Z":1.50,"Labels":{"Health":"é\n"},"\"":null},{"HostConfig":null}]"#
         );
-        let record = "\x1e{\"id\":\"c\",\"Actor\":{\"id\":1}}\n";
+        let record = "{\"os_type\":\"linux\",\"a\":{\"os_type\":1}}\n";
         assert_eq!(
-            answer("system.events", "/v1.52", "", record),
-            "\x1e{\"Actor\":{\"id\":1}}\n"
+            answer("container.stats", "/v1.51", record),
+            "{\"a\":{\"os_type\":1}}\n"
         );
     }
 
@@ -204,17 +155,16 @@ mod tests {
     fn former_fields_are_derived() {
         let usage = r#"{"Images":[{"Size":7}],"Containers":null,"BuildCache":[{"Parents":["a"]},{"Parents":[]}]}"#;
         assert_eq!(
-            answer("system.disk_usage", "/v1.41", "", usage),
+            answer("system.disk_usage", "/v1.41", usage),
             r#"{"Images":[{"Size":7,"VirtualSize":7}],"Containers":null,"BuildCache":[{"Parent":"a"},{"Parent":""}]}"#
         );
-        assert_eq!(answer("system.disk_usage", "/v1.44", "", usage), usage);
+        assert_eq!(answer("system.disk_usage", "/v1.44", usage), usage);
     }
 
     #[test]
     fn lists_and_streams_of_the_newest_version_are_not_edited() {
         for route in "container.list container.inspect container.stats service.list task.list image.list system.events".split(' ') {
-            assert!(fields("", "").edits(route).is_empty(), "{route}");
-            assert!(fields("/v1.52", "starling/1").edits(route).is_empty(), "{route}");
+            assert!(fields("").edits(route).is_empty(), "{route}");
         }
     }
 }

@@ -4,17 +4,15 @@
 //! added is shown to every version: clients send it back, and those that pin 1.24, such as Traefik, read such fields.
 
 use Former::{CopyOf, Json};
-use Rule::{Added, Before, OmittedIfEmpty, Removed};
+use Rule::{Added, Before, Removed};
 
 /// What happened to a field in version 1.N.
 #[derive(Clone, Copy)]
 pub(super) enum Rule {
     /// Earlier versions lack it.
     Added(u32),
-    /// This version and later ones lack it.
+    /// The versions from this one to 1.49 lack it. Those from 1.50 on keep all that Starling 0.2.0 answered.
     Removed(u32),
-    /// This version and later ones lack it if it is empty.
-    OmittedIfEmpty(u32),
     /// Earlier versions have it, with this value unless the handler wrote one.
     Before(u32, Former),
 }
@@ -35,7 +33,6 @@ pub(super) type Row = (&'static str, &'static str, Rule);
 pub(super) fn of_route(name: &str) -> &'static [(&'static str, &'static [Row])] {
     match name {
         "system.info" => &[("", INFO)],
-        "system.events" => &[("", EVENT)],
         "system.disk_usage" => &[
             ("Images.*", LISTED_IMAGE),
             ("Containers.*", LISTED_CONTAINER),
@@ -60,8 +57,6 @@ const EMPTY: Former = Json("\"\"");
 
 #[rustfmt::skip]
 const INFO: &[Row] = &[
-    ("", "KernelMemoryTCP", Removed(52)),
-    ("", "BridgeNfIptables BridgeNfIp6tables", Removed(50)),
     ("", "DiscoveredDevices", Added(50)),
     ("ContainerdCommit", "Expected", Before(49, CopyOf("ID"))),
     ("RuncCommit", "Expected", Before(49, CopyOf("ID"))),
@@ -71,8 +66,6 @@ const INFO: &[Row] = &[
     ("Runtimes.*", "status", Added(44)),
     ("", "KernelMemory KernelMemoryTCP", Before(42, FALSE)),
 ];
-
-const EVENT: &[Row] = &[("", "status id from", Removed(52))];
 
 const STATS: &[Row] = &[("", "os_type", Added(52))];
 
@@ -90,11 +83,6 @@ const LISTED_CONTAINER: &[Row] = &[
 
 #[rustfmt::skip]
 const CONTAINER: &[Row] = &[
-    ("Config", "OnBuild", OmittedIfEmpty(52)),
-    ("Config", "MacAddress", Removed(52)),
-    ("NetworkSettings", "Bridge HairpinMode LinkLocalIPv6Address LinkLocalIPv6PrefixLen SecondaryIPAddresses \
-        SecondaryIPv6Addresses EndpointID Gateway GlobalIPv6Address GlobalIPv6PrefixLen IPAddress IPPrefixLen \
-        IPv6Gateway MacAddress", Removed(52)),
     ("NetworkSettings.Networks.*", "DNSNames", Added(44)),
     ("HostConfig", "KernelMemory KernelMemoryTCP", Before(42, Json("0"))),
 ];
@@ -103,7 +91,6 @@ const LISTED_IMAGE: &[Row] = &[("", "VirtualSize", Before(44, CopyOf("Size")))];
 
 #[rustfmt::skip]
 const IMAGE: &[Row] = &[
-    ("", "Parent Comment DockerVersion Author", OmittedIfEmpty(52)),
     ("Config", "Cmd Entrypoint Env Labels OnBuild Volumes", Before(52, NULL)),
     ("Config", "User WorkingDir", Before(52, EMPTY)),
     ("Config", "Hostname Domainname Image", Before(50, EMPTY)),

@@ -87,7 +87,7 @@ async fn events_have_the_form_that_was_asked_for() {
         let path = format!("{version}/events?since=1&until={}", NOW / 1_000_000_000);
         server.send("GET", &path, &[("Accept", accept)], None).await
     };
-    for (version, events, with_status) in [("/v1.45", 1, 1), ("/v1.51", 2, 2), ("/v1.52", 2, 0)] {
+    for (version, events, with_status) in [("/v1.45", 1, 1), ("/v1.51", 2, 2), ("/v1.52", 2, 2)] {
         let text = get(version, "*/*").await.text();
         let counted = (text.lines().count(), text.matches("\"status\"").count());
         assert_eq!(counted, (events, with_status), "{version}: {text}");
