@@ -197,12 +197,13 @@ pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
                 turns.push(at);
                 continue;
             }
+            // A task may have been placed with the devices and ports of its own predecessor, so it always waits for that.
             let precedes = |other: &Member| {
-                !other.is_wanted() || member.predecessor.as_ref() == Some(&other.id)
+                member.predecessor.as_ref() == Some(&other.id)
+                    || !(other.is_wanted() || (may_overlap && other.is_stop_delayed))
             };
             let predecessor_runs = members
                 .iter()
-                .filter(|other| !(may_overlap && other.is_stop_delayed))
                 .any(|other| precedes(other) && other.may_run());
             if !predecessor_runs {
                 ready.push((slot.clone(), index));

@@ -65,6 +65,19 @@ fn under_stop_first_the_last_running_task_stops_immediately() {
 }
 
 #[test]
+fn a_task_that_may_share_devices_waits_even_after_a_change_to_start_first() {
+    let mut world = service(2, UpdateOrder::StopFirst);
+    world.update(force);
+    let successor = world.store.tasks().find(|t| t.predecessor.is_some());
+    let id = successor.unwrap().id.clone();
+    let state = |world: &World| world.store.task(&id).unwrap().status.state;
+    world.update(|spec| spec.update = config(|update| update.order = UpdateOrder::StartFirst));
+    assert_eq!(state(&world), TaskState::Ready);
+    world.advance(DELAY);
+    assert_eq!(state(&world), TaskState::Running);
+}
+
+#[test]
 fn the_update_that_sets_the_delay_has_it_and_the_delay_alone_replaces_nothing() {
     let mut world = service(1, UpdateOrder::StartFirst);
     world.update(|spec| spec.stop_delay = None);
