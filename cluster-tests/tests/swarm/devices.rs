@@ -69,6 +69,7 @@ fn containers_and_tasks_get_cdi_devices() -> Result<()> {
     })?;
     story.step("the edits", || edits(host))?;
     story.step("hooks that fail or hang", || bad_hooks(host, &specs))?;
+    story.step("Docker Compose", || compose(host))?;
     story.step("services", || services(host))?;
     story.step("NVIDIA's runtime", || {
         std::fs::write(specs.join("nvidia.json"), cards("nvidia.com/gpu", &library))?;
@@ -138,6 +139,30 @@ fn bad_hooks(host: &Host, specs: &Path) -> Result<()> {
         ensure!(said.contains(why), "{said}");
     }
     assert_eq!(host.docker_words(&line("numbers"), &[])?.trim(), "1:5:640");
+    Ok(())
+}
+
+fn compose(host: &Host) -> Result<()> {
+    let Ok(plugins) = std::env::var("STARLING_DOCKER_PLUGINS") else {
+        test_support::not_checked("STARLING_DOCKER_PLUGINS names no directory with docker-compose");
+        return Ok(());
+    };
+    let device =
+        json!({"driver": "cdi", "device_ids": ["acme.test/gpu=SN-b"], "capabilities": ["gpu"]});
+    let service = json!({
+        "image": IMAGE, "network_mode": "none", "command": ["sh", "-c", "echo /dev/acme*"],
+        "deploy": {"resources": {"reservations": {"devices": [device]}}},
+    });
+    let file = host.dir().join("compose.json").display().to_string();
+    std::fs::write(
+        &file,
+        json!({"name": "p", "services": {"s": service}}).to_string(),
+    )?;
+    let program = format!("{plugins}/docker-compose");
+    let theirs = host.exec(&[&program, "-f", &file, "run", "-T", "--rm", "s"])?;
+    ensure!(theirs.stdout == b"/dev/acme1\n", "{theirs:?}");
+    let ours = host.cli(&["compose", "-f", &file, "run", "-T", "--rm", "s"])?;
+    assert_eq!(ours.trim(), "/dev/acme1");
     Ok(())
 }
 
