@@ -30,7 +30,7 @@ services:
       - |
         [ -d /data/pg ] || { $BIN/initdb -A trust -U postgres --no-locale --no-sync --wal-segsize=1 /data/pg
           echo 'host all all all trust' >/data/pg/pg_hba.conf; }
-        exec $BIN/postgres -D /data/pg -k '' -h '*' -c jit=off -c fsync=off -c dynamic_shared_memory_type=mmap
+        exec $BIN/postgres -D /data/pg -k '' -h '*' -c jit=off -c fsync=off -c min_wal_size=2MB -c max_wal_size=4MB -c dynamic_shared_memory_type=mmap
     stop_signal: SIGINT
     volumes: ["data:/data", "/usr:/usr:ro", "/lib:/lib:ro", "$LOADER:$LOADER:ro", "/etc/passwd:/etc/passwd:ro"]
     secrets: [password]
@@ -172,6 +172,16 @@ impl Move {
             &format!("swarm join --listen-addr {w1}:2477 --token {token} {m1}:2477"),
             &[],
         )?;
+        // Docker drops forwarded packets unless forwarding was on before its start.
+        let manual =
+            fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/migrating.md"))?;
+        let rules = manual.lines().find(|line| line.contains("iptables -I"));
+        let rules = rules.context("the manual has no firewall rules")?;
+        for host in self.cluster.hosts() {
+            eventually("the manual's rules are added", DEADLINE, || {
+                sh(host, &format!("PATH=$PATH:/usr/sbin; {rules}"))
+            })?;
+        }
         self.cluster.wait_all_ready()
     }
 
@@ -194,6 +204,20 @@ impl Move {
                 --mount source=far,target=/far,volume-driver=rexray shop:1",
             self.variables("docker")
         ))?;
+        // Reading a file leaves the CPU to initdb, unlike starting clients.
+        let status = self
+            .w1()
+            .dir()
+            .join("docker/volumes/shop_data/_data/pg/postmaster.pid");
+        eventually("PostgreSQL is ready", DEADLINE, || {
+            has_all(&fs::read_to_string(&status)?, &["ready"])
+        })?;
+        // They would be two thirds of each copy.
+        eventually("the templates are dropped", DEADLINE, || {
+            self.query("update pg_database set datistemplate = false")?;
+            self.query("drop database if exists template0")?;
+            self.query("drop database if exists template1")
+        })?;
         let fill = "create table if not exists orders as select id, md5(id::text) note from generate_series(1, 5000) id";
         eventually("the table is filled", DEADLINE, || self.query(fill))?;
         self.serves()?;
@@ -355,12 +379,22 @@ impl Move {
     fn switch(&self, rows: &str) -> Result<()> {
         self.set_availability("pause")?;
         self.set_availability("drain")?;
+        let api = Api::new(&socket(self.m1()));
         eventually("Docker's tasks have stopped", DEADLINE, || {
-            let text = self.migrate("--check --start shop", 0, &[])?;
-            has_all(
-                &text,
-                &["shop_db: would be started", "shop_web: would be started"],
-            )
+            let tasks = api.get("/tasks")?;
+            let mut states = tasks
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|it| it["Status"]["State"].as_str());
+            let rests = states.all(|it| {
+                matches!(
+                    it,
+                    Some("pending" | "shutdown" | "failed" | "complete" | "rejected")
+                )
+            });
+            ensure!(rests, "{tasks}");
+            Ok(())
         })?;
         self.migrate("shop", 0, &["volume shop_data on w1: copied and claimed"])?;
         self.migrate(

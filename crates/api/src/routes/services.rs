@@ -124,6 +124,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         let mut plan = convert::plan(&planned(&call.api, write).await?, diff);
         plan.notes.extend(convert::selinux_warning(&spec));
         plan.notes.extend(tolerated);
+        let log_driver = spec.task.log_driver.as_ref();
+        plan.notes
+            .extend(log_driver.and_then(model::validate::log_warning));
         return Ok(json(&plan));
     }
     match call.api.write(write).await? {

@@ -158,6 +158,9 @@ fn settings(swarms: &Swarms, report: &mut Report) {
             taken + 10
         ));
     }
+    if is_shared {
+        report.add(Level::Note, "swarm", "Docker's firewall rules on the same hosts may drop Starling's traffic: before the switch, run a global test service and 'starling swarm doctor'");
+    }
     let history = theirs.spec.orchestration.task_history_retention_limit;
     if history.is_some_and(|limit| (0..MIN_TASK_HISTORY).contains(&limit)) {
         report.add(Level::Note, "swarm", "Docker removes the containers of stopped tasks, through which volumes are read: before the switch, run 'docker swarm update --task-history-limit 5'");

@@ -339,7 +339,7 @@ fn node_labels_are_added_and_a_shared_vxlan_port_is_a_problem() {
                 report.count(Level::Note),
                 report.count(Level::Error)
             ),
-            (1, 1, problems)
+            (1, 2, problems)
         );
     }
 }
