@@ -26,6 +26,8 @@ pub(super) struct PlacementTies<'a> {
 struct Spread {
     nodes: BTreeMap<NodeId, u64>,
     branches: BTreeMap<Vec<String>, u64>,
+    /// The node of each predecessor whose replacement has no node yet, and may need that place.
+    held: Vec<NodeId>,
 }
 
 /// The branches that a node is in, outermost first.
@@ -127,6 +129,9 @@ impl<'a> Placer<'a> {
             for node in staying.filter_map(|task| self.view.node(task.node.as_ref()?)) {
                 spread.add(demand, node, 1);
             }
+            let unplaced = wanted().filter(|task| task.node.is_none());
+            let held = unplaced.filter_map(|task| self.view.predecessor(task)?.node.clone());
+            spread.held.extend(held);
         }
         for (no, tasks) in &self.placed {
             if let Some(host) = self.index.host(*no) {
@@ -265,11 +270,15 @@ impl<'a> Placer<'a> {
             in_use.subtract(&old.generic);
             asked_ports.retain(|port| !ports::wanted(old.endpoint.as_ref()).any(|p| p == *port));
         }
+        let held = match ties.predecessor {
+            Some(_) => 0,
+            None => spread.held.iter().filter(|id| **id == node.id).count() as u64,
+        };
         let seen = NodeWithUsage {
             node,
             reserved: usage.reserved,
             generic: Some(&in_use),
-            of_service: spread.on(node),
+            of_service: spread.on(node) + held,
             ports_taken: self.index.ports_taken(self.view, no, &asked_ports),
         };
         let is_too_old = !ties.volumes.is_empty() && !node.has_claims();
