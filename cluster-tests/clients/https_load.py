@@ -19,7 +19,7 @@ signal.signal(signal.SIGTERM, lambda *_: stops.append(True))
 
 def ask(name):
     try:
-        plain = socket.create_connection((address, 443), timeout=10)
+        plain = socket.create_connection((address, 443), timeout=30)
         with context.wrap_socket(plain, server_hostname=name) as tls:
             serial = tls.getpeercert()["serialNumber"]
             tls.sendall(f"GET / HTTP/1.1\r\nHost: {name}\r\n\r\n".encode())

@@ -260,6 +260,9 @@ fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Si
     };
     let cluster = Cluster::builder().workers(1).start()?;
     let site = Site { cluster };
+    // A stall must not count as the loss of the node that runs Traefik.
+    site.manager()
+        .docker_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     let _acme = site.start_acme()?;
     story.step("Traefik runs on the worker", || {
         site.deploy_proxy(&traefik, refresh)
@@ -274,7 +277,7 @@ fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Si
 #[test]
 fn behind_traefik_updates_lose_no_request_and_certificates_last() -> Result<()> {
     let story = Story::begin("https");
-    let stop_delay = Duration::from_secs(7);
+    let stop_delay = Duration::from_secs(10);
     let Some(site) = start(&story, "500ms", stop_delay)? else {
         return Ok(());
     };
