@@ -244,7 +244,7 @@ fn errors_and_warnings_are_shown() -> Result<()> {
                 "--build-arg BUILDKIT_SYNTAX=other/frontend",
                 "other/frontend",
             ),
-            ("--cache-from type=other", "type other is not supported"),
+            ("--cache-to type=other", "type other is not supported"),
             ("-o type=image,odd=1", "odd=1 is not supported"),
             ("--call outline", "--call=outline is not supported"),
         ] {
