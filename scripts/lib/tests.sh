@@ -35,7 +35,8 @@ install_log_receivers() {
         go build -o "$receivers/gelf" cluster-tests/tests/engine/files/collectors/gelf.go
     if [ ! -d "$receivers/node_modules/@fluent-org/logger" ] && have npm; then
         run ln -sf "$(node -p process.execPath)" "$receivers/node"
-        run npm install --prefix "$receivers" --ignore-scripts --no-audit --no-fund @fluent-org/logger@1.0.10 @msgpack/msgpack@2.8.0
+        run npm install --prefix "$receivers" --ignore-scripts --no-audit --no-fund @fluent-org/logger@1.0.10 @msgpack/msgpack@2.8.0 ||
+            rm -rf "$receivers/node_modules"
     fi
 }
 
