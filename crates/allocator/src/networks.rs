@@ -58,11 +58,23 @@ pub fn network(
     id: NetworkId,
     spec: Arc<NetworkSpec>,
 ) -> Result<Network, NetworkError> {
+    network_replacing(view, None, id, spec)
+}
+
+/// Like [`network`], but the subnets and the VNI of `replaced` count as free.
+pub fn network_replacing(
+    view: &Store,
+    replaced: Option<&NetworkId>,
+    id: NetworkId,
+    spec: Arc<NetworkSpec>,
+) -> Result<Network, NetworkError> {
+    let others = view.networks().filter(|it| Some(&it.id) != replaced);
+    let others: &[&Network] = &Vec::from_iter(others.map(AsRef::as_ref));
     let defaults = view.cluster().map(|cluster| cluster.spec.networks.clone());
     let defaults = defaults.unwrap_or_default();
     let mut subnets = Vec::new();
     for asked in &spec.subnets {
-        if is_taken(view, &asked.net)
+        if is_taken(others, &asked.net)
             || subnets.iter().any(|s: &Subnet| overlap(&s.net, &asked.net))
         {
             return Err(NetworkError::Overlap);
@@ -86,7 +98,7 @@ pub fn network(
                     let count = 1u128 << (size - pool.prefix_len());
                     (0..count).rev().map_while(move |at| cut(pool, size, at))
                 });
-                free(view, cuts)?
+                free(view, others, cuts)?
             }
             false => {
                 let cuts = pools.iter().flat_map(|pool| {
@@ -94,19 +106,23 @@ pub fn network(
                     let from = u128::from(defaults.pools.is_empty());
                     (from..).map_while(move |at| cut(pool, size, at))
                 });
-                free(view, cuts)?
+                free(view, others, cuts)?
             }
         };
         subnets.insert(0, subnet);
     }
     if spec.ipv6 && !has(false) {
         let pool = local_pool(view);
-        subnets.push(free(view, (0..).map_while(|at| cut(&pool, V6_SUBNET, at)))?);
+        subnets.push(free(
+            view,
+            others,
+            (0..).map_while(|at| cut(&pool, V6_SUBNET, at)),
+        )?);
     }
     Ok(Network {
         id,
         meta: Meta::default(),
-        vni: vni(view, &spec)?,
+        vni: vni(others, &spec)?,
         data_port: defaults.data_port(),
         spec,
         subnets,
@@ -123,8 +139,13 @@ fn subnet(asked: &SubnetSpec) -> Subnet {
     }
 }
 
-fn is_taken(view: &Store, net: &IpNet) -> bool {
-    let mut taken = view.networks().flat_map(|network| &network.subnets);
+/// Whether a node has an address inside the network, which happens if it joined later.
+pub fn contains_host(view: &Store, network: &Network) -> bool {
+    hosts(view).any(|host| network.subnets.iter().any(|it| it.net.contains(&host)))
+}
+
+fn is_taken(others: &[&Network], net: &IpNet) -> bool {
+    let mut taken = others.iter().flat_map(|network| &network.subnets);
     taken.any(|subnet| overlap(&subnet.net, net))
 }
 
@@ -138,10 +159,14 @@ fn hosts(view: &Store) -> impl Iterator<Item = IpAddr> {
 }
 
 /// The first candidate subnet that overlaps no network and contains no host address.
-fn free(view: &Store, mut cuts: impl Iterator<Item = IpNet>) -> Result<Subnet, NetworkError> {
+fn free(
+    view: &Store,
+    others: &[&Network],
+    mut cuts: impl Iterator<Item = IpNet>,
+) -> Result<Subnet, NetworkError> {
     let hosts: Vec<IpAddr> = hosts(view).collect();
     let has_host = |net: &IpNet| hosts.iter().any(|host| net.contains(host));
-    let is_free = |net: &IpNet| !is_taken(view, net) && !has_host(net) && !overlap(net, &OUTSIDE);
+    let is_free = |net: &IpNet| !is_taken(others, net) && !has_host(net) && !overlap(net, &OUTSIDE);
     let net = cuts.find(is_free);
     let net = net.ok_or(NetworkError::Exhausted)?;
     let (range, gateway) = (net, first(&net));
@@ -164,8 +189,8 @@ fn local_pool(view: &Store) -> IpNet {
     IpNet::new_assert(IpAddr::from(address), 48)
 }
 
-fn vni(view: &Store, spec: &NetworkSpec) -> Result<u32, NetworkError> {
-    let taken: BTreeSet<u32> = view.networks().map(|network| network.vni).collect();
+fn vni(others: &[&Network], spec: &NetworkSpec) -> Result<u32, NetworkError> {
+    let taken: BTreeSet<u32> = others.iter().map(|network| network.vni).collect();
     if let Some(asked) = spec.driver.options.get(VNI_OPTION) {
         let number = asked.trim().parse().ok();
         let number = number.filter(|n| (FIRST_VNI..=LAST_VNI).contains(n) && !taken.contains(n));

@@ -1,8 +1,8 @@
 //! The ingress network that a new swarm starts with.
 
-use crate::{Api, ApiError};
+use crate::Api;
 use model::NetworkSpec;
-use model::control::{ControlError, Query, Selector, Write};
+use model::control::{Query, Selector, Write};
 use std::sync::Arc;
 
 /// Creates it, because clients expect it once `swarm init` has returned. If that fails, the first published port does.
@@ -13,14 +13,10 @@ pub(super) async fn create(api: &Api) {
     }
 }
 
-/// Removes it in favour of the user's `own`, unless it has ever been used.
-pub(super) async fn make_way(api: &Api, own: &NetworkSpec) -> Result<(), ApiError> {
-    model::validate::network(own).map_err(|it| ControlError::InvalidArgument(it.to_string()))?;
-    let found = api.swarm.query(Query::Networks(Selector::All)).await?;
-    let mut all = found.networks.iter();
-    let unused = all.find(|it| it.hosts.is_empty() && *it.spec == NetworkSpec::default_ingress());
-    if let Some(unused) = unused {
-        api.write(Write::RemoveNetwork(unused.id.clone())).await?;
+/// Creates it after `--force-new-cluster`, unless the recovered state has one.
+pub(super) async fn create_if_absent(api: &Api) {
+    let found = api.swarm.query(Query::Networks(Selector::All)).await;
+    if found.is_ok_and(|found| !found.networks.iter().any(|it| it.spec.ingress)) {
+        create(api).await;
     }
-    Ok(())
 }

@@ -241,13 +241,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         warnings.push("--ipam-opt (IPAM.Options) has no effect".to_owned());
     }
     let id = if asked.driver == OVERLAY {
-        let spec = Arc::new(convert::network_spec(asked)?);
-        let write = Write::CreateNetwork(Arc::clone(&spec));
+        let write = Write::CreateNetwork(Arc::new(convert::network_spec(asked)?));
         if dry_run {
             return super::services::plan(&call.api, write, Vec::new()).await;
-        }
-        if spec.ingress {
-            super::ingress::make_way(&call.api, &spec).await?;
         }
         match call.api.write(write).await? {
             Written::Network(id) => id.to_string(),

@@ -160,7 +160,10 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     };
     let node = call.api.swarm.init(init).await?;
     match requested {
-        Some(requested) => adjust(&call.api, requested).await?,
+        Some(requested) => {
+            adjust(&call.api, requested).await?;
+            super::ingress::create_if_absent(&call.api).await;
+        }
         None => super::ingress::create(&call.api).await,
     }
     Ok(json(&node.as_str()))

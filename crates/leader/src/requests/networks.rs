@@ -5,35 +5,62 @@ use allocator::NetworkError;
 use model::control::{ControlError, Written};
 use model::network::{Port, Protocol, PublishMode};
 use model::{
-    Change, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec, validate,
+    Change, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec,
+    validate,
 };
 use std::sync::Arc;
 use store::Holder;
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<NetworkSpec>) -> Planned {
     validate::network(&spec)?;
-    if context.view.network_by_name(&spec.name).is_some() {
+    let unused = unused_ingress(context);
+    let replaced = unused.as_ref().filter(|_| spec.ingress);
+    let stays = |network: &&Arc<Network>| Some(&network.id) != replaced;
+    if context
+        .view
+        .network_by_name(&spec.name)
+        .filter(stays)
+        .is_some()
+    {
         let text = format!("network with name {} already exists", spec.name);
         return Err(Rejected(ControlError::AlreadyExists(text)));
     }
     let ingress = context.view.networks().find(|network| network.spec.ingress);
-    if let Some(ingress) = ingress.filter(|_| spec.ingress) {
+    if let Some(ingress) = ingress.filter(stays).filter(|_| spec.ingress) {
         let text = format!("ingress network ({}) is already present", ingress.id);
         return Err(Rejected(ControlError::AlreadyExists(text)));
     }
     if spec.is_encrypted() {
         all_can_encrypt(context)?;
     }
-    let (change, id) = make(context, spec)?;
-    Ok((vec![change], Written::Network(id)))
+    let (changes, id) = match make(context, replaced, Arc::clone(&spec)) {
+        // The unused ingress network may have the subnet or the VNI. The first published port creates it again.
+        Err(_) if unused.is_some() && !spec.ingress => make(context, unused.as_ref(), spec),
+        made => made,
+    }?;
+    Ok((changes, Written::Network(id)))
 }
 
+/// The default ingress network, if nothing has used it yet. It was allocated before the other networks and nodes were
+/// known, so they take precedence.
+fn unused_ingress(context: &RequestContext<'_>) -> Option<NetworkId> {
+    let ingress = context.view.networks().find(|it| it.spec.ingress)?;
+    let is_unused = ingress.hosts.is_empty()
+        && *ingress.spec == NetworkSpec::default_ingress()
+        // A service may publish a port that the allocator has not seen yet.
+        && remove(context, ingress.id.clone()).is_ok();
+    is_unused.then(|| ingress.id.clone())
+}
+
+/// The changes that remove `replaced` and create a network.
 fn make(
     context: &mut RequestContext<'_>,
+    replaced: Option<&NetworkId>,
     spec: Arc<NetworkSpec>,
-) -> Result<(Change, NetworkId), Rejected> {
+) -> Result<(Vec<Change>, NetworkId), Rejected> {
     let id = NetworkId::generate(context.ids);
-    let network = allocator::network(context.view, id.clone(), spec).map_err(|error| {
+    let network = allocator::network_replacing(context.view, replaced, id.clone(), spec);
+    let network = network.map_err(|error| {
         let text = error.to_string();
         Rejected(match error {
             NetworkError::Vni(_) | NetworkError::Host(..) | NetworkError::Outside(_) => {
@@ -44,7 +71,9 @@ fn make(
             }
         })
     })?;
-    Ok((Change::CreateNetwork(Box::new(network)), id))
+    let mut changes = Vec::from_iter(replaced.map(|id| Change::RemoveNetwork { id: id.clone() }));
+    changes.push(Change::CreateNetwork(Box::new(network)));
+    Ok((changes, id))
 }
 
 pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
@@ -94,7 +123,7 @@ fn publishes(spec: &ServiceSpec) -> bool {
 }
 
 /// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: a published port
-/// creates the ingress network if there is none.
+/// creates the ingress network if there is none, or replaces an unused one that contains a node.
 pub(super) fn connect(
     context: &mut RequestContext<'_>,
     service: Option<&ServiceId>,
@@ -109,9 +138,14 @@ pub(super) fn connect(
     }
     ports_are_free(context, service, &spec)?;
     let mut before = Vec::new();
-    let has_ingress = context.view.networks().any(|network| network.spec.ingress);
-    if publishes(&spec) && !has_ingress {
-        before.push(make(context, Arc::new(NetworkSpec::default_ingress()))?.0);
+    if publishes(&spec) {
+        let ingress = context.view.networks().find(|network| network.spec.ingress);
+        let replaced = unused_ingress(context)
+            .filter(|_| ingress.is_some_and(|it| allocator::contains_host(context.view, it)));
+        if ingress.is_none() || replaced.is_some() {
+            let default = Arc::new(NetworkSpec::default_ingress());
+            before = make(context, replaced.as_ref(), default)?.0;
+        }
     }
     let mut networks = spec.task.networks.clone();
     for network in &mut networks {

@@ -213,7 +213,7 @@ fn a_network_can_be_removed_right_after_its_last_service() {
     assert!(harness.agents.values().all(|agent| agent.facts.is_empty()));
 }
 
-fn publishing(name: &str, published: u16) -> ServiceSpec {
+pub(super) fn publishing(name: &str, published: u16) -> ServiceSpec {
     let port = Port {
         name: String::new(),
         protocol: Protocol::Tcp,

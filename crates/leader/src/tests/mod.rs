@@ -7,6 +7,7 @@ mod claims;
 mod deployers;
 mod facts;
 mod images;
+mod ingress;
 mod liveness;
 mod moves;
 mod plan;
