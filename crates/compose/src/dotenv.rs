@@ -8,6 +8,8 @@ use crate::{Error, Texts, Warning};
 pub(crate) const STAYS_EMPTY: &str = "it stays empty, where Docker's stacks take the value from the client's environment: name it without a value for that";
 const INTERPRETED: &str = "quotes, $, comments or spaces in its value are interpreted, where Docker's stacks take it as it is written: set `format: raw` in env_file for that";
 const USES_UNSET: &str = "its value uses a variable that is not set: write $$ for a dollar sign";
+const REQUIRES_UNSET: &str =
+    "its value requires a variable that is empty or not set: set it, or write $$ for a dollar sign";
 
 /// What Docker would do with a file.
 #[derive(Clone, Copy)]
@@ -18,6 +20,8 @@ pub(crate) enum Dialect<'a> {
     StackEnvFile(&'a Texts),
     /// The `.env` beside a stack: it does not read it.
     StackDefaults,
+    /// A file that is named to supply the variables of a stack: it has no such option.
+    StackVariables,
 }
 
 /// Reads variable files. Later files override earlier ones.
@@ -150,12 +154,18 @@ impl Reader<'_> {
     ) -> Result<(&'t str, Option<String>), Error> {
         let written = as_written(line);
         let is_tolerated = match self.dialect {
-            Dialect::Compose => false,
+            Dialect::Compose | Dialect::StackVariables => false,
             Dialect::StackEnvFile(_) => written.is_some(),
             Dialect::StackDefaults => true,
         };
         // `${NAME:?}` asks for the failure.
-        if !is_tolerated || why.starts_with(MISSING) {
+        if why.starts_with(MISSING) && !matches!(self.dialect, Dialect::Compose) {
+            // The variable and the message in `why` may be parts of a password.
+            let start = line.split(['=', ':']).next().unwrap_or_default();
+            let name = start.split_whitespace().last().unwrap_or_default();
+            return Err(location.error(format!("{name}: {REQUIRES_UNSET}")));
+        }
+        if !is_tolerated {
             return Err(location.error(why));
         }
         let (name, value) = written.unwrap_or_default();

@@ -116,7 +116,10 @@ impl Loader<'_> {
             outer: &look_up,
             warnings: &mut self.warnings,
             values: Texts::new(),
-            dialect: Dialect::Compose,
+            dialect: match self.options.is_stack {
+                true => Dialect::StackVariables,
+                false => Dialect::Compose,
+            },
         };
         for file in named {
             reader.read(file, &text(self.files, file)?, false)?;

@@ -71,12 +71,17 @@ impl Merger<'_> {
                 base.take(key);
             }
         } else if is_external(base) && over.get("external").is_none() {
-            // These cannot be combined with `external`.
+            // These cannot be combined with `external`, unless they are empty.
+            let is_given = |key: &str| {
+                let has_entries = |it: &Node| !it.entries().is_empty() || !it.items().is_empty();
+                !over.text_of(key).is_empty() || over.get(key).is_some_and(has_entries)
+            };
             let is_described = ["driver", "driver_opts", "labels"]
-                .iter()
-                .any(|it| over.has(it));
-            if over.has("file") || (path[0] == "volumes" && is_described) {
+                .into_iter()
+                .any(is_given);
+            if is_given("file") || (path[0] == "volumes" && is_described) {
                 base.value = Value::Null;
+                self.warn(over, path, "it replaces the external one of the earlier file, so the stack gets its own: confirm it with `!override`");
             }
         }
         // Docker's stacks refuse a secret or config without a source.
