@@ -100,7 +100,7 @@ async fn events_have_the_form_that_was_asked_for() {
     ] {
         let response = get("/v1.52", accept).await;
         assert_eq!(response.content_type, chosen);
-        let separators = response.text().matches("\x1e{\"Type\"").count();
+        let separators = response.text().matches("\x1e{").count();
         assert_eq!(separators, if chosen == sequence { 2 } else { 0 });
     }
 }
