@@ -427,10 +427,16 @@ impl Move {
 
     fn repeat(&self) -> Result<()> {
         self.query("delete from orders where id > 10")?;
-        self.migrate("--start shop", 0, &["service shop_db: already started"])?;
+        self.migrate("--start shop", 0, &["service shop_db: already switched"])?;
         has_all(&self.query(ROWS)?, &["10|"])?;
         self.m1()
             .cli_words("service stop -q shop_db shop_web", &[])?;
+        self.migrate(
+            "--start --overwrite shop_data shop",
+            0,
+            &["stopped after the switch"],
+        )?;
+        self.m1().cli_words("service rm shop_db", &[])?;
         self.migrate("--start shop_db", 1, &["pass --overwrite shop_data"])?;
         self.migrate(
             "--overwrite shop_data shop_db",

@@ -2,14 +2,15 @@
 
 use crate::decide::{DockerHost, Source, Target};
 use crate::docker::Docker;
-use api_types::Filters;
 use api_types::container::{Container, Summary};
+use api_types::events::Event;
 use api_types::network::Network;
 use api_types::service::Service;
 use api_types::swarm::ClusterInfo;
 use api_types::system::{Info, VersionInfo};
 use api_types::volume::VolumeList;
-use client::{Client, Error, Result, escape};
+use api_types::{Filters, Timestamp};
+use client::{Client, Error, Lines, Result, escape};
 use commands::plan::OUR_PLATFORM;
 
 pub(crate) async fn target(client: &Client) -> Result<Target> {
@@ -114,6 +115,41 @@ pub(crate) async fn mounting(docker: &Docker, volume: &str) -> Result<Vec<Contai
     let query = [("all", "1"), ("filters", filters.as_str())];
     let containers: Vec<Summary> = docker.get("/containers/json", &query).await?;
     with_volumes(docker, &containers).await
+}
+
+/// The time on Docker's host, in the notation of the events route.
+pub(crate) async fn time(docker: &Docker) -> Result<String> {
+    let info: Info = docker.get("/info", &[]).await?;
+    let time = info.system_time.parse::<Timestamp>();
+    let time = time.map_err(|error| docker.failed(Error::Failed(error.to_string())))?;
+    Ok(format!(
+        "{}.{:09}",
+        time.unix_seconds(),
+        time.subsec_nanos()
+    ))
+}
+
+/// The events of volumes from a [`time`] until now, as far as Docker remembers them.
+pub(crate) async fn volume_events(docker: &Docker, since: &str) -> Result<Vec<Event>> {
+    let until = time(docker).await?;
+    let query = [
+        ("since", since),
+        ("until", &until),
+        ("filters", r#"{"type":{"volume":true}}"#),
+    ];
+    let mut response = docker.download("/events", &query).await?;
+    let (mut lines, mut events) = (Lines::default(), Vec::new());
+    while let Some(bytes) = response
+        .next()
+        .await
+        .map_err(|error| docker.failed(error))?
+    {
+        for line in lines.push(&bytes) {
+            let event = api_types::from_json(&line);
+            events.push(event.map_err(|error| docker.failed(Error::Failed(error.to_string())))?);
+        }
+    }
+    Ok(events)
 }
 
 async fn with_volumes(docker: &Docker, containers: &[Summary]) -> Result<Vec<Container>> {

@@ -2,13 +2,12 @@
 
 use super::Run;
 use super::stream::{Reader, Relay, collect};
-use crate::decide::images::{candidates, is_same, tags};
+use crate::decide::images::{candidates, is_same, needs_registry, tags};
 use crate::decide::services::Migrant;
 use crate::report::Level;
 use api_types::image::{Image, ProgressMessage};
 use client::{Error, Result, escape};
 use commands::reference::Reference;
-use std::collections::BTreeSet;
 use std::future::ready;
 
 /// The start of the message that names a loaded image without a tag.
@@ -18,15 +17,7 @@ impl Run<'_> {
     /// Returns the image's name for the service in Starling.
     pub(super) async fn image(&mut self, migrant: &Migrant<'_>, name: &str) -> Result<String> {
         let reference = Reference::parse(name).map_err(Error::Failed)?;
-        let architectures = self
-            .swarms
-            .target
-            .nodes
-            .iter()
-            .map(|it| &it.description.platform.architecture);
-        // A host has the image of one platform, while a digest in a registry may stand for several.
-        let needs_registry =
-            reference.digest.is_some() && BTreeSet::from_iter(architectures).len() > 1;
+        let needs_registry = needs_registry(self.swarms, &reference);
         let found = if needs_registry {
             None
         } else {

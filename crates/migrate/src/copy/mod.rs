@@ -8,6 +8,7 @@ mod volumes;
 
 use crate::MigrateArgs;
 use crate::decide::services::Migrant;
+use crate::decide::volumes::Transfer;
 use crate::decide::{self, Swarms};
 use crate::docker::Docker;
 use crate::report::{Level, Report};
@@ -56,7 +57,8 @@ pub(crate) async fn all(
             "--overwrite {name}: no host of --from has this volume"
         )));
     }
-    let transfers = decide::volumes::transfers(swarms, &users, args.only.is_empty(), &mut report);
+    let mut transfers =
+        decide::volumes::transfers(swarms, &users, args.only.is_empty(), &mut report);
     let labelled = decide::nodes::compare(swarms, &mut report);
     if report.holds_back("swarm") && !args.check {
         return Ok(report);
@@ -84,14 +86,20 @@ pub(crate) async fn all(
     );
     run.networks(&needs).await?;
     run.secrets_and_configs(&needs).await?;
-    for transfer in &transfers {
-        let done = run.volume(transfer).await;
-        run.record(&format!("volume {}", transfer.volume.name), done)?;
-    }
-    for migrant in migrants.iter().filter(|it| it.is_selected) {
+    // A service is down until its turn, so those with the fewest volumes go first, and unused volumes last.
+    let uses = |migrant: &Migrant, transfer: &Transfer| {
+        let mut users = users.get(&transfer.volume.name).into_iter().flatten();
+        users.any(|it| it.service.docker.id == migrant.docker.id)
+    };
+    let mut selected = Vec::from_iter(migrants.iter().filter(|it| it.is_selected));
+    selected.sort_by_cached_key(|migrant| transfers.iter().filter(|it| uses(migrant, it)).count());
+    for migrant in selected {
+        let own = Vec::from_iter(transfers.extract_if(.., |it| uses(migrant, it)));
+        run.volumes(&own).await?;
         let done = run.service(migrant, &users).await;
         run.record(&migrant.object(), done)?;
     }
+    run.volumes(&transfers).await?;
     Ok(run.report)
 }
 

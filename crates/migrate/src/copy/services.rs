@@ -2,7 +2,8 @@
 
 use super::{Run, finding};
 use crate::decide::services::{
-    Migrant, State, has_same_origin, is_job, stamp, started, stopped, with_ids,
+    Migrant, State, has_same_origin, last_tasks, runs_once, stamp, started, stopped,
+    stopped_replicas, with_ids,
 };
 use crate::decide::trials::{one_setting_each, without_constraints_on};
 use crate::decide::volumes::Users;
@@ -21,10 +22,14 @@ impl Run<'_> {
         let object = migrant.object();
         let ours = match migrant.state {
             State::Switched => {
+                let ours = self.swarms.target.service(&migrant.spec.name);
+                if ours.is_some_and(|it| stopped_replicas(&it.spec).is_some()) {
+                    self.report.add(Level::Note, &object, "it was stopped after the switch, and is left with its volumes: start it with 'starling service start', or remove it to migrate it again");
+                }
                 return self
                     .session
                     .console
-                    .line(format!("{object}: already started"));
+                    .line(format!("{object}: already switched"));
             }
             State::Foreign => {
                 self.report.add(Level::Note, &object, "Starling's service of this name was deployed or started by hand, and is left as it is");
@@ -61,10 +66,14 @@ impl Run<'_> {
             );
         }
         let is_refused = self.report.holds_back(&object);
-        if let Some(why) = unplaced {
-            // A service that has never found a node in Docker loses nothing.
-            let has_run = !self.swarms.source.tasks_that_ran(migrant.docker).is_empty();
-            let level = if has_run { Level::Error } else { Level::Note };
+        if let Some((placed, why)) = unplaced {
+            // Tasks that are pending in Docker too lose nothing.
+            let in_docker = last_tasks(&self.swarms.source, migrant.docker).len();
+            let level = if placed < in_docker {
+                Level::Error
+            } else {
+                Level::Note
+            };
             self.report.add(
                 level,
                 &object,
@@ -80,11 +89,11 @@ impl Run<'_> {
             self.write(&object, ours.is_some(), &spec).await?;
             self.did(&object, if ours.is_some() { "updated" } else { "created" })?;
         }
-        if is_job(&spec) {
+        if runs_once(&self.swarms.source, migrant.docker) {
             self.report.add(
                 Level::Note,
                 &object,
-                "it is a job, so it stays stopped; 'starling service start' runs it",
+                "it is a job or has run to its end, so it stays stopped; 'starling service start' runs it",
             );
         } else if self.args.start && self.may_start(migrant, users) {
             self.write(&object, true, &started(spec)).await?;
@@ -116,13 +125,13 @@ impl Run<'_> {
         !self.report.holds_back(&object)
     }
 
-    /// Reports all that the daemon would refuse. Returns why a task would find no node, if so.
+    /// Reports all that the daemon would refuse. If a task would find no node, returns how many would, and why.
     async fn try_out(
         &mut self,
         object: &str,
         exists: bool,
         spec: ServiceSpec,
-    ) -> Result<Option<String>> {
+    ) -> Result<Option<(usize, String)>> {
         let spec = without_constraints_on(spec, &self.missing_labels);
         let refusal = match self
             .send::<DryRunPlan>(&spec.name, exists, &spec, &[DRY_RUN])
@@ -130,7 +139,11 @@ impl Run<'_> {
         {
             Ok(plan) => {
                 self.remarks(object, plan.notes);
-                return Ok(plan.unplaced.into_iter().next().map(|it| it.reason));
+                return Ok(plan
+                    .unplaced
+                    .into_iter()
+                    .next()
+                    .map(|it| (plan.start.len(), it.reason)));
             }
             Err(error) => finding(error)?,
         };

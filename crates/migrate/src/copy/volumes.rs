@@ -3,7 +3,7 @@
 use super::Run;
 use super::stream::{Reader, Relay, collect};
 use crate::decide::archive::Contents;
-use crate::decide::volumes::{Transfer, Verdict, verdict, writer_since};
+use crate::decide::volumes::{KEPT, Transfer, Verdict, removed_writer, verdict, writer_since};
 use crate::report::Level;
 use crate::survey;
 use api_types::starling::VolumeImported;
@@ -12,7 +12,15 @@ use std::future::ready;
 use tokio_util::io::SyncIoBridge;
 
 impl Run<'_> {
-    pub(super) async fn volume(&mut self, transfer: &Transfer<'_>) -> Result<()> {
+    pub(super) async fn volumes(&mut self, transfers: &[Transfer<'_>]) -> Result<()> {
+        for transfer in transfers {
+            let done = self.volume(transfer).await;
+            self.record(&format!("volume {}", transfer.volume.name), done)?;
+        }
+        Ok(())
+    }
+
+    async fn volume(&mut self, transfer: &Transfer<'_>) -> Result<()> {
         let (name, node) = (&transfer.volume.name, transfer.node);
         let host = &node.description.hostname;
         let object = format!("volume {name} on {host}");
@@ -50,6 +58,11 @@ impl Run<'_> {
         };
         let force = match ours {
             Err(error) if error.is_not_found() => false,
+            Ok(_) if transfer.keeps_ours => {
+                self.report
+                    .add(Level::Note, &format!("volume {name}"), KEPT);
+                return Ok(());
+            }
             ours => {
                 let ours = self.contents(&object, ours?).await?;
                 let theirs = self.archive(transfer, reader).await?;
@@ -65,7 +78,7 @@ impl Run<'_> {
                     Verdict::Import { force } => force,
                     Verdict::Conflict => {
                         return Err(Error::Failed(format!(
-                            "on {host}, Starling has other files in it than Docker, and keeps them: to replace them, stop its services in Starling and pass --overwrite {name}"
+                            "on {host}, Starling has other files in it than Docker, and keeps them: if Docker's are the current ones, pass --overwrite {name}"
                         )));
                     }
                 }
@@ -132,8 +145,12 @@ impl Run<'_> {
             &self.dockers[transfer.host],
         );
         let before = &self.swarms.source.hosts[transfer.host].with_volumes;
+        let since = survey::time(docker).await?;
         let nothing_wrote = async {
-            match writer_since(before, &survey::mounting(docker, name).await?, name) {
+            let now = survey::mounting(docker, name).await?;
+            let events = survey::volume_events(docker, &since).await?;
+            let writer = writer_since(before, &now, name).map(str::to_owned);
+            match writer.or_else(|| removed_writer(&events, &now, name)) {
                 Some(writer) => Err(Error::Failed(format!(
                     "container {writer} started during the copy, which was discarded: stop it, and repeat the command"
                 ))),

@@ -3,10 +3,11 @@
 //! An archive of an image has no registry digest. A copied image is therefore named by a tag, which the manager pins to
 //! the image's ID, so the same image runs without a registry or credentials.
 
-use super::{Source, container_of};
+use super::{Source, Swarms, container_of};
 use api_types::image::Image;
 use api_types::service::Service;
 use commands::reference::Reference;
+use std::collections::BTreeSet;
 
 /// The length of an RFC 3339 time without its fraction and zone.
 const SECONDS_LENGTH: usize = 19;
@@ -30,6 +31,13 @@ pub(crate) fn candidates(source: &Source, service: &Service, image: &str) -> Vec
     });
     let named = (0..source.hosts.len()).map(|host| (host, image.to_owned()));
     used.into_iter().chain(named).collect()
+}
+
+/// A host has the image of one platform, while a digest in a registry may stand for several.
+pub(crate) fn needs_registry(swarms: &Swarms, reference: &Reference) -> bool {
+    let nodes = swarms.source.nodes.iter().chain(&swarms.target.nodes);
+    let architectures = BTreeSet::from_iter(nodes.map(|it| &it.description.platform.architecture));
+    reference.digest.is_some() && architectures.len() > 1
 }
 
 /// The tags for a copy: its own, and one for the case that its own means another image in Starling.

@@ -1,12 +1,12 @@
 //! Turns Docker's services into Starling's, and decides what a run does with one that exists.
 
-use super::Swarms;
+use super::{Source, Swarms};
 use crate::report::{Level, Report};
 use api_types::service::{Service, ServiceSpec};
 use api_types::starling::{Change, Stopped};
-use api_types::task::ContainerSpec;
+use api_types::task::{ContainerSpec, Task};
 use ring::digest::{SHA256, digest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The hash of the spec as it was copied. While Docker's spec has the same, edits in Starling are kept.
@@ -124,13 +124,13 @@ fn state(ours: Option<&Service>) -> State<'_> {
     };
     let has = |label| ours.spec.labels.contains_key(label);
     match stopped_replicas(&ours.spec) {
+        _ if has(STARTED_LABEL) => State::Switched,
         Some(_) if has(SPEC_LABEL) => State::Copied(ours),
-        None if has(STARTED_LABEL) => State::Switched,
         _ => State::Foreign,
     }
 }
 
-fn stopped_replicas(spec: &ServiceSpec) -> Option<u64> {
+pub(crate) fn stopped_replicas(spec: &ServiceSpec) -> Option<u64> {
     Some(spec.starling.as_ref()?.stopped.value()?.replicas)
 }
 
@@ -220,8 +220,12 @@ fn keep_replicas(migrant: &mut Migrant) -> Option<String> {
 fn binds(swarms: &Swarms, migrant: &Migrant) -> Vec<String> {
     let stays = swarms.source.nodes.iter().all(|it| swarms.shares_host(it));
     let mounts = migrant.container().into_iter().flat_map(|it| &it.mounts);
-    let notes = mounts.filter(|it| it.kind == "bind").filter_map(|mount| {
-        let path = &mount.source;
+    let notes = mounts.filter_map(|mount| {
+        let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
+        let device = driver.and_then(|it| it.options.get("device"));
+        // Two slashes start the name of a CIFS share.
+        let device = device.filter(|it| it.starts_with('/') && !it.starts_with("//"));
+        let path = device.or((mount.kind == "bind").then_some(&mount.source))?;
         match DOCKER_PATHS.iter().any(|it| path.starts_with(it)) {
             true => Some(format!("it mounts {path}, which is Docker's while Docker is installed; Starling's socket is /run/starling.sock")),
             false => (!stays).then(|| format!("it mounts {path} of its host, which is not copied")),
@@ -281,6 +285,32 @@ pub(crate) fn started(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
-pub(crate) fn is_job(spec: &ServiceSpec) -> bool {
+pub(super) fn is_scaled_to_zero(service: &Service) -> bool {
+    let replicated = service.spec.mode.replicated.as_ref();
+    replicated.is_some_and(|it| it.replicas == Some(0))
+}
+
+/// The newest task of each slot, or of each node of a global service, that got as far as a container.
+pub(crate) fn last_tasks<'a>(source: &'a Source, service: &Service) -> Vec<&'a Task> {
+    let (mut tasks, mut seen) = (source.tasks_that_ran(service), BTreeSet::new());
+    tasks.retain(|it| seen.insert((it.slot, (it.slot == 0).then(|| it.node_id.clone()))));
+    tasks
+}
+
+/// Whether starting it would repeat work: it is a job, or its tasks ended by themselves and Docker left it at that.
+pub(crate) fn runs_once(source: &Source, service: &Service) -> bool {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    let is_final = |task: &&Task| {
+        let condition = policy.map_or("any", |it| &it.condition);
+        matches!(
+            (condition, task.status.state.as_str()),
+            ("none", "complete" | "failed") | ("on-failure", "complete")
+        )
+    };
+    let tasks = last_tasks(source, service);
+    is_job(&service.spec) || (!tasks.is_empty() && tasks.iter().all(is_final))
+}
+
+fn is_job(spec: &ServiceSpec) -> bool {
     spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some()
 }

@@ -300,7 +300,8 @@ fn only_a_stopped_copy_is_changed_and_a_started_one_keeps_its_volumes() {
     for (ours, is_open, is_switched) in [
         (stopped.clone(), true, false),
         (spec, false, false),
-        (services::started(stopped), false, true),
+        (services::started(stopped.clone()), false, true),
+        (services::stopped(services::started(stopped)), false, true),
     ] {
         swarms.target.services = vec![Service {
             spec: ours,
@@ -385,4 +386,111 @@ fn the_image_of_the_newest_container_comes_before_what_its_tag_means_now() {
     let candidates = |image| images::candidates(&swarms.source, &swarms.source.services[0], image);
     assert_eq!(candidates("db:1")[0], (1, "sha256:aa".into()));
     assert_eq!(candidates("db:2"), [(0, "db:2".into()), (1, "db:2".into())]);
+}
+
+#[test]
+fn a_volume_whose_service_a_user_runs_in_starling_is_never_replaced() {
+    let deployed = |state, claimed_by: Option<&str>| {
+        let mut swarms = database(state);
+        swarms.target.services.clone_from(&swarms.source.services);
+        swarms
+            .target
+            .claims
+            .extend(claimed_by.map(|it| of(json!({"Volume": "data", "Service": it}))));
+        swarms
+    };
+    deployed("shutdown", Some("(imported)")).refuses_volume(Level::Note, "is kept");
+    deployed("shutdown", Some("db")).refuses_volume(Level::Error, "may lack Docker's files");
+    deployed("running", None).refuses_volume(Level::Error, "still writes");
+    assert_eq!(
+        deployed("shutdown", None).volumes().0,
+        ["data s-w1 claimed"]
+    );
+}
+
+#[test]
+fn a_share_that_was_created_by_hand_is_needed_on_every_node() {
+    let mut swarms = database("running");
+    swarms.source.hosts[1].volumes[0].options = of(json!({"device": ":/export"}));
+    assert_eq!(swarms.volumes().0, ["data s-m1", "data s-w1"]);
+}
+
+#[test]
+fn a_volume_that_binds_a_directory_is_named_if_the_hosts_change() {
+    let mut swarms = swarms().with_service("db", 1, "data");
+    let container = &mut swarms.source.services[0].spec.task_template.container_spec;
+    container.as_mut().unwrap().mounts[0].volume_options =
+        of(json!({"DriverConfig": {"Options": {"device": "/srv/db"}}}));
+    assert_eq!(swarms.volumes().1.text(), "");
+    swarms.target.nodes[1].status.addr = "new".into();
+    assert!(swarms.volumes().1.text().contains("/srv/db of its host"));
+}
+
+#[test]
+fn volumes_of_replicas_need_all_hosts_and_a_node_each() {
+    let replicas = || {
+        let swarms = swarms().with_service("web", 2, "v");
+        swarms
+            .with_task(("web", 1), 0, "v", "shutdown")
+            .with_task(("web", 2), 1, "v", "shutdown")
+    };
+    let mut swarms = replicas();
+    swarms.source.tasks.clear();
+    swarms.source.hosts.truncate(1);
+    swarms.refuses_volume(Level::Error, "on w1: add a --from");
+    let mut swarms = replicas();
+    swarms.renames.push(("w1".into(), "m1".into()));
+    swarms.refuses_volume(Level::Error, "two hosts would go to m1");
+}
+
+#[test]
+fn a_service_that_has_run_to_its_end_is_not_started_again() {
+    for (condition, state, runs_once) in [
+        ("none", "complete", true),
+        ("none", "failed", true),
+        ("on-failure", "complete", true),
+        ("on-failure", "shutdown", false),
+        ("any", "complete", false),
+    ] {
+        let mut source = database(state)
+            .with_task(("db", 1), 1, "data", "failed")
+            .source;
+        source.services[0].spec.task_template.restart_policy = of(json!({"Condition": condition}));
+        assert_eq!(services::last_tasks(&source, &source.services[0]).len(), 1);
+        assert_eq!(
+            services::runs_once(&source, &source.services[0]),
+            runs_once,
+            "{condition} {state}"
+        );
+    }
+}
+
+#[test]
+fn a_writer_that_was_removed_during_the_copy_is_noticed() {
+    let writer = |id: &str, is_writable: &str| {
+        let event = of(
+            json!({"Action": "mount", "Actor": {"ID": "data", "Attributes": {"container": id, "read/write": is_writable}}}),
+        );
+        volumes::removed_writer(&[event], &[container("reader", "data", false)], "data")
+    };
+    assert_eq!(
+        [
+            writer("reader", "true"),
+            writer("gone", "false"),
+            writer("gone", "true")
+        ],
+        [None, None, Some("gone".into())]
+    );
+}
+
+#[test]
+fn an_image_with_a_digest_is_pulled_if_the_architecture_changes() {
+    let mut swarms = swarms();
+    let reference =
+        commands::reference::Reference::parse(&format!("db:1@sha256:{}", "a".repeat(64))).unwrap();
+    assert!(!images::needs_registry(&swarms, &reference));
+    for node in &mut swarms.target.nodes {
+        node.description.platform.architecture = "aarch64".into();
+    }
+    assert!(images::needs_registry(&swarms, &reference));
 }

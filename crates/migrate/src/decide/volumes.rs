@@ -2,10 +2,11 @@
 
 use super::archive::Contents;
 use super::nodes::TASK_LABEL;
-use super::services::{Migrant, State};
-use super::{DockerHost, Source, Swarms, path_of};
+use super::services::{Migrant, State, is_scaled_to_zero};
+use super::{DockerHost, Source, Swarms, is_ready, path_of};
 use crate::report::{Level, Report};
 use api_types::container::{Container, MountPoint};
+use api_types::events::Event;
 use api_types::mount::Mount;
 use api_types::swarm::Node;
 use api_types::volume::Volume;
@@ -16,8 +17,14 @@ use std::path::Path;
 
 /// The label with which a mount opts out of claims.
 const CLAIM_LABEL: &str = "starling.claim";
+/// The service of a claim that an import has created.
+const IMPORTED: &str = "(imported)";
 /// The length of the random name of an anonymous volume.
 const ANONYMOUS_NAME_LENGTH: usize = 64;
+
+/// The finding for a volume that a user's service has in Starling.
+pub(crate) const KEPT: &str =
+    "Starling's is kept and not compared, because its service was deployed or started by hand";
 
 /// A service's use of a volume.
 pub(crate) struct User<'a> {
@@ -39,6 +46,8 @@ pub(crate) struct Transfer<'a> {
     pub(crate) host: usize,
     pub(crate) node: &'a Node,
     pub(crate) claims: bool,
+    /// Whether a user runs its service in Starling, so that files there are newer than Docker's.
+    pub(crate) keeps_ours: bool,
     /// The container and the path at which it is read. `None` for a volume whose files are on a device or a server.
     pub(crate) reader: Option<(&'a str, &'a str)>,
 }
@@ -125,7 +134,7 @@ pub(crate) fn transfers<'a>(
             }
         }
     }
-    let mut transfers = Vec::new();
+    let mut transfers: Vec<Transfer> = Vec::new();
     for (name, copies) in found {
         let users = users.get(name).map_or(&[][..], Vec::as_slice);
         let is_selected = takes_all || users.iter().any(|it| it.service.is_selected);
@@ -151,6 +160,29 @@ pub(crate) fn transfers<'a>(
             let level = if users.is_empty() { Level::Note } else { level };
             report.add(level, &format!("volume {name}"), text);
         };
+        let is_share = |it: &(usize, &Volume)| it.1.driver == "local" && !is_on_disk(it.1);
+        if let Some(&(host, volume)) = copies.first().filter(|_| copies.iter().all(is_share)) {
+            if users.is_empty() {
+                say(Level::Note, "its files are on a device or a server, and no service uses it, so it is not created".into());
+                continue;
+            }
+            // A node that lacks it would create an empty local volume, and claim that.
+            let nodes = swarms.target.nodes.iter().filter(|it| is_ready(it));
+            transfers.extend(nodes.map(|node| Transfer {
+                volume,
+                host,
+                node,
+                claims: false,
+                keeps_ours: false,
+                reader: None,
+            }));
+            continue;
+        }
+        let keeps_ours = users.iter().any(|it| it.service.state == State::Foreign);
+        if keeps_ours && let Some((level, why)) = taken_over(swarms, name, users) {
+            say(level, why);
+            continue;
+        }
         let home = match home(&swarms.source, users, &copies) {
             Ok(home) => home,
             Err(why) => {
@@ -188,7 +220,23 @@ pub(crate) fn transfers<'a>(
                 continue;
             }
             match transfer(swarms, users, host, volume) {
+                Ok(new)
+                    if transfers
+                        .iter()
+                        .any(|it| it.volume.name == name && it.node.id == new.node.id) =>
+                {
+                    transfers.retain(|it| it.volume.name != name);
+                    say(
+                        Level::Error,
+                        format!(
+                            "those of two hosts would go to {}: pair each host with its own node",
+                            new.node.description.hostname
+                        ),
+                    );
+                    break;
+                }
                 Ok(transfer) => transfers.push(Transfer {
+                    keeps_ours,
                     claims: home == Some(host) && transfer.reader.is_some(),
                     ..transfer
                 }),
@@ -197,6 +245,34 @@ pub(crate) fn transfers<'a>(
         }
     }
     transfers
+}
+
+/// Why a volume is left alone although a user has deployed or started its service in Starling.
+fn taken_over(swarms: &Swarms, name: &str, users: &[User]) -> Option<(Level, String)> {
+    let runs_twice = |it: &&User| {
+        it.service.state == State::Foreign
+            && !it.mount.read_only
+            && swarms.source.runs(it.service.docker)
+    };
+    if let Some(user) = users.iter().find(runs_twice) {
+        return Some((
+            Level::Error,
+            format!(
+                "{} was deployed or started in Starling while Docker's still writes to the volume: remove it from Starling until the switch",
+                user.service.object()
+            ),
+        ));
+    }
+    let claim = swarms.target.claims.iter().find(|it| it.volume == name)?;
+    Some(match claim.service.as_str() {
+        IMPORTED => (Level::Note, KEPT.into()),
+        service => (
+            Level::Error,
+            format!(
+                "Starling's service {service} has created its own, which is kept and may lack Docker's files: only if its files are not needed, remove that service and repeat the command"
+            ),
+        ),
+    })
 }
 
 fn is_anonymous(name: &str) -> bool {
@@ -237,8 +313,18 @@ fn home(
             source.hostname(node)
         )
     };
+    let unnamed = source
+        .nodes
+        .iter()
+        .find(|it| source.host_of(&it.id).is_none());
     for user in users.iter().filter(|it| !it.is_single) {
         let tasks = source.tasks_that_ran(user.service.docker);
+        // Scaling to 0 removes the tasks that tell where it ran.
+        if let Some(node) =
+            unnamed.filter(|_| tasks.is_empty() || is_scaled_to_zero(user.service.docker))
+        {
+            return Err(unread(&node.id));
+        }
         if let Some(task) = tasks
             .iter()
             .find(|it| source.host_of(&it.node_id).is_none() && source.node(&it.node_id).is_some())
@@ -266,11 +352,7 @@ fn home(
         }
         [] => {}
     }
-    if let Some(node) = source
-        .nodes
-        .iter()
-        .find(|it| source.host_of(&it.id).is_none())
-    {
+    if let Some(node) = unnamed {
         return Err(unread(&node.id));
     }
     let is_mounted = |(host, volume): &&(usize, &Volume)| {
@@ -311,6 +393,7 @@ fn transfer<'a>(
         host,
         node,
         claims: false,
+        keeps_ours: false,
         reader: None,
     };
     if !is_on_disk(volume) {
@@ -422,6 +505,19 @@ pub(crate) fn writer_since<'a>(
             || started(now) != before.iter().find(|it| it.id == now.id).and_then(started)
     })?;
     Some(writer.name.trim_start_matches('/'))
+}
+
+/// A container that mounted the volume for writing, by Docker's events, and no longer exists.
+pub(crate) fn removed_writer(events: &[Event], now: &[Container], volume: &str) -> Option<String> {
+    let mounts = events
+        .iter()
+        .filter(|it| it.action == "mount" && it.actor.id == volume);
+    let attributes = mounts.map(|it| &it.actor.attributes);
+    let writable = attributes.filter(|it| it.get("read/write").is_none_or(|it| it != "false"));
+    let mut writers = writable.filter_map(|it| it.get("container"));
+    writers
+        .find(|id| !now.iter().any(|it| it.id == **id))
+        .map(|id| format!("{id:.12}"))
 }
 
 /// What becomes of a volume that Starling has already.
