@@ -97,14 +97,15 @@ fn socket(host: &Host) -> PathBuf {
     host.dir().join("docker.sock")
 }
 
-/// Starts dockerd in the host's namespaces. Mounts hide the machine's own settings from it, and keep it from writing
-/// there.
+/// Starts dockerd in the host's namespaces. Overlays take what it writes outside of its data root.
 fn dockerd(host: &Host, packages: &Path) -> Result<Background> {
     let (root, dir) = (packages.display(), host.dir().display());
     let script = format!(
-        r#"cd '{dir}'; mkdir -p etc/upper etc/work; echo '{{}}' >docker.json
-        mount -t overlay -o lowerdir=/etc,upperdir=etc/upper,workdir=etc/work etc /etc
-        mount -t tmpfs opt /opt
+        r#"cd '{dir}'; echo '{{}}' >docker.json
+        for path in /etc /opt /var/lib; do
+            own=/run/dockerd-writes$path; mkdir -p $own/upper $own/work
+            [ ! -d $path ] || mount -t overlay -o lowerdir=$path,upperdir=$own/upper,workdir=$own/work own $path
+        done
         export PATH='{root}/usr/sbin:{root}/usr/bin:/usr/sbin:/usr/bin:/sbin:/bin' DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1
         export LD_LIBRARY_PATH=$(echo '{root}'/lib/*-linux-gnu '{root}'/usr/lib/*-linux-gnu | tr ' ' :)
         exec dockerd --config-file docker.json --data-root '{dir}/docker' -H 'unix://{dir}/docker.sock' --bridge none \
@@ -156,9 +157,10 @@ impl Move {
             self.m1(),
             &format!("docker {init} >/dev/null; docker swarm join-token -q worker"),
         )?;
+        // The client gives up after 20 s while the join continues. The next wait tells whether it succeeded.
         docker(
             self.w1(),
-            &format!("docker swarm join --token {token} {m1}:2377"),
+            &format!("docker swarm join --token {token} {m1}:2377 || true"),
         )?;
         for host in self.cluster.hosts() {
             eventually("Docker holds port 7946", DEADLINE, || {
@@ -246,7 +248,7 @@ impl Move {
 
     fn query(&self, sql: &str) -> Result<String> {
         let server = format!(
-            "host={} user=postgres sslmode=disable gssencmode=disable connect_timeout=2",
+            "host={} user=postgres sslmode=disable gssencmode=disable connect_timeout=20",
             self.w1().address()
         );
         sh(
