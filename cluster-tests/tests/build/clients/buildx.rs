@@ -244,7 +244,6 @@ fn errors_and_warnings_are_shown() -> Result<()> {
                 "--build-arg BUILDKIT_SYNTAX=other/frontend",
                 "other/frontend",
             ),
-            ("--cache-to type=other", "type other is not supported"),
             ("-o type=image,odd=1", "odd=1 is not supported"),
             ("--call outline", "--call=outline is not supported"),
         ] {
@@ -254,6 +253,12 @@ fn errors_and_warnings_are_shown() -> Result<()> {
                 &[expected],
             )?;
         }
+        // Like a missing cache, one of an unknown type does not fail the build.
+        ensure_prints(
+            host,
+            "docker buildx build --cache-from type=gha --cache-from type=other app",
+            &["type other is not supported"],
+        )?;
         interrupt(
             host,
             &format!("\"${PLUGINS}/docker-buildx\" build"),
