@@ -233,7 +233,12 @@ fn a_host_keeps_claimed_volumes_without_a_manager_and_after_joining_again() -> R
             );
             Ok(())
         })?;
-        worker.heal()
+        worker.heal()?;
+        // An ARP request that was lost during the cut can still fail the first connection.
+        eventually("the worker reaches the manager", DEADLINE, || {
+            let port = (manager.address(), 2377);
+            worker.in_network(|| Ok(std::net::TcpStream::connect(port).map(drop)?))
+        })
     })?;
     story.step("the host has another node id", || {
         worker.cli_words("swarm leave", &[])?;
