@@ -5,6 +5,7 @@ use model::device::DeviceAlias;
 use model::task::{GenericResource, GenericValue};
 use notation::cdi::ALL;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 /// The devices that a node offers to services.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,6 +14,8 @@ pub struct Offer {
     pub resources: Vec<GenericResource>,
     /// Their other names.
     pub aliases: Vec<DeviceAlias>,
+    /// Each kind with the files that describe it.
+    files: BTreeSet<(String, PathBuf)>,
 }
 
 /// Whether a container with `whole` has all that `part` gives: its device nodes or, without any, the same edits.
@@ -51,14 +54,19 @@ impl Registry {
         distinct
     }
 
-    /// The offer of all kinds but `except`. While a file is broken, a kind that is missing keeps its `previous` offer,
+    /// The offer of all kinds but `except`. A missing kind keeps its `previous` offer while one of its files is broken,
     /// because the managers would stop the tasks that use it.
     pub fn offer(&self, except: &[String], previous: &Offer) -> Offer {
         let kinds: BTreeSet<&String> = self.devices.iter().map(|device| &device.kind).collect();
-        let stays = |kind: &String| !self.problems.is_empty() && !kinds.contains(kind);
+        let is_broken = |file: &PathBuf| self.broken.iter().any(|it| file.starts_with(it));
+        let stays = |kind: &String| {
+            let mut files = previous.files.iter();
+            !kinds.contains(kind) && files.any(|(of, file)| of == kind && is_broken(file))
+        };
         let mut offer = previous.clone();
         offer.resources.retain(|it| stays(&it.kind));
         offer.aliases.retain(|it| stays(&it.kind));
+        offer.files.retain(|(kind, _)| stays(kind));
         for &kind in kinds.iter().filter(|kind| !except.contains(kind)) {
             let distinct = self.distinct(kind);
             offer
@@ -68,6 +76,9 @@ impl Registry {
                     value: GenericValue::Named(device.name.clone()),
                 }));
             for device in self.devices.iter().filter(|it| it.kind == *kind) {
+                offer
+                    .files
+                    .insert((kind.clone(), device.source.path.clone()));
                 if device.name != ALL && distinct.iter().all(|it| it.name != device.name) {
                     let parts = distinct.iter().filter(|part| includes(device, part));
                     offer.aliases.push(DeviceAlias {

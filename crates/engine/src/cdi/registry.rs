@@ -16,6 +16,8 @@ pub struct Registry {
     pub(super) devices: Vec<Device>,
     /// The files and devices that cannot be used, with the reason.
     pub problems: Vec<String>,
+    /// The files and directories that have those problems.
+    pub(super) broken: Vec<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -53,12 +55,14 @@ impl Registry {
                 let shown = directory.display();
                 let problem = format!("the CDI directory {shown} cannot be read: {error}");
                 registry.problems.push(problem);
+                registry.broken.push(directory.clone());
                 Vec::new()
             });
             for path in paths {
                 if let Err(why) = registry.add(&path, priority) {
                     let problem = format!("the CDI file {} is ignored: {why}", path.display());
                     registry.problems.push(problem);
+                    registry.broken.push(path);
                 }
             }
         }
@@ -101,12 +105,14 @@ impl Registry {
             if let Some(first) = self.find(&device.kind, &device.name)
                 && !std::ptr::eq(first, device)
             {
+                let files = [first, device].map(|it| it.source.path.clone());
                 self.problems.push(format!(
                     "the CDI device {} is ignored: both {} and {} describe it; remove one",
                     device.full_name(),
                     first.source.path.display(),
                     device.source.path.display()
                 ));
+                self.broken.extend(files);
                 conflicts.push(device.full_name());
             }
         }

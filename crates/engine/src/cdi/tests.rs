@@ -315,12 +315,21 @@ fn hardware_with_several_names_is_offered_once() {
 
 #[test]
 fn an_offer_outlasts_a_broken_file_but_not_a_removed_one() {
-    let whole = registry(&[("etc/a.yaml", NVIDIA)]);
-    let before = whole.offer(&[], &Offer::default());
-    assert_eq!(registry(&[("etc/a.yaml", "")]).offer(&[], &before), before);
-    assert_eq!(registry::<&str>(&[]).offer(&[], &before), Offer::default());
+    let top = tempfile::tempdir().unwrap();
+    let write = |name, content: &str| std::fs::write(top.path().join(name), content).unwrap();
+    let read = || Registry::read(&[top.path().to_owned()]);
+    write("a.yaml", NVIDIA);
+    let before = read().offer(&[], &Offer::default());
     assert_eq!(
-        whole.offer(&["nvidia.com/gpu".into()], &before),
+        read().offer(&["nvidia.com/gpu".into()], &before),
         Offer::default()
     );
+    write("b.yaml", NVIDIA);
+    assert_eq!(read().offer(&[], &before), before);
+    write("a.yaml", "");
+    write("b.yaml", "");
+    assert_eq!(read().offer(&[], &before), before);
+    // The other file is still broken.
+    std::fs::remove_file(top.path().join("a.yaml")).unwrap();
+    assert_eq!(read().offer(&[], &before), Offer::default());
 }
