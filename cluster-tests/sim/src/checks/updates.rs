@@ -166,7 +166,10 @@ impl Updates {
                 node.is_some_and(|node| is_drained_start_first(node))
             };
             let crowded = |tasks: &[Arc<Task>]| {
-                let alive = tasks.iter().filter(|t| !t.status.state.is_terminal());
+                // A decision in this commit may have been made before a task ended.
+                let alive = tasks
+                    .iter()
+                    .filter(|t| !t.status.state.is_terminal() || step.is_fresh(t.meta.changed));
                 alive.clone().count() > 1 || alive.clone().any(leaves_gently)
             };
             is_start_first(service)
