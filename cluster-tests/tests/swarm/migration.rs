@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::registries::{REGISTRY, registry, sh};
 use cluster_tests::hosts::{Api, Background, Cluster, Host, Story, eventually, rootfs_tar};
 use cluster_tests::moves::programs;
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ services:
     ports: [{target: 5432, published: 5432, mode: host}]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.labels.disk==ssd]}}
   web:
-    image: shop:1
+    image: $WEB
     command: [httpd, -f, -h, /run/secrets]
     stop_signal: SIGKILL
     secrets: [password, key]
@@ -89,6 +89,9 @@ fn a_docker_swarm_arrives_whole() -> Result<()> {
         it.repeat()
     })?;
     story.step("Docker takes over again", || it.return_to_docker(&rows))?;
+    story.step("a second switch does not pass for complete", || {
+        it.switch_again()
+    })?;
     drop(dockerds);
     it.cluster.take_down()
 }
@@ -196,10 +199,13 @@ impl Move {
         eventually("Docker's worker has joined", DEADLINE, || {
             docker(self.m1(), "docker node update --label-add disk=ssd w1")
         })?;
+        // The registry ends with this step, so the image with a digest can only come from Docker.
+        let _registry = registry(self.m1(), REGISTRY, json!({}))?;
         docker(self.m1(), &format!(
             "mkdir -p secrets more/data; printf key-of-file >secrets/shop_key; printf hello >page
             tar -rf rootfs.tar -C more --owner 65534 --group 65534 --mode 750 data
             docker import rootfs.tar shop:1; docker save shop:1 | {w1} load
+            docker tag shop:1 $R/web:1; docker push $R/web:1 | grep -o 'sha256:[0-9a-f]*' >digest
             printf {PASSWORD} | docker secret create password -
             {} docker stack deploy --resolve-image never -c stack.yml shop
             docker service create -d --no-resolve-image --name odd --replicas 0 --log-driver awslogs \
@@ -243,7 +249,10 @@ impl Move {
             "/usr/lib"
         };
         let id = format!("$({client} node inspect -f '{{{{.ID}}}}' m1)");
-        format!("BIN={} LOADER={loader} MANAGER={id}", self.bin.display())
+        format!(
+            "WEB=$R/web:1@$(cat digest) BIN={} LOADER={loader} MANAGER={id}",
+            self.bin.display()
+        )
     }
 
     fn query(&self, sql: &str) -> Result<String> {
@@ -346,6 +355,7 @@ impl Move {
     fn copy(&self) -> Result<()> {
         let first = [
             "image shop:1: copied",
+            "/web:1: copied",
             "service shop_web: created",
             "service shop_db can write",
             "rexray",
@@ -367,6 +377,11 @@ impl Move {
         ];
         self.migrate("--start shop", 1, &again)?;
         ensure!(services()? == before, "a service has changed");
+        self.migrate(
+            "--with-registry-auth shop_web",
+            0,
+            &["service shop_web: updated"],
+        )?;
         self.serves()
     }
 
@@ -378,7 +393,7 @@ impl Move {
         Ok(())
     }
 
-    fn switch(&self, rows: &str) -> Result<()> {
+    fn drain(&self) -> Result<()> {
         self.set_availability("pause")?;
         self.set_availability("drain")?;
         let api = Api::new(&socket(self.m1()));
@@ -397,7 +412,11 @@ impl Move {
             });
             ensure!(rests, "{tasks}");
             Ok(())
-        })?;
+        })
+    }
+
+    fn switch(&self, rows: &str) -> Result<()> {
+        self.drain()?;
         self.migrate("shop", 0, &["volume shop_data on w1: copied and claimed"])?;
         self.migrate(
             "--start shop",
@@ -460,6 +479,14 @@ impl Move {
     fn return_to_docker(&self, rows: &str) -> Result<()> {
         self.set_availability("active")?;
         self.has_rows(rows)?;
+        self.serves()
+    }
+
+    fn switch_again(&self) -> Result<()> {
+        self.drain()?;
+        self.migrate("--start shop_web", 1, &["Docker has run it again"])?;
+        self.m1().cli_words("service rm shop_web", &[])?;
+        self.migrate("--start shop_web", 0, &["service shop_web: started"])?;
         self.serves()
     }
 }

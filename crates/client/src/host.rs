@@ -129,6 +129,14 @@ impl Host {
         Ok(Host::by(transport))
     }
 
+    /// Makes an `ssh://` address without a socket mean Docker's daemon. The remote client would prefer Starling's.
+    pub fn of_docker(mut self) -> Result<Host> {
+        if let Transport::Ssh(ssh) = self.transport {
+            self.transport = Transport::Ssh(ssh.or_socket(DOCKER_SOCKET)?);
+        }
+        Ok(self)
+    }
+
     /// Keeps `ssh` from asking questions and printing errors, for commands that contact many hosts.
     #[must_use]
     pub fn unattended(mut self) -> Host {
@@ -188,6 +196,13 @@ impl fmt::Display for Host {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_ssh_needs_to_name_dockers_socket() {
+        let shown = |text| Host::parse(text).unwrap().of_docker().unwrap().to_string();
+        assert_eq!(shown("ssh://me@a"), "ssh://me@a/var/run/docker.sock");
+        assert_eq!(shown("tcp://a:1"), "tcp://a:1");
+    }
 
     #[test]
     fn addresses() {

@@ -50,6 +50,14 @@ impl Ssh {
         })
     }
 
+    /// Uses `socket` on the other host, unless the address names one.
+    pub(super) fn or_socket(self, socket: &str) -> Result<Ssh> {
+        match self.address.split_once('/').unwrap_or((&self.address, "")) {
+            (authority, "") => Ssh::parse(&format!("{authority}{socket}")),
+            _ => Ok(self),
+        }
+    }
+
     /// Spawns `ssh`, which exits with the connection and prints its own errors.
     pub(super) fn connect(&self) -> Result<UnixStream> {
         self.spawn().map_err(|err| {
@@ -80,6 +88,15 @@ impl Ssh {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_default_socket_yields_to_that_of_the_address() {
+        for (address, socket) in [("me@a:2", "d"), ("a/", "d"), ("a/own", "own")] {
+            let ssh = Ssh::parse(address).unwrap().or_socket("/d").unwrap();
+            let end = format!("'--host=unix:///{socket}' system dial-stdio");
+            assert!(ssh.arguments.join(" ").ends_with(&end), "{ssh:?}");
+        }
+    }
 
     #[test]
     fn no_part_of_an_address_becomes_an_option_or_a_command() {

@@ -75,7 +75,7 @@ pub async fn run(
     }
     let mut dockers = Vec::new();
     for from in &args.from {
-        dockers.push(Docker::new(from, resolve(from)?));
+        dockers.push(Docker::new(from, resolve(from)?.of_docker()?));
     }
     let swarms = decide::Swarms {
         target: survey::target(&session.client).await?,

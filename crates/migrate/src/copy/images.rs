@@ -2,7 +2,7 @@
 
 use super::Run;
 use super::stream::{Reader, Relay, collect};
-use crate::decide::images::{candidates, is_same, needs_registry, tags};
+use crate::decide::images::{Pull, candidates, is_same, needs_registry, tags};
 use crate::decide::services::Migrant;
 use crate::report::Level;
 use api_types::image::{Image, ProgressMessage};
@@ -25,21 +25,11 @@ impl Run<'_> {
         };
         let Some((host, image)) = found else {
             let why = if needs_registry {
-                "the nodes have different architectures"
+                Pull::Architectures
             } else {
-                "no host of --from has it"
+                Pull::NotFound
             };
-            let advice = if self.args.with_registry_auth {
-                ""
-            } else {
-                "; for a private registry, log in and pass --with-registry-auth"
-            };
-            self.report.add(
-                Level::Note,
-                &migrant.object(),
-                format!("the nodes pull its image {name}, because {why}{advice}"),
-            );
-            return Ok(name.to_owned());
+            return Ok(self.leave_to_registry(migrant, name, why));
         };
         for (index, tag) in tags(&reference, &image).iter().enumerate() {
             let copy = format!("{}:{tag}", reference.name);
@@ -54,7 +44,7 @@ impl Run<'_> {
                 Some(ours) if !is_same(&ours, &image) => continue,
                 // The manager does not pin an image that it has pulled, so the tag could come to mean a newer one.
                 Some(ours) if !self.tagged.contains_key(&copy) && !ours.repo_digests.is_empty() => {
-                    return Ok(name.to_owned());
+                    return Ok(self.leave_to_registry(migrant, name, Pull::PulledByManager));
                 }
                 Some(_) if self.tagged.contains_key(&copy) => {}
                 Some(_) => self.unchanged(&format!("image {copy}"))?,
@@ -70,6 +60,12 @@ impl Run<'_> {
         Err(Error::Failed(format!(
             "Starling has other images with the tags for {name}: remove them"
         )))
+    }
+
+    fn leave_to_registry(&mut self, migrant: &Migrant<'_>, name: &str, why: Pull) -> String {
+        let note = why.note(name, self.args.with_registry_auth);
+        self.report.add(Level::Note, &migrant.object(), note);
+        name.to_owned()
     }
 
     async fn find_image(

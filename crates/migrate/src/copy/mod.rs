@@ -209,8 +209,24 @@ impl Run<'_> {
         }
         // A network without a subnet could otherwise be given that of a later one.
         requests.sort_by_key(|(_, it)| it.ipam.as_ref().is_none_or(|it| it.config.is_none()));
+        let mut refused = Vec::new();
         for (object, request) in requests {
             let done = self.create(&object, "/networks/create", &request).await;
+            match (done, decide::networks::fallback(swarms, &request)) {
+                (
+                    Err(Error::Api {
+                        status: 400..500, ..
+                    }),
+                    Some(other),
+                ) => refused.push((object, other)),
+                (done, _) => self.record(&object, done)?,
+            }
+        }
+        for (object, request) in refused {
+            let done = self.create(&object, "/networks/create", &request).await;
+            if done.is_ok() {
+                self.report.add(Level::Note, &object, "it gets another subnet, because Starling's ingress network is in use and overlaps its own");
+            }
             self.record(&object, done)?;
         }
         Ok(())

@@ -2,8 +2,8 @@
 
 use super::{Run, finding};
 use crate::decide::services::{
-    Migrant, State, has_same_origin, last_tasks, runs_once, stamp, started, stopped,
-    stopped_replicas, with_ids,
+    Migrant, State, has_same_origin, last_tasks, needs_write, runs_once, stamp, started, stopped,
+    stopped_after_switch, with_ids,
 };
 use crate::decide::trials::{one_setting_each, without_constraints_on};
 use crate::decide::volumes::Users;
@@ -22,9 +22,8 @@ impl Run<'_> {
         let object = migrant.object();
         let ours = match migrant.state {
             State::Switched => {
-                let ours = self.swarms.target.service(&migrant.spec.name);
-                if ours.is_some_and(|it| stopped_replicas(&it.spec).is_some()) {
-                    self.report.add(Level::Note, &object, "it was stopped after the switch, and is left with its volumes: start it with 'starling service start', or remove it to migrate it again");
+                if let Some((level, why)) = stopped_after_switch(self.swarms, migrant.docker) {
+                    self.report.add(level, &object, why);
                 }
                 return self
                     .session
@@ -83,11 +82,11 @@ impl Run<'_> {
         if is_refused {
             return Ok(());
         }
-        if current.is_some() {
-            self.unchanged(&object)?;
-        } else {
+        if needs_write(current.is_some(), self.args) {
             self.write(&object, ours.is_some(), &spec).await?;
             self.did(&object, if ours.is_some() { "updated" } else { "created" })?;
+        } else {
+            self.unchanged(&object)?;
         }
         if runs_once(&self.swarms.source, migrant.docker) {
             self.report.add(

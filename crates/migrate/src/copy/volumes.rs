@@ -3,13 +3,29 @@
 use super::Run;
 use super::stream::{Reader, Relay, collect};
 use crate::decide::archive::Contents;
-use crate::decide::volumes::{KEPT, Transfer, Verdict, removed_writer, verdict, writer_since};
+use crate::decide::volumes::{Transfer, Verdict, kept, removed_writer, verdict, writer_since};
 use crate::report::Level;
 use crate::survey;
 use api_types::starling::VolumeImported;
 use client::{Download, Error, Result, escape};
 use std::future::ready;
 use tokio_util::io::SyncIoBridge;
+
+/// More bytes than an archive of an empty directory has, with its attributes and padding.
+const EMPTY_ARCHIVE_BYTES: usize = 128 << 10;
+
+/// Reads only the start of a large archive.
+async fn has_files(mut archive: Download) -> Result<bool> {
+    let mut start = Vec::new();
+    while let Some(bytes) = archive.next().await? {
+        start.extend_from_slice(&bytes);
+        if start.len() > EMPTY_ARCHIVE_BYTES {
+            return Ok(true);
+        }
+    }
+    let contents = Contents::of(&start[..]).map_err(Error::file("cannot list its files"))?;
+    Ok(contents.has_files())
+}
 
 impl Run<'_> {
     pub(super) async fn volumes(&mut self, transfers: &[Transfer<'_>]) -> Result<()> {
@@ -58,9 +74,15 @@ impl Run<'_> {
         };
         let force = match ours {
             Err(error) if error.is_not_found() => false,
-            Ok(_) if transfer.keeps_ours => {
-                self.report
-                    .add(Level::Note, &format!("volume {name}"), KEPT);
+            Ok(ours) if transfer.keeps_ours => {
+                let ours = has_files(ours).await?;
+                let theirs = has_files(self.archive(transfer, reader).await?).await?;
+                let (level, why) = kept(ours, theirs);
+                self.report.add(
+                    level,
+                    &format!("volume {name}"),
+                    format!("on {host}, {why}"),
+                );
                 return Ok(());
             }
             ours => {

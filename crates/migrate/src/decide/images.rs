@@ -40,6 +40,29 @@ pub(crate) fn needs_registry(swarms: &Swarms, reference: &Reference) -> bool {
     reference.digest.is_some() && architectures.len() > 1
 }
 
+/// Why the nodes pull an image.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Pull {
+    Architectures,
+    NotFound,
+    PulledByManager,
+}
+
+impl Pull {
+    pub(crate) fn note(self, name: &str, has_credentials: bool) -> String {
+        let why = match self {
+            Pull::Architectures => "the nodes have different architectures",
+            Pull::NotFound => "no host of --from has it",
+            Pull::PulledByManager => "Starling's manager has it from a registry",
+        };
+        let advice = match has_credentials {
+            true => "",
+            false => "; for a private registry, log in and pass --with-registry-auth",
+        };
+        format!("the nodes pull its image {name}, because {why}{advice}")
+    }
+}
+
 /// The tags for a copy: its own, and one for the case that its own means another image in Starling.
 pub(crate) fn tags(reference: &Reference, image: &Image) -> [String; 2] {
     let tag = reference.tag.as_deref().unwrap_or("latest");
@@ -53,9 +76,6 @@ pub(crate) fn tags(reference: &Reference, image: &Image) -> [String; 2] {
 /// With containerd's image store, Docker's ID of an image is that of its manifest, so IDs alone do not tell.
 pub(crate) fn is_same(a: &Image, b: &Image) -> bool {
     let [made_a, made_b] = [a, b].map(|it| it.created.get(..SECONDS_LENGTH));
-    let [runs_a, runs_b] = [a, b].map(|image| {
-        let config = image.config.as_ref();
-        config.map(|it| (it.env.clone(), it.cmd.clone(), it.entrypoint.clone()))
-    });
-    a.id == b.id || (a.root_fs.layers == b.root_fs.layers && made_a == made_b && runs_a == runs_b)
+    a.id == b.id
+        || (a.root_fs.layers == b.root_fs.layers && made_a == made_b && a.config == b.config)
 }

@@ -56,7 +56,7 @@ pub(crate) fn request(
         .target
         .networks
         .iter()
-        .filter(|it| it.scope == "swarm");
+        .filter(|it| it.scope == "swarm" && !it.ingress);
     for other in others.filter(|other| overlap(network, other)) {
         report.add(
             Level::Note,
@@ -79,6 +79,19 @@ pub(crate) fn request(
         labels: network.labels.clone(),
         ..CreateRequest::default()
     })
+}
+
+/// What to request after a refusal, if the subnet may be the cause. The ingress network gives way only while unused.
+pub(crate) fn fallback(swarms: &Swarms, request: &CreateRequest) -> Option<CreateRequest> {
+    let mut request = request.clone();
+    let asked = Network {
+        ipam: request.ipam.clone()?,
+        ..Network::default()
+    };
+    request.ipam.as_mut()?.config = None;
+    let mut ours = swarms.target.networks.iter();
+    ours.any(|it| it.ingress && overlap(&asked, it))
+        .then_some(request)
 }
 
 fn is_encrypted(network: &Network) -> bool {

@@ -1,6 +1,7 @@
 //! Turns Docker's services into Starling's, and decides what a run does with one that exists.
 
 use super::{Source, Swarms};
+use crate::MigrateArgs;
 use crate::report::{Level, Report};
 use api_types::service::{Service, ServiceSpec};
 use api_types::starling::{Change, Stopped};
@@ -128,6 +129,34 @@ fn state(ours: Option<&Service>) -> State<'_> {
         Some(_) if has(SPEC_LABEL) => State::Copied(ours),
         _ => State::Foreign,
     }
+}
+
+/// The finding for a service that `--start` has started and a user has stopped since.
+pub(crate) fn stopped_after_switch(
+    swarms: &Swarms,
+    docker: &Service,
+) -> Option<(Level, &'static str)> {
+    let ours = swarms.target.service(&docker.spec.name)?;
+    stopped_replicas(&ours.spec)?;
+    // The task that runs after a return was created by the drain, so only the time of its status tells.
+    let tasks = swarms.source.tasks_that_ran(docker);
+    let has_returned =
+        swarms.source.runs(docker) || tasks.iter().any(|it| it.status.timestamp > ours.updated_at);
+    Some(match has_returned {
+        true => (
+            Level::Error,
+            "Docker has run it again since the switch, so Starling's copy and its volumes are outdated: remove it with 'starling service rm', and repeat the command",
+        ),
+        false => (
+            Level::Note,
+            "it was stopped after the switch, and is left with its volumes: start it with 'starling service start', or remove it to migrate it again",
+        ),
+    })
+}
+
+/// Whether a service is written. Credentials are not part of its spec, and cannot be read back to compare them.
+pub(crate) fn needs_write(is_current: bool, args: &MigrateArgs) -> bool {
+    !is_current || args.with_registry_auth
 }
 
 pub(crate) fn stopped_replicas(spec: &ServiceSpec) -> Option<u64> {

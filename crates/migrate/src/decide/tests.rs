@@ -494,3 +494,93 @@ fn an_image_with_a_digest_is_pulled_if_the_architecture_changes() {
     }
     assert!(images::needs_registry(&swarms, &reference));
 }
+
+#[test]
+fn a_service_that_returned_to_docker_must_be_removed_before_another_switch() {
+    let level = |state, changed_at: &str, is_stopped| {
+        let mut swarms = database(state);
+        swarms.source.tasks[0].status.timestamp = of(json!(changed_at));
+        let mut ours: Service = of(json!({"UpdatedAt": "2026-01-02T00:00:00Z"}));
+        ours.spec = services::started(swarms.source.services[0].spec.clone());
+        if is_stopped {
+            ours.spec = services::stopped(ours.spec);
+        }
+        swarms.target.services.push(ours);
+        services::stopped_after_switch(&swarms, &swarms.source.services[0]).map(|it| it.0)
+    };
+    let (before, after) = ("2026-01-01T00:00:00Z", "2026-01-09T00:00:00Z");
+    assert_eq!(level("shutdown", before, true), Some(Level::Note));
+    assert_eq!(level("shutdown", after, true), Some(Level::Error));
+    assert_eq!(level("running", before, true), Some(Level::Error));
+    assert_eq!(level("shutdown", after, false), None);
+}
+
+#[test]
+fn an_empty_volume_of_a_users_service_does_not_pass_for_a_copy() {
+    assert_eq!(volumes::kept(false, true).0, Level::Error);
+    assert_eq!(volumes::kept(false, false).0, Level::Note);
+    let (level, why) = volumes::kept(true, true);
+    assert!(level == Level::Note && why.contains("may lack Docker's files"));
+}
+
+#[test]
+fn credentials_are_stored_with_a_service_that_is_unchanged() {
+    use clap::{Args, Command, FromArgMatches};
+    let writes = |is_current, line: &str| {
+        let command = crate::MigrateArgs::augment_args(Command::new("migrate"));
+        let args = crate::MigrateArgs::from_arg_matches(&command.get_matches_from(line.split(' ')));
+        services::needs_write(is_current, &args.unwrap())
+    };
+    assert!(writes(true, "migrate --from a --with-registry-auth"));
+    assert!(writes(false, "migrate --from a") && !writes(true, "migrate --from a"));
+}
+
+#[test]
+fn images_with_the_same_layers_differ_by_any_setting() {
+    let image = |id: &str, config: Value| of(json!({"Id": id, "Config": config}));
+    let plain = image("a", json!({}));
+    assert!(images::is_same(
+        &plain,
+        &image("b", json!({"User": "", "Labels": null, "Hostname": ""}))
+    ));
+    for config in [
+        json!({"User": "app"}),
+        json!({"Healthcheck": {"Test": ["NONE"]}}),
+        json!({"Volumes": {"/v": {}}}),
+        json!({"WorkingDir": "/w"}),
+        json!({"StopSignal": "SIGINT"}),
+        json!({"Labels": {"a": "b"}}),
+    ] {
+        assert!(
+            !images::is_same(&plain, &image("b", config.clone())),
+            "{config}"
+        );
+    }
+}
+
+#[test]
+fn an_image_that_the_manager_has_pulled_needs_credentials_too() {
+    let note = |has_credentials| images::Pull::PulledByManager.note("db:1", has_credentials);
+    assert!(note(false).contains("--with-registry-auth") && !note(true).contains("log in"));
+}
+
+#[test]
+fn a_subnet_inside_the_ingress_network_is_given_up_only_after_a_refusal() {
+    let network = |name: &str, subnet: &str| -> Network {
+        of(json!({
+            "Name": name, "Scope": "swarm", "Driver": "overlay", "Ingress": name == "ingress",
+            "IPAM": {"Config": [{"Subnet": subnet}]},
+        }))
+    };
+    let (mut swarms, mut report) = (swarms(), Report::default());
+    swarms
+        .target
+        .networks
+        .push(network("ingress", "10.255.0.0/16"));
+    let [inside, outside] = ["10.255.1.0/24", "10.0.1.0/24"]
+        .map(|it| networks::request(&swarms, &network("a", it), &mut report).unwrap());
+    assert_eq!(report.text(), "");
+    assert_eq!(networks::fallback(&swarms, &outside), None);
+    let other = networks::fallback(&swarms, &inside).unwrap();
+    assert!(inside.ipam.unwrap().config.is_some() && other.ipam.unwrap().config.is_none());
+}

@@ -22,8 +22,8 @@ const IMPORTED: &str = "(imported)";
 /// The length of the random name of an anonymous volume.
 const ANONYMOUS_NAME_LENGTH: usize = 64;
 
-/// The finding for a volume that a user's service has in Starling.
-pub(crate) const KEPT: &str =
+/// The finding for a claimed copy that a user's service has in Starling.
+const KEPT: &str =
     "Starling's is kept and not compared, because its service was deployed or started by hand";
 
 /// A service's use of a volume.
@@ -273,6 +273,20 @@ fn taken_over(swarms: &Swarms, name: &str, users: &[User]) -> Option<(Level, Str
             ),
         ),
     })
+}
+
+/// The finding for a volume without a claim that a user's service has in Starling. Its tasks may have created it.
+pub(crate) fn kept(we_have_files: bool, docker_has_files: bool) -> (Level, &'static str) {
+    match !we_have_files && docker_has_files {
+        true => (
+            Level::Error,
+            "Starling's is empty and Docker's is not, but its service was deployed or started by hand: remove that service, and repeat the command",
+        ),
+        false => (
+            Level::Note,
+            "Starling's is kept and not compared, because its service was deployed or started by hand; it may lack Docker's files, unless an earlier run has copied them",
+        ),
+    }
 }
 
 fn is_anonymous(name: &str) -> bool {
