@@ -186,7 +186,7 @@ pub(super) fn attachments(
     name: &str,
     service: &Service,
     remarks: &mut Remarks,
-) -> Result<Vec<NetworkAttachmentConfig>, Error> {
+) -> Vec<NetworkAttachmentConfig> {
     let has_alias = service
         .links
         .iter()
@@ -203,15 +203,9 @@ pub(super) fn attachments(
         ..Default::default()
     };
     let mut all = match service.network_mode.as_str() {
-        "" => Vec::new(),
         mode if is_predefined(mode) => vec![on(mode, Vec::new())],
-        // Ignoring the mode would allow outgoing traffic that the file forbids.
-        _ => {
-            return Err(remarks.error(
-                "network_mode",
-                "a stack supports only host and bridge; to isolate a service, use an internal network",
-            ));
-        }
+        // The loader has dropped other modes, with a warning.
+        _ => Vec::new(),
     };
     for (key, attachment) in &service.networks {
         let Attachment {
@@ -242,7 +236,7 @@ pub(super) fn attachments(
         all.push(on(target, aliases));
     }
     all.sort_by(|a, b| a.target.cmp(&b.target));
-    Ok(all)
+    all
 }
 
 pub(super) fn ports(ports: Vec<Port>, remarks: &mut Remarks) -> Result<Vec<PortConfig>, Error> {

@@ -92,7 +92,7 @@ pub(super) fn convert(
     spec.labels.insert(IMAGE.to_owned(), image.clone());
     spec.endpoint_spec.get_or_insert_default().ports = networks::ports(ports, remarks)?;
     let task = &mut spec.task_template;
-    task.networks = networks::attachments(project, name, service, remarks)?;
+    task.networks = networks::attachments(project, name, service, remarks);
     task.log_driver = logging.map(
         |Logging {
              driver: name,

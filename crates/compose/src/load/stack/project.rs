@@ -81,12 +81,8 @@ fn network_mode(service: &mut Node, has_others: bool, path: &str, warnings: &mut
         service.text_of("network_mode"),
         format!("{path}.network_mode"),
     );
-    // The conversion refuses the modes that isolate a service, because to ignore them would allow outgoing traffic.
     let isolates = mode == "none" || mode.starts_with("service:") || mode.starts_with("container:");
-    let Some(node) = service
-        .get("network_mode")
-        .filter(|_| !mode.is_empty() && !isolates)
-    else {
+    let Some(node) = service.get("network_mode").filter(|_| !mode.is_empty()) else {
         return;
     };
     if service
@@ -94,6 +90,9 @@ fn network_mode(service: &mut Node, has_others: bool, path: &str, warnings: &mut
         .is_some_and(|it| !it.entries().is_empty())
     {
         warn(warnings, node, &path, "ignored: the service has networks");
+    } else if isolates {
+        let why = "ignored, as in Docker's stacks, so the service can send traffic through the stack's networks; to isolate it, use an internal network";
+        warn(warnings, node, &path, why);
     } else if !is_predefined(mode) {
         warn(
             warnings,
