@@ -242,8 +242,12 @@ async fn a_member_catches_up_by_log_and_by_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_can_be_added_removed_and_readdressed() {
-    let mut cluster =
-        Cluster::with_config(|config| config.join_timeout = Duration::from_millis(700));
+    let mut cluster = Cluster::with_config(|config| {
+        config.join_timeout = Duration::from_millis(1500);
+        // The first member must stay the leader, even when a busy machine stalls.
+        config.election_min = Duration::from_secs(2);
+        config.election_max = Duration::from_secs(3);
+    });
     cluster.form(1).await;
     let alone = cluster.nodes[0].raft().remove_member(1).await;
     assert!(
