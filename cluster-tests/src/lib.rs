@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 pub mod checks;
+pub mod cpu;
 pub mod hosts;
 pub mod moves;
 pub mod random;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::cpu::busy;
 use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually, rootfs_tar};
 
 use crate::calls::{LIMIT, LIMITS, shell};
@@ -11,8 +12,6 @@ use crate::{containers, transfers};
 
 /// Each engine runs each part this many times, so that noise is recognizable.
 pub(crate) const ROUNDS: usize = 2;
-/// Milliseconds of a tick in `/proc/stat`.
-const TICK: f64 = 10.0;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -67,15 +66,6 @@ impl<O> Turn<'_, O> {
         self.note(what, format!("{wall:.1} ({cpu:.1})"));
         Ok(done)
     }
-}
-
-/// Milliseconds of processor time of the whole machine: clients and the kernel's threads count, too.
-pub(crate) fn busy() -> Result<f64> {
-    let stat = std::fs::read_to_string("/proc/stat")?;
-    let fields: Vec<&str> = stat.split_whitespace().collect();
-    // User, nice, system, interrupts and soft ones.
-    let ticks = [1, 2, 3, 6, 7].map(|field| fields[field].parse::<f64>());
-    Ok(ticks.into_iter().sum::<Result<f64, _>>()? * TICK)
 }
 
 pub(crate) fn measure(options: &Options) -> Result<()> {

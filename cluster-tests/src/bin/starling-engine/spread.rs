@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use cluster_tests::cpu::busy;
 use cluster_tests::hosts::registries::{registry, sh};
 use cluster_tests::hosts::service::Service;
 use cluster_tests::hosts::{Cluster, Host, eventually, rootfs_tar};
 use serde_json::json;
 
 use crate::calls::{LIMIT, parallel};
-use crate::measure::busy;
 
 /// The registry runs on `m1`, which is also the origin of the transfers between nodes.
 const REGISTRY: &str = "10.211.0.11:5000";

@@ -1,0 +1,71 @@
+//! The samples of all rounds, as a table and as JSON.
+
+use serde_json::{Value, json};
+
+/// What is measured, and its unit.
+pub(crate) type Quantity = (&'static str, &'static str);
+
+/// All samples, in the order in which they were taken.
+#[derive(Default)]
+pub(crate) struct Figures(Vec<(Quantity, String, f64)>);
+
+impl Figures {
+    pub(crate) fn note(&mut self, quantity: Quantity, subject: &str, sample: f64) {
+        self.0.push((quantity, subject.to_owned(), sample));
+    }
+
+    fn quantities(&self) -> Vec<Quantity> {
+        distinct(self.0.iter().map(|(quantity, ..)| *quantity))
+    }
+
+    /// Each subject with its median, minimum and maximum.
+    fn series(&self, quantity: Quantity) -> Vec<(&str, [f64; 3])> {
+        let row = || self.0.iter().filter(move |(other, ..)| *other == quantity);
+        let subjects = distinct(row().map(|(_, subject, _)| subject.as_str()));
+        let summary = |subject| {
+            let own = row().filter(|(_, other, _)| other == subject);
+            (subject, summarize(own.map(|(.., value)| *value).collect()))
+        };
+        subjects.into_iter().map(summary).collect()
+    }
+
+    pub(crate) fn table(&self) -> String {
+        let mut table = String::new();
+        for (what, unit) in self.quantities() {
+            table += &format!("{what}, {unit}");
+            for (subject, [median, min, max]) in self.series((what, unit)) {
+                table += &format!(" | {subject}: {median:.2} ({min:.2} to {max:.2})");
+            }
+            table.push('\n');
+        }
+        table
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        let row = |(what, unit): Quantity| {
+            let series: Vec<Value> = (self.series((what, unit)).into_iter())
+                .map(|(name, [median, min, max])| json!({"name": name, "median": median, "min": min, "max": max}))
+                .collect();
+            json!({"what": what, "unit": unit, "series": series})
+        };
+        self.quantities().into_iter().map(row).collect()
+    }
+}
+
+fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
+    let mut seen = Vec::new();
+    for item in all {
+        if !seen.contains(&item) {
+            seen.push(item);
+        }
+    }
+    seen
+}
+
+/// The median, minimum and maximum of at least one sample.
+pub(crate) fn summarize(mut samples: Vec<f64>) -> [f64; 3] {
+    samples.sort_by(f64::total_cmp);
+    let last = samples.len() - 1;
+    let median = (samples[last / 2] + samples[samples.len() / 2]) / 2.0;
+    [median, samples[0], samples[last]]
+}

@@ -1,0 +1,117 @@
+//! Measures builds of Starling and their peers in turn, and prints one table. `scripts/measure-speed` runs it.
+#![forbid(unsafe_code)]
+
+mod bundle;
+mod commands;
+mod figures;
+mod swarms;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::Parser;
+use cluster_tests::hosts::{Builder, Cluster, Daemon};
+
+use crate::figures::Figures;
+
+/// One round of a row, in which each build and each peer has one turn.
+type Round = fn(&Options, &mut Figures) -> Result<()>;
+
+/// Each row with its usual number of rounds, which is lower where a round is long.
+const ROWS: [(&str, usize, Round); 6] = [
+    ("version", 9, commands::version),
+    ("run", 7, commands::run),
+    ("task", 5, swarms::task),
+    ("replicas", 5, swarms::replicas),
+    ("idle", 3, swarms::idle_cluster),
+    ("lone", 3, swarms::idle_host),
+];
+
+/// Starling's speed beside earlier builds and peers. Needs root.
+#[derive(Parser)]
+enum Command {
+    /// Print medians and ranges
+    Measure(Options),
+    /// Run a command several times, and print the median in milliseconds
+    #[command(hide = true)]
+    Repeat {
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+}
+
+#[derive(clap::Args)]
+struct Options {
+    /// The binaries to compare
+    #[arg(required = true, value_name = "NAME=PATH", value_parser = Build::parse)]
+    builds: Vec<Build>,
+    /// Only these rows
+    #[arg(long, value_delimiter = ',', value_parser = ROWS.map(|(name, ..)| name))]
+    only: Vec<String>,
+    /// Rounds of each row, instead of 3 to 9
+    #[arg(long)]
+    rounds: Option<usize>,
+    /// The time for which idle hosts are watched in each round
+    #[arg(long, default_value_t = 10)]
+    idle_seconds: u64,
+    /// OCI runtimes to compare `run` with, such as crun
+    #[arg(long, value_delimiter = ',')]
+    runtimes: Vec<PathBuf>,
+    /// Also write the figures to this file
+    #[arg(long)]
+    json: Option<PathBuf>,
+}
+
+/// A binary of Starling, and the name of its column.
+#[derive(Clone)]
+struct Build {
+    name: String,
+    binary: PathBuf,
+}
+
+impl Build {
+    fn parse(text: &str) -> Result<Build> {
+        let (name, path) = text.split_once('=').context("write NAME=PATH")?;
+        Ok(Build {
+            name: name.to_owned(),
+            binary: std::fs::canonicalize(path)?,
+        })
+    }
+
+    /// Each turn gets new hosts, so that no other build's daemons run meanwhile.
+    fn hosts(&self) -> Builder {
+        Cluster::builder().daemon(Daemon::Starling {
+            binary: self.binary.clone(),
+            args: Vec::new(),
+        })
+    }
+}
+
+fn measure(options: &Options) -> Result<()> {
+    let mut figures = Figures::default();
+    for (name, rounds, round) in ROWS {
+        if options.only.is_empty() || options.only.iter().any(|only| only == name) {
+            eprintln!("measuring: {name}");
+            for _ in 0..options.rounds.unwrap_or(rounds) {
+                round(options, &mut figures).context(name)?;
+            }
+        }
+    }
+    print!("{}", figures.table());
+    if let Some(file) = &options.json {
+        std::fs::write(file, format!("{:#}\n", figures.json()))
+            .with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(())
+}
+
+fn main() {
+    let done = match Command::parse() {
+        Command::Measure(options) => measure(&options),
+        Command::Repeat { command } => commands::repeat(&command).map(|time| println!("{time}")),
+    };
+    if let Err(error) = done {
+        eprintln!("starling-speed: {error:#}");
+        std::process::exit(1);
+    }
+}
