@@ -26,22 +26,13 @@ impl Client {
     }
 
     /// Sends a request and returns the status and the body.
-    async fn ask(
-        &mut self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<(u16, Bytes)> {
-        let bytes = body
-            .map(serde_json::to_vec)
-            .transpose()?
-            .unwrap_or_default();
+    async fn ask(&mut self, method: Method, path: &str, body: String) -> Result<(u16, Bytes)> {
         let request = Request::builder()
             .method(method)
             .uri(format!("/v1.41{path}"))
             .header(HOST, "load")
             .header(CONTENT_TYPE, "application/json")
-            .body(Full::new(Bytes::from(bytes)))?;
+            .body(Full::new(Bytes::from(body)))?;
         self.sender.ready().await?;
         let reply = self.sender.send_request(request).await?;
         let status = reply.status().as_u16();
@@ -50,7 +41,7 @@ impl Client {
 
     /// The answer, which must be a success.
     pub(crate) async fn get(&mut self, path: &str) -> Result<Value> {
-        match self.ask(Method::GET, path, None).await? {
+        match self.ask(Method::GET, path, String::new()).await? {
             (200, body) => serde_json::from_slice(&body).context("the answer is not JSON"),
             (status, body) => bail!("GET {path}: {status} {}", String::from_utf8_lossy(&body)),
         }
@@ -58,7 +49,7 @@ impl Client {
 
     /// As [`Client::get`], with a body.
     pub(crate) async fn post(&mut self, path: &str, body: &Value) -> Result<Posted> {
-        let (status, answer) = self.ask(Method::POST, path, Some(body)).await?;
+        let (status, answer) = self.ask(Method::POST, path, body.to_string()).await?;
         let text = String::from_utf8_lossy(&answer);
         match status {
             200 | 201 => Ok(Posted::Done(
@@ -69,9 +60,17 @@ impl Client {
         }
     }
 
+    /// Creates a service from a spec in JSON.
+    pub(crate) async fn create(&mut self, spec: String) -> Result<()> {
+        match self.ask(Method::POST, "/services/create", spec).await? {
+            (201, _) => Ok(()),
+            (status, body) => bail!("create: {status} {}", String::from_utf8_lossy(&body)),
+        }
+    }
+
     /// As [`Client::get`].
     pub(crate) async fn delete(&mut self, path: &str) -> Result<()> {
-        match self.ask(Method::DELETE, path, None).await? {
+        match self.ask(Method::DELETE, path, String::new()).await? {
             (200 | 204, _) => Ok(()),
             (status, body) => bail!("DELETE {path}: {status} {}", String::from_utf8_lossy(&body)),
         }

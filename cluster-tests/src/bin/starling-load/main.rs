@@ -2,12 +2,14 @@
 //!
 //! It speaks Docker's API, so that it measures Docker Swarm and Starling alike. Services have no replicas: what is
 //! measured is the path of a request through API, consensus and store. With `--drain` it measures how long a host with
-//! many tasks takes to be emptied instead.
+//! many tasks takes to be emptied instead. `compare` makes its own clusters, and measures etcd too.
 #![forbid(unsafe_code)]
 
 mod client;
+mod compare;
 mod cpu;
 mod drain;
+mod etcd;
 mod work;
 
 use anyhow::{Context, Result, bail};
@@ -22,7 +24,10 @@ use work::{Kind, Work};
 
 /// Writes services to a cluster as fast as it accepts them, and reports the throughput.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Options {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// API sockets; clients are spread over them. The leader's socket is the shortest path.
     #[arg(long = "socket", required = true)]
     sockets: Vec<PathBuf>,
@@ -52,9 +57,26 @@ struct Options {
     json: bool,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
+#[derive(clap::Subcommand)]
+enum Command {
+    Compare(compare::Options),
+}
+
+fn main() -> Result<()> {
     let options = Options::parse();
+    match &options.command {
+        Some(Command::Compare(options)) => compare::run(options),
+        None => runtime()?.block_on(on_sockets(options)),
+    }
+}
+
+/// One thread costs the least CPU time, which the client shares with the daemons.
+fn runtime() -> Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    Ok(builder.enable_all().build()?)
+}
+
+async fn on_sockets(options: Options) -> Result<()> {
     if let Some(node) = &options.drain {
         return drain(&options, node).await;
     }

@@ -98,7 +98,7 @@ async fn label(client: &mut Client, id: &str) -> Result<()> {
 }
 
 /// A service without replicas, as Docker's command line would send it.
-fn service(name: &str) -> Value {
+pub(crate) fn service(name: &str) -> Value {
     json!({
         "Name": name,
         "Labels": {},
