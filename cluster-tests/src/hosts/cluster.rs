@@ -16,7 +16,7 @@ use super::daemon::{Daemon, helper};
 use super::host::{Harness, Host};
 use super::image;
 use super::keeper::{Keeper, cgroup_of, claim_dir, sweep, take_down_kept};
-use super::switch::Switch;
+use super::switch::{Switch, in_network};
 use super::wait::eventually;
 
 /// First three bytes of the hosts' addresses. Only the cluster's own namespaces know this network.
@@ -234,6 +234,14 @@ impl Cluster {
     pub(super) fn outside(&self) -> Result<File> {
         let host = self.hosts().next().context("a cluster without hosts")?;
         host.outside()
+    }
+
+    /// Runs a function on a thread in the switch's network, which reaches the hosts and nothing else.
+    pub fn in_outside_network<T: Send>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send,
+    ) -> Result<T> {
+        in_network(&self.outside()?, work)
     }
 
     /// Where the hosts' directories are.

@@ -194,7 +194,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// The binary and the packages of tests may use every crate.
-const FREE: &[&str] = &["starling", "cluster-tests", "sim", "tidy"];
+const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
@@ -296,8 +296,10 @@ fn nothing_uses_the_binary_or_the_tests() {
     let metadata = metadata();
     for package in members(&metadata) {
         for used in list(package, "dependencies") {
+            let takes_hosts =
+                (text(package, "name"), text(used, "name")) == ("scale", "cluster-tests");
             assert!(
-                !FREE.contains(&text(used, "name")),
+                takes_hosts || !FREE.contains(&text(used, "name")),
                 "{} uses {}",
                 text(package, "name"),
                 text(used, "name")

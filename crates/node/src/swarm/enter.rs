@@ -38,6 +38,16 @@ pub(super) async fn find(remotes: &[String], token: &str) -> Result<CaConnection
     Err(failure.unwrap_or_else(|| SwarmError::Refused("no manager answers".into())))
 }
 
+/// Makes the calls of `swarm join` and stores nothing, for simulated hosts. Returns the identity and the managers.
+///
+/// # Errors
+/// Fails if the token is invalid or for another cluster, or the manager is unreachable.
+pub async fn enroll(remote: &str, token: &str) -> Result<(Identity, Vec<String>), SwarmError> {
+    let connection = find(&[remote.to_owned()], token).await?;
+    connection.role().await?;
+    connection.enter(Availability::Active).await
+}
+
 async fn connect_to_ca(
     remote: &str,
     parsed: &JoinToken,
@@ -216,7 +226,7 @@ pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u6
 }
 
 /// Confirms each step of a rotation that needs no renewal, and completes at the first that does.
-pub(super) async fn until_outdated(
+pub async fn until_outdated(
     identity: &Identity,
     connector: &Connector,
     managers: impl Fn() -> Vec<String>,

@@ -26,6 +26,7 @@ mod state;
 mod user_port;
 
 pub use api::backend::LocalState;
+pub use enter::{enroll, until_outdated};
 pub use error::SwarmError;
 pub use from_backup::Restore;
 pub use info::{Info, join_tokens, labelled_token};
