@@ -14,6 +14,7 @@ pub mod network;
 pub mod node;
 pub mod swarm;
 pub mod system;
+pub mod ui;
 mod usage;
 pub mod user;
 pub mod volume;
@@ -50,6 +51,7 @@ Swarm:
   secret      Manage swarm secrets
   config      Manage swarm configs
   user        Manage users and their roles
+  ui          Serve the dashboard to a browser on this computer
   machine     Install Starling on hosts over SSH, and manage them
   migrate     Copy a Docker swarm into this swarm
 
@@ -154,6 +156,8 @@ pub enum TopCommand {
         #[command(subcommand)]
         command: user::UserCommand,
     },
+    /// Serve the dashboard to a browser on this computer
+    Ui(ui::UiArgs),
     /// Install Starling on hosts over SSH, and manage them
     Machine(Box<machine::MachineArgs>),
     /// Copy a Docker swarm into this swarm
@@ -462,6 +466,7 @@ async fn execute(
         TopCommand::Secret { command } => secret_or_config::secret(session, command).await,
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
+        TopCommand::Ui(args) => ui::run(session, args).await,
         TopCommand::Machine(args) => Box::pin(machine::run(session, choice, args)).await,
         TopCommand::Migrate(args) => {
             Box::pin(migrate::run(session, args, |from| choice.other_host(from))).await

@@ -6,6 +6,14 @@ use std::process::Command;
 
 use serde_json::Value;
 
+/// The ends of the paths of what programs write: nobody edits it, and most of it is not ours.
+const GENERATED: &[&str] = &[
+    "target",
+    "node_modules",
+    "package-lock.json",
+    "dashboard/dist",
+];
+
 /// Root of the checkout.
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -94,7 +102,7 @@ fn collect(path: &Path, found: &mut Vec<(PathBuf, String)>) {
     if path.is_dir() {
         for entry in fs::read_dir(path).expect("a readable directory") {
             let path = entry.expect("a readable entry").path();
-            if path.file_name().is_some_and(|name| name != "target") {
+            if !GENERATED.iter().any(|end| path.ends_with(end)) {
                 collect(&path, found);
             }
         }
