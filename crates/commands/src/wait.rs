@@ -19,6 +19,15 @@ const NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// swarm.
 pub async fn poll<T>(
     session: &mut Session,
+    check: impl AsyncFnMut(&mut Session) -> Result<Option<T>>,
+) -> Result<Option<T>> {
+    poll_from(session, POLL, check).await
+}
+
+/// Like [`poll`], but starts with this pause, which grows by a quarter each time until it is the usual one.
+pub(crate) async fn poll_from<T>(
+    session: &mut Session,
+    mut pause: Duration,
     mut check: impl AsyncFnMut(&mut Session) -> Result<Option<T>>,
 ) -> Result<Option<T>> {
     // Polls run constantly and draw their own lines, which notices would disrupt.
@@ -40,7 +49,7 @@ pub async fn poll<T>(
             Err(err) => return Err(err),
         }
         tokio::select! {
-            () = tokio::time::sleep(POLL) => {}
+            () = tokio::time::sleep(pause) => pause = POLL.min(pause + pause / 4),
             _ = &mut interrupt => return Ok(None),
             () = &mut reader_gone => return Err(io::Error::from(io::ErrorKind::BrokenPipe).into()),
         }

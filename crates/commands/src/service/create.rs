@@ -251,7 +251,8 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
     if args.shared.detach == Some(true) {
         return Ok(());
     }
-    progress::wait(session, Wait::new(&created.id, args.shared.quiet)).await
+    let wait = Wait::new(&created.id, args.shared.quiet).of_creation();
+    progress::wait(session, wait).await
 }
 
 /// Resolves the IDs of secrets and configs, as Docker's client does, and adds them to the spec.

@@ -13,7 +13,7 @@ use super::schedule;
 use crate::program;
 use crate::progress_lines::ProgressLines;
 use crate::session::{Session, object};
-use crate::wait::poll;
+use crate::wait::{POLL, poll, poll_from};
 use api_types::Filters;
 use api_types::service::{Service, UpdateStatus};
 use api_types::swarm::Node;
@@ -24,6 +24,9 @@ use std::time::{Duration, Instant};
 
 /// How long tasks must stay up if the spec sets no monitor period.
 const DEFAULT_MONITOR: Duration = Duration::from_secs(5);
+
+/// The first pause between polls of a new service, whose tasks often run within a few of these.
+const FIRST_POLL: Duration = Duration::from_millis(20);
 
 /// How long a global service or job may have no tasks before the client checks whether it will get any. The
 /// orchestrator creates them in milliseconds, or in a few seconds during a leader change.
@@ -78,6 +81,8 @@ pub(super) struct Wait {
     quiet: bool,
     /// Whether the user requested the rollback, in which case it is not a failure.
     rollback: bool,
+    /// Whether the service has just been created.
+    is_new: bool,
     /// The tasks that are being replaced, which do not count even while they run.
     leaving: BTreeSet<String>,
 }
@@ -90,6 +95,12 @@ impl Wait {
             quiet,
             ..Wait::default()
         }
+    }
+
+    /// Marks the wait as following the creation of the service.
+    pub(super) fn of_creation(mut self) -> Self {
+        self.is_new = true;
+        self
     }
 
     /// Marks the wait as following a requested rollback.
@@ -116,8 +127,9 @@ struct Snapshot {
 
 /// Waits until the service converges or stops trying, or the user interrupts.
 pub(super) async fn wait(session: &mut Session, wait: Wait) -> Result<()> {
+    let pause = if wait.is_new { FIRST_POLL } else { POLL };
     let mut watch = Watch::new(wait);
-    let end = poll(session, async |session: &mut Session| {
+    let end = poll_from(session, pause, async |session: &mut Session| {
         let snapshot = snapshot(session, &watch.wait.name).await?;
         let end = watch.judge(session, &snapshot)?;
         if end.is_none() && watch.lacks_tasks() {
