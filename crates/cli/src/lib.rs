@@ -12,6 +12,7 @@ mod flag_names;
 pub mod manual;
 pub mod network;
 pub mod node;
+mod shortcut;
 pub mod swarm;
 pub mod system;
 pub mod ui;
@@ -299,9 +300,9 @@ fn without_defaults(update: Command) -> Command {
 
 /// Runs a command line that starts with the binary's name, and returns the exit code. `daemon` describes the command
 /// that the binary handles itself, for help, completion and manual pages.
-pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
+pub fn run(args: Vec<OsString>, daemon: fn() -> Command) -> i32 {
     let called = program::called_as(args.first().map(OsString::as_os_str));
-    if let Some(code) = completion::answer(&args, || command_with(daemon.clone())) {
+    if let Some(code) = completion::answer(&args, || command_with(daemon())) {
         return code;
     }
     // The name that the binary was invoked as is substituted into the help later.
@@ -314,7 +315,7 @@ pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
     let args = first.map(OsString::from).chain(args.into_iter().skip(1));
     match read(&args.collect::<Vec<_>>()) {
         Ok(matches) => match matches.subcommand() {
-            Some((manual::NAME, args)) => manual::write(args, command_with(daemon)),
+            Some((manual::NAME, args)) => manual::write(args, command_with(daemon())),
             _ => dispatch(&matches),
         },
         Err(err) => usage_error(&err),
@@ -323,22 +324,10 @@ pub fn run(args: Vec<OsString>, daemon: Command) -> i32 {
 
 /// Parses a command line that starts with the binary's name.
 pub fn read(args: &[OsString]) -> std::result::Result<ArgMatches, clap::Error> {
+    if let Some(parsed) = shortcut::read(args) {
+        return parsed;
+    }
     let words = || args.iter().skip(1).filter_map(|word| word.to_str());
-    // Building the clap definition of all commands takes a large share of a container's start time. Only help and
-    // errors need all of them.
-    let verb = words().find(|word| TopCommand::has_subcommand(word));
-    if verb.is_some_and(container::Verb::has_subcommand)
-        && let Ok(matches) =
-            read_as_docker(Cli::<container::Verb>::command()).try_get_matches_from(args)
-    {
-        return Ok(matches);
-    }
-    if verb.is_some_and(build::Verb::has_subcommand)
-        && let Ok(matches) =
-            read_as_docker(Cli::<build::Verb>::command()).try_get_matches_from(args)
-    {
-        return Ok(matches);
-    }
     command().try_get_matches_from(args).or_else(|err| {
         if !words().any(|word| word.starts_with('-') && word.contains('=')) {
             return Err(err);

@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     let code = match args.get(1).and_then(|arg| arg.to_str()) {
         Some("daemon") => daemon::main(&args[1..]),
         Some("supervisor") => sandbox::supervisor_main(args.into_iter().skip(2)),
-        _ => cli::run(args, config::command()),
+        _ => cli::run(args, config::command),
     };
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }

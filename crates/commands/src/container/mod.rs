@@ -25,7 +25,7 @@ pub use list::{ListArgs, list};
 pub use options::volume;
 pub use ports::socket_address;
 pub use relay::Output;
-pub use start::Attached;
+pub use start::{Attached, RunArgs};
 
 use crate::inspect::{InspectFormat, inspect};
 use crate::prune;
