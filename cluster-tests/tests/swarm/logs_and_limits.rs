@@ -24,7 +24,7 @@ fn logs_events_and_task_errors_are_reported() -> Result<()> {
         Cluster::builder().workers(2).start()
     })?;
     let api = cluster.host("m1").api();
-    let steps: [(&str, Step); 11] = [
+    let steps: [(&str, Step); 12] = [
         ("events of services, nodes and containers", events),
         ("logs of all hosts, each line with its task", logs),
         ("logs that are followed", followed_logs),
@@ -41,6 +41,7 @@ fn logs_events_and_task_errors_are_reported() -> Result<()> {
         ("a ulimit beyond the host's", a_ulimit_too_high),
         ("a bind mount without a source", a_bind_without_source),
         ("exit codes and attempts", exit_codes),
+        ("the swarm's default log driver", default_log_driver),
         ("logs with a host down", logs_without_a_host),
     ];
     for (what, step) in steps {
@@ -446,6 +447,34 @@ fn a_bind_without_source(_: &Cluster, api: &Api) -> Result<()> {
     let task = wait_for_task_error(api, "bound", docker_error)?;
     ensure!(task["Status"]["State"] == "rejected", "{task}");
     api.delete("/services/bound").map(drop)
+}
+
+fn default_log_driver(cluster: &Cluster, api: &Api) -> Result<()> {
+    let set_default = |driver: Value| {
+        eventually("the swarm is updated", DEADLINE, || {
+            let mut swarm = api.get("/swarm")?;
+            swarm["Spec"]["TaskDefaults"] = json!({"LogDriver": driver});
+            let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
+            api.post(&path, &swarm["Spec"])
+        })
+    };
+    set_default(json!({"Name": "local", "Options": {"max-file": "2"}}))?;
+    let service = Service::named("quiet").constraint("node.hostname==w1");
+    service.create(api)?;
+    let log = eventually("the task has a container", DEADLINE, || {
+        let tasks = serving(api, "quiet")?;
+        let status = &tasks.first().context("no task runs")?["Status"];
+        let id = status["ContainerStatus"]["ContainerID"].as_str();
+        let path = format!("/containers/{}/json", id.context("no container")?);
+        let container = cluster.host("w1").api().get(&path)?;
+        Ok::<_, anyhow::Error>(container["HostConfig"]["LogConfig"].clone())
+    })?;
+    ensure!(
+        log["Type"] == "local" && log["Config"]["max-file"] == "2",
+        "{log}"
+    );
+    set_default(Value::Null)?;
+    api.delete("/services/quiet").map(drop)
 }
 
 fn exit_codes(_: &Cluster, api: &Api) -> Result<()> {

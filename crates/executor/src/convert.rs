@@ -121,8 +121,11 @@ pub fn container_config(
         resources: resources(task.spec.limits(), task.spec.swap()),
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec),
-        log: match task.spec.log_driver.clone() {
-            Some(driver) => defaults.log.with(driver).map_err(CreateError::Invalid)?,
+        log: match (task.spec.log_driver.as_ref()).or(task.default_log_driver.as_deref()) {
+            Some(driver) => defaults
+                .log
+                .with(driver.clone())
+                .map_err(CreateError::Invalid)?,
             None => defaults.log.clone(),
         },
         groups: spec.groups.clone(),
@@ -361,6 +364,7 @@ pub(crate) mod tests {
             attachments: vec![],
             ports: vec![],
             claims: Vec::new(),
+            default_log_driver: None,
         }
     }
 

@@ -3,7 +3,9 @@
 use crate::network::{Attachment, Port};
 use crate::service::RegistryAuth;
 use crate::task::{DesiredState, GenericResource, TaskSpec};
-use crate::{Claim, Labels, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, TaskStatus};
+use crate::{
+    Claim, Driver, Labels, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, TaskStatus,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -34,6 +36,8 @@ pub struct AssignedTask {
     pub ports: Vec<Port>,
     /// Claims of its volumes on this node.
     pub claims: Vec<Arc<Claim>>,
+    /// The swarm's log driver, if the spec names none. It is not part of the spec, so a change replaces no task.
+    pub default_log_driver: Option<Box<Driver>>,
 }
 
 /// One change of a node's assignments.

@@ -45,6 +45,7 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             attachments: task.attachments.iter().map(Into::into).collect(),
             ports: task.ports.iter().map(Into::into).collect(),
             claims: write_claims(&task.claims),
+            default_log_driver: task.default_log_driver.as_deref().map(Into::into),
         }),
         AssignmentChange::SetDesired(id, desired) => Kind::SetDesired(pb::SetDesired {
             id: id.as_str().into(),
@@ -93,6 +94,7 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 attachments: each(task.attachments)?,
                 ports: each(task.ports)?,
                 claims: read_claims(task.claims)?,
+                default_log_driver: task.default_log_driver.map(|it| Box::new(it.into())),
             })
         }
         Kind::SetDesired(set) => {

@@ -33,6 +33,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         attachments: Vec::new(),
         ports: Vec::new(),
         claims: Vec::new(),
+        default_log_driver: None,
     }
 }
 

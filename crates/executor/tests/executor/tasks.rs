@@ -39,6 +39,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
         attachments: Vec::new(),
         ports: Vec::new(),
         claims: Vec::new(),
+        default_log_driver: None,
     }
 }
 

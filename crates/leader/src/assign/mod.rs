@@ -289,5 +289,9 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
         claims: view.claims_held_by(task).into_iter().cloned().collect(),
+        default_log_driver: view
+            .cluster()
+            .filter(|_| task.spec.log_driver.is_none())
+            .and_then(|cluster| cluster.spec.log_driver.clone().map(Box::new)),
     }
 }

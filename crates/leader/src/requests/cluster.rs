@@ -22,6 +22,10 @@ pub(super) fn update(
     };
     validate::cluster(&spec)?;
     super::users::check_port(context.view, cluster.spec.api_port, spec.api_port)?;
+    if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
+        let what = "a default log driver of the swarm";
+        super::networks::ensure_all_nodes(context, what, |node| node.has_claims)?;
+    }
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
         true => claims::adopt(context.view)?,

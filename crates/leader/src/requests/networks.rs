@@ -198,7 +198,7 @@ fn ensure_all_nodes_support(context: &RequestContext<'_>, what: &str) -> Result<
     ensure_all_nodes(context, what, |node| node.has_networks)
 }
 
-fn ensure_all_nodes(
+pub(super) fn ensure_all_nodes(
     context: &RequestContext<'_>,
     what: &str,
     knows: fn(&model::node::NodeDescription) -> bool,

@@ -166,3 +166,51 @@ fn a_new_session_carries_only_what_has_changed() {
     harness.settle();
     assert_eq!(harness.running(&web).len(), 49);
 }
+
+#[test]
+fn the_swarms_log_driver_goes_to_new_tasks_that_name_none() {
+    let driver = |name: &str| model::Driver {
+        name: name.into(),
+        ..Default::default()
+    };
+    let set_default = |harness: &mut Harness, name: &str| {
+        let cluster = harness.store.cluster().unwrap();
+        let write = Write::UpdateCluster {
+            version: cluster.meta.version,
+            spec: model::ClusterSpec {
+                log_driver: Some(driver(name)),
+                ..cluster.spec.clone()
+            },
+            rotate_worker_token: false,
+            rotate_manager_token: false,
+        };
+        harness.execute(write)
+    };
+    let mut harness = Harness::new(&["a"]);
+    harness.create(replicated("earlier", 1));
+    harness.settle();
+    set_default(&mut harness, "local").unwrap();
+    harness.create(replicated("later", 1));
+    harness.create(changed(&replicated("own", 1), |task| {
+        task.log_driver = Some(driver("none"));
+    }));
+    harness.settle();
+    let tasks = agent(&harness, "a").tasks.values();
+    let mut given: Vec<_> = tasks
+        .map(|task| (&*task.service_name, task.default_log_driver.clone()))
+        .collect();
+    given.sort_by_key(|(name, _)| *name);
+    let local = Some(Box::new(driver("local")));
+    assert_eq!(given, [("earlier", None), ("later", local), ("own", None)]);
+
+    let description = Box::new(NodeDescription {
+        has_claims: false,
+        ..description("a")
+    });
+    let id = "a".into();
+    harness.write(vec![Change::SetNodeDescription { id, description }]);
+    let said = set_default(&mut harness, "syslog").unwrap_err().to_string();
+    assert!(said.contains("node host-a") && said.contains("default log driver"));
+    // Docker's client posts the setting back with every other change.
+    set_default(&mut harness, "local").unwrap();
+}

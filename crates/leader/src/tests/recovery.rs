@@ -26,6 +26,7 @@ pub(super) fn inventory(store: &Store, node: &NodeId) -> Inventory {
             attachments: task.attachments.clone(),
             ports: Vec::new(),
             claims: store.claims_held_by(task).into_iter().cloned().collect(),
+            default_log_driver: None,
         };
         (task.id.clone(), (has, task.status.clone()))
     });

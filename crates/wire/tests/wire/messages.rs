@@ -486,8 +486,9 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
         task(),
         of(registry_auth()),
         vec(claim().prop_map(Arc::new), 0..3),
+        of(driver().prop_map(Box::new)),
     )
-        .prop_map(|(task, registry_auth, claims)| {
+        .prop_map(|(task, registry_auth, claims, default_log_driver)| {
             AssignmentChange::Put(AssignedTask {
                 id: task.id,
                 service: task.service,
@@ -501,6 +502,7 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
                 attachments: task.attachments,
                 ports: task.endpoint.map(|e| e.ports).unwrap_or_default(),
                 claims,
+                default_log_driver,
             })
         });
     let change = prop_oneof![

@@ -34,6 +34,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         attachments: Vec::new(),
         ports: Vec::new(),
         claims: Vec::new(),
+        default_log_driver: None,
     }
 }
 
