@@ -52,6 +52,7 @@ have() {
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
     go-gelf) [ -d /usr/share/gocode/src/github.com/Graylog2/go-gelf ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
+    seccomp-profile) [ -f /usr/share/containers/seccomp.json ] ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;
     esac
 }
@@ -68,6 +69,7 @@ package_of() {
     nft) echo nftables ;;
     promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;
     script) echo bsdutils ;;
+    seccomp-profile) echo golang-github-containers-common ;;
     ssh-agent) echo openssh-client ;;
     sshd) echo openssh-server ;;
     xz) echo xz-utils ;;

@@ -33,8 +33,9 @@ impl Figures {
         let mut table = String::new();
         for (what, unit) in self.quantities() {
             table += &format!("{what}, {unit}");
-            for (subject, [median, min, max]) in self.series((what, unit)) {
-                table += &format!(" | {subject}: {median:.2} ({min:.2} to {max:.2})");
+            for (subject, summary) in self.series((what, unit)) {
+                let [median, min, max] = summary.map(number);
+                table += &format!(" | {subject}: {median} ({min} to {max})");
             }
             table.push('\n');
         }
@@ -49,6 +50,23 @@ impl Figures {
             json!({"what": what, "unit": unit, "series": series})
         };
         self.quantities().into_iter().map(row).collect()
+    }
+}
+
+/// Writes a figure with about three digits.
+pub(crate) fn number(value: f64) -> String {
+    match value {
+        ..10.0 => format!("{value:.2}"),
+        10.0..100.0 => format!("{value:.1}"),
+        _ => grouped(value.round() as u64),
+    }
+}
+
+/// Writes a number with commas between its thousands.
+pub(crate) fn grouped(count: u64) -> String {
+    match count {
+        ..1000 => count.to_string(),
+        _ => format!("{},{:03}", grouped(count / 1000), count % 1000),
     }
 }
 

@@ -4,11 +4,13 @@
 mod bundle;
 mod commands;
 mod figures;
+mod plot;
 mod swarms;
+mod writes;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use cluster_tests::hosts::{Builder, Cluster, Daemon};
 
@@ -18,13 +20,14 @@ use crate::figures::Figures;
 type Round = fn(&Options, &mut Figures) -> Result<()>;
 
 /// Each row with its usual number of rounds, which is lower where a round is long.
-const ROWS: [(&str, usize, Round); 6] = [
+const ROWS: [(&str, usize, Round); 7] = [
     ("version", 9, commands::version),
     ("run", 7, commands::run),
     ("task", 5, swarms::task),
     ("replicas", 5, swarms::replicas),
     ("idle", 3, swarms::idle_cluster),
     ("lone", 3, swarms::idle_host),
+    ("writes", 3, writes::creates),
 ];
 
 /// Starling's speed beside earlier builds and peers. Needs root.
@@ -32,6 +35,8 @@ const ROWS: [(&str, usize, Round); 6] = [
 enum Command {
     /// Print medians and ranges
     Measure(Options),
+    /// Draw the JSON of `measure`, or of starling-scale, as an SVG file
+    Plot { json: PathBuf, svg: PathBuf },
     /// Run a command several times, and print the median in milliseconds
     #[command(hide = true)]
     Repeat {
@@ -52,11 +57,14 @@ struct Options {
     #[arg(long)]
     rounds: Option<usize>,
     /// The time for which idle hosts are watched in each round
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 8)]
     idle_seconds: u64,
     /// OCI runtimes to compare `run` with, such as crun
     #[arg(long, value_delimiter = ',')]
     runtimes: Vec<PathBuf>,
+    /// The script that measures writes
+    #[arg(long, default_value = "scripts/measure-writes")]
+    writes: PathBuf,
     /// Also write the figures to this file
     #[arg(long)]
     json: Option<PathBuf>,
@@ -89,11 +97,15 @@ impl Build {
 
 fn measure(options: &Options) -> Result<()> {
     let mut figures = Figures::default();
+    let mut failed = Vec::new();
     for (name, rounds, round) in ROWS {
         if options.only.is_empty() || options.only.iter().any(|only| only == name) {
             eprintln!("measuring: {name}");
-            for _ in 0..options.rounds.unwrap_or(rounds) {
-                round(options, &mut figures).context(name)?;
+            let mut rounds = 0..options.rounds.unwrap_or(rounds);
+            // The other rows are still worth their minutes.
+            if let Err(error) = rounds.try_for_each(|_| round(options, &mut figures)) {
+                eprintln!("{name}: {error:#}");
+                failed.push(name);
             }
         }
     }
@@ -102,12 +114,20 @@ fn measure(options: &Options) -> Result<()> {
         std::fs::write(file, format!("{:#}\n", figures.json()))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
+    ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
     Ok(())
+}
+
+fn draw(json: &Path, svg: &Path) -> Result<()> {
+    let text = std::fs::read(json).with_context(|| format!("cannot read {}", json.display()))?;
+    let picture = plot::svg(&serde_json::from_slice(&text)?)?;
+    std::fs::write(svg, picture).with_context(|| format!("cannot write {}", svg.display()))
 }
 
 fn main() {
     let done = match Command::parse() {
         Command::Measure(options) => measure(&options),
+        Command::Plot { json, svg } => draw(&json, &svg),
         Command::Repeat { command } => commands::repeat(&command).map(|time| println!("{time}")),
     };
     if let Err(error) = done {
