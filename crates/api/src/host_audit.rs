@@ -7,11 +7,12 @@ use api_types::audit::AuditRecord;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
+use std::mem;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, oneshot};
 
 /// The size in bytes at which a file replaces its predecessor: about 7,000 records.
 const FILE_BYTES: u64 = 1 << 20;
@@ -28,7 +29,15 @@ pub struct HostAudit {
     dir: Arc<Mutex<PathBuf>>,
     /// Refusals queue here first, so that at most one of them is ahead of an admitted request.
     refusals: Arc<Semaphore>,
-    queue: Arc<Semaphore>,
+    /// The records for the next write. Whoever adds the first one starts that write.
+    queue: Arc<std::sync::Mutex<Vec<Queued>>>,
+}
+
+struct Queued {
+    file: String,
+    record: AuditRecord,
+    /// Dropping it lets the request go on.
+    _done: oneshot::Sender<()>,
 }
 
 impl HostAudit {
@@ -37,7 +46,7 @@ impl HostAudit {
         HostAudit {
             dir: Arc::new(Mutex::new(dir)),
             refusals: Arc::new(Semaphore::new(1)),
-            queue: Arc::new(Semaphore::new(MAX_QUEUED)),
+            queue: Arc::default(),
         }
     }
 
@@ -48,22 +57,45 @@ impl HostAudit {
             true => self.refusals.acquire().await.ok(),
             false => None,
         };
-        let (name, line) = (file_name(owner, record.refused), record.clone());
-        let lost = |error: &dyn Display, record: &AuditRecord| {
-            tracing::warn!(%error, ?record, "cannot write an audit record");
+        let (_done, done) = oneshot::channel();
+        let queued = Queued {
+            file: file_name(owner, record.refused),
+            record: record.clone(),
+            _done,
         };
-        let Ok(place) = Arc::clone(&self.queue).try_acquire_owned() else {
-            return lost(&"too many records wait for the disk", record);
-        };
-        let (log, record) = (self.clone(), record.clone());
-        // In a task of its own, so that a record that is late is still written.
-        let appended = tokio::spawn(async move {
-            if let Err(error) = log.with_dir(move |dir| append(dir, &name, &line)).await {
-                lost(&error, &record);
+        let is_first = {
+            let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+            if queue.len() >= MAX_QUEUED {
+                return lost(&"too many records wait for the disk", record);
             }
-            drop(place);
+            queue.push(queued);
+            queue.len() == 1
+        };
+        if is_first {
+            // In a task of its own, so that a record that is late is still written.
+            tokio::spawn(self.clone().write_queue());
+        }
+        drop(tokio::time::timeout(DISK_WAIT, done).await);
+    }
+
+    /// Writes the queued records, with one write for each file.
+    async fn write_queue(self) {
+        // The requests that can run now join this write.
+        tokio::task::yield_now().await;
+        let queue = Arc::clone(&self.queue);
+        let written = self.with_dir(move |dir| {
+            let mut all = mem::take(&mut *queue.lock().unwrap_or_else(PoisonError::into_inner));
+            all.sort_by(|a, b| a.file.cmp(&b.file));
+            for of_file in all.chunk_by(|a, b| a.file == b.file) {
+                let records = of_file.iter().map(|queued| &queued.record);
+                if let Err(error) = append(dir, &of_file[0].file, records.clone()) {
+                    records.for_each(|record| lost(&error, record));
+                }
+            }
+            Ok(all)
         });
-        drop(tokio::time::timeout(DISK_WAIT, appended).await);
+        // The requests are woken from here, which costs less than from the blocking thread.
+        drop(written.await);
     }
 
     /// The records that `wanted` selects, oldest first.
@@ -93,6 +125,10 @@ impl HostAudit {
     }
 }
 
+fn lost(error: &dyn Display, record: &AuditRecord) {
+    tracing::warn!(%error, ?record, "cannot write an audit record");
+}
+
 fn file_name(owner: &str, refused: bool) -> String {
     let owner = owner.replace('/', "%");
     let kind = if refused { "refused" } else { "admitted" };
@@ -106,7 +142,7 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn append(dir: &Path, name: &str, record: &AuditRecord) -> io::Result<()> {
+fn append<'a>(dir: &Path, name: &str, records: impl IntoIterator<Item = &'a AuditRecord>) -> io::Result<()> {
     let path = dir.join(name);
     let mut options = File::options();
     options.read(true).append(true).mode(0o600);
@@ -124,10 +160,12 @@ fn append(dir: &Path, name: &str, record: &AuditRecord) -> io::Result<()> {
         file.read_exact_at(&mut last, size - 1)?;
     }
     // A full disk or a power loss may have cut the last line.
-    let mut line = Vec::from_iter((last != *b"\n").then_some(b'\n'));
-    serde_json::to_writer(&mut line, record)?;
-    line.push(b'\n');
-    file.write_all(&line)?;
+    let mut lines = Vec::from_iter((last != *b"\n").then_some(b'\n'));
+    for record in records {
+        serde_json::to_writer(&mut lines, record)?;
+        lines.push(b'\n');
+    }
+    file.write_all(&lines)?;
     if size >= FILE_BYTES {
         fs::rename(&path, dir.join(format!("{name}.1")))?;
     }
@@ -197,6 +235,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn records_that_arrive_together_reach_their_own_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = HostAudit::new(dir.path().into());
+        let user = |number: i64| if number % 2 == 0 { "ann" } else { "bob" };
+        let records = Vec::from_iter((0..6).map(|number| record(user(number), false, number)));
+        future::join_all(records.iter().map(|it| log.append(&it.user, it))).await;
+        assert!(log.read(|_| true).await.unwrap() == records);
+        let of_ann = fs::read_to_string(dir.path().join(file_name("ann", false))).unwrap();
+        assert!(of_ann.lines().count() == 3 && !of_ann.contains("bob"));
+    }
+
+    #[tokio::test]
     async fn a_cut_line_costs_only_itself() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(file_name("ann", false)), "{\"Time\":\"20").unwrap();
@@ -210,7 +260,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for user in 0..MAX_FILES + 3 {
             let name = file_name(&format!("../{user}"), false);
-            append(dir.path(), &name, &AuditRecord::default()).unwrap();
+            append(dir.path(), &name, [&AuditRecord::default()]).unwrap();
         }
         assert_eq!(files(dir.path()).unwrap().len(), MAX_FILES);
     }
