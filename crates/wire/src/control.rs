@@ -32,6 +32,11 @@ impl TryFrom<pb::WriteRequest> for WriteRequest {
     }
 }
 
+/// The size of a request in bytes, for callers that keep messages below a limit.
+pub fn encoded_len(request: &pb::WriteRequest) -> usize {
+    prost::Message::encoded_len(request)
+}
+
 fn ids<Id: ToString>(ids: &[Id]) -> pb::Ids {
     pb::Ids {
         ids: ids.iter().map(ToString::to_string).collect(),

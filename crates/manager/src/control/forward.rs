@@ -1,5 +1,6 @@
 //! Routes requests to the leader, locally or over a channel, and retries until a leader is found.
 
+use super::together::Outbox;
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
 use crate::machine::Machine;
 use consensus::{Leadership, Member, Raft};
@@ -69,6 +70,7 @@ pub(crate) struct LeaderChannel {
     connector: Connector,
     /// The channel to the current leader, cached until the leader changes.
     open: Mutex<Option<(Member, Channel)>>,
+    pub(super) outbox: Outbox,
 }
 
 impl LeaderChannel {
@@ -84,6 +86,7 @@ impl LeaderChannel {
             machine,
             connector,
             open: Mutex::new(None),
+            outbox: Outbox::default(),
         }
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod forward;
 mod older;
 mod query;
 mod service;
+mod together;
 
 pub(crate) use forward::{Failed, LEADER_WAIT, LeaderChannel, Route};
 pub(crate) use service::ControlService;
@@ -168,6 +169,10 @@ pub(crate) async fn write(
     let attempt = |route| async move {
         match route {
             Route::Local => again(here.write(request.clone()).await),
+            Route::Remote(channel) if older::are_all_newest(here) => {
+                let reply = leader.outbox.send(channel, request.into()).await?;
+                again(decoded(reply.try_into())?)
+            }
             Route::Remote(channel) => {
                 older::admit(here, &channel, &request.write).await?;
                 let mut message = tonic::Request::new(request.into());

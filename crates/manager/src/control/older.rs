@@ -86,9 +86,14 @@ pub(super) async fn answer(
     }
 }
 
+/// Whether all managers are known to read the newest format.
+pub(super) fn are_all_newest(here: &LocalControl) -> bool {
+    here.machine.view().format() >= formats::NEWEST
+}
+
 /// The newest format that the leader reads. The cluster's format is only a lower bound: the local view may be stale.
 async fn reads(here: &LocalControl, leader: &Channel) -> Result<u32, Failed> {
-    if here.machine.view().format() >= formats::NEWEST {
+    if are_all_newest(here) {
         return Ok(formats::NEWEST);
     }
     let mut message = tonic::Request::new(FormatRequest {});

@@ -3,7 +3,9 @@
 use super::LocalControl;
 use super::forward::NOT_LEADING;
 use crate::auth::Authorizer;
-use model::control::{ControlError, Query, WriteRequest};
+use futures_util::stream::{BoxStream, FuturesUnordered};
+use model::control::{ControlError, Query, WriteRequest, Written};
+use std::sync::Arc;
 use tonic::{Request, Response, Status};
 use wire::pb::control as pb;
 use wire::pb::control::control_server::Control;
@@ -30,6 +32,11 @@ impl ControlService {
         };
         Err(ControlError::Unavailable(text.into()))
     }
+
+    async fn apply(&self, request: WriteRequest) -> Result<Written, ControlError> {
+        self.leads()?;
+        self.here.write(request).await
+    }
 }
 
 fn invalid(error: wire::DecodeError) -> Status {
@@ -44,11 +51,32 @@ impl Control for ControlService {
     ) -> Result<Response<pb::WriteReply>, Status> {
         self.authorizer.manager(&request)?;
         let request = WriteRequest::try_from(request.into_inner()).map_err(invalid)?;
-        let result = match self.leads() {
-            Ok(()) => self.here.write(request).await,
-            Err(error) => Err(error),
+        Ok(Response::new((&self.apply(request).await).into()))
+    }
+
+    type WriteAllStream = BoxStream<'static, Result<pb::WriteAllReply, Status>>;
+
+    async fn write_all(
+        &self,
+        request: Request<pb::WriteAllRequest>,
+    ) -> Result<Response<Self::WriteAllStream>, Status> {
+        self.authorizer.manager(&request)?;
+        let service = Arc::new(self.clone());
+        let answer = |(write, position): (pb::WriteRequest, u32)| {
+            let (service, write) = (Arc::clone(&service), WriteRequest::try_from(write));
+            async move {
+                let result = match write {
+                    Ok(write) => service.apply(write).await,
+                    Err(error) => Err(ControlError::InvalidArgument(error.to_string())),
+                };
+                let reply = Some(pb::WriteReply::from(&result));
+                Ok::<_, Status>(pb::WriteAllReply { position, reply })
+            }
         };
-        Ok(Response::new((&result).into()))
+        let writes = request.into_inner().writes.into_iter().zip(0..);
+        let answers: FuturesUnordered<_> = writes.map(answer).collect();
+        let answers: Self::WriteAllStream = Box::pin(answers);
+        Ok(Response::new(answers))
     }
 
     async fn barrier(
