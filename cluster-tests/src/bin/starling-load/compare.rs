@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use test_support::DEADLINE;
 
-/// Bounds the memory of the daemons, whatever `--seconds` says.
-const MAX_WRITES: usize = 500_000;
+/// Ends a case early, before the state of a swarm reaches its size limit.
+const MAX_WRITES: usize = 80_000;
 
 /// Makes clusters of three hosts and compares Starling's service creates with etcd's puts. Needs root.
 #[derive(clap::Args)]
