@@ -27,14 +27,16 @@ pub struct EventBatch {
     pub at: Timestamp,
     /// The changes in order, each with the object before and after.
     pub events: Vec<Event>,
-    /// The ranges of `events` that a user's request caused, each with its record.
+    /// The ranges of `events` that a user's request caused, in order, each with its record.
     pub causes: Vec<(Range<usize>, Arc<AuditRecord>)>,
 }
 
 impl EventBatch {
     /// The user whose request caused the event at this position.
     pub fn user_of(&self, position: usize) -> Option<&str> {
-        let cause = self.causes.iter().find(|(it, _)| it.contains(&position));
+        let earlier = self.causes.partition_point(|(it, _)| it.end <= position);
+        let cause = self.causes.get(earlier);
+        let cause = cause.filter(|(it, _)| it.contains(&position));
         cause.map(|(_, record)| record.user.as_str())
     }
 }

@@ -32,19 +32,30 @@ pub fn encode_entry<'a>(
     batch: u64,
     proposals: impl IntoIterator<Item = &'a Proposal>,
 ) -> Vec<u8> {
+    let mut entry = entry_head(format, batch);
+    for proposal in proposals {
+        entry.append(&mut encode_proposal(proposal));
+    }
+    entry
+}
+
+/// The bytes of an entry without proposals. Those of [`encode_proposal`] can be appended.
+pub fn entry_head(format: u32, batch: u64) -> Vec<u8> {
     let entry = pb::Entry {
         format: format.max(formats::OLDEST),
         batch,
-        proposals: proposals.into_iter().map(Into::into).collect(),
+        proposals: Vec::new(),
     };
     entry.encode_to_vec()
 }
 
-/// The size of a proposal within an entry, for callers that keep entries below a limit.
-pub fn encoded_len(proposal: &Proposal) -> usize {
-    /// The maximum size of a nested message's tag and length.
-    const FRAMING: usize = 11;
-    pb::Proposal::from(proposal).encoded_len() + FRAMING
+/// The bytes that a proposal adds to an entry. Protobuf merges messages that are concatenated.
+pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
+    let part = pb::Entry {
+        proposals: vec![proposal.into()],
+        ..pb::Entry::default()
+    };
+    part.encode_to_vec()
 }
 
 /// Reads an entry.

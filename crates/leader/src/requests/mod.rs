@@ -17,7 +17,7 @@ use super::{Leader, Step};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::{Change, IdSource, Proposal, Refusal, Timestamp, validate};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// How many times an unversioned request is decided if concurrent changes invalidate it. Each conflict means that
@@ -33,21 +33,23 @@ struct Waiting {
     again: Option<WriteRequest>,
     /// How many times the request was decided.
     decisions: u32,
-    releases_claim: bool,
 }
 
 /// The requests whose proposals are in flight.
 #[derive(Default)]
 pub(super) struct Pending {
     waiting: BTreeMap<ProposalToken, Waiting>,
+    /// Those that release a claim. Every step asks for them.
+    releases: BTreeSet<ProposalToken>,
 }
 
 impl Pending {
     pub(super) fn releases_claim(&self) -> bool {
-        self.waiting.values().any(|waiting| waiting.releases_claim)
+        !self.releases.is_empty()
     }
 
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
+        self.releases.clear();
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             let text = "node lost leader status: the request may or may not have been applied";
             out.push(Output::Reply {
@@ -176,8 +178,10 @@ impl Leader {
                     written,
                     again,
                     decisions,
-                    releases_claim,
                 };
+                if releases_claim {
+                    self.requests.releases.insert(proposed);
+                }
                 self.requests.waiting.insert(proposed, waiting);
             }
         }
@@ -192,6 +196,7 @@ impl Leader {
         let Some(waiting) = self.requests.waiting.remove(&token) else {
             return;
         };
+        self.requests.releases.remove(&token);
         match (outcome, waiting.again) {
             (Err(_), Some(request)) if waiting.decisions < MAX_DECISIONS => {
                 let decisions = waiting.decisions + 1;

@@ -57,44 +57,37 @@ pub(super) struct InFlight {
 /// The proposals for the next entry.
 #[derive(Default)]
 pub(super) struct Batch {
-    waiting: VecDeque<(Origin, Proposal, usize)>,
+    /// Each is encoded, and says whether it contains only task statuses.
+    waiting: VecDeque<(Origin, Vec<u8>, bool)>,
 }
 
 impl Batch {
     pub(super) fn push(&mut self, origin: Origin, proposal: Proposal) {
-        let bytes = wire::log::encoded_len(&proposal);
-        self.waiting.push_back((origin, proposal, bytes));
+        let is_status = |change: &Change| matches!(change, Change::SetTaskStatus { .. });
+        let only_statuses = proposal.changes.iter().all(is_status);
+        let bytes = wire::log::encode_proposal(&proposal);
+        self.waiting.push_back((origin, bytes, only_statuses));
     }
 
     /// Whether the batch is non-empty and contains only task statuses.
     pub(super) fn has_only_statuses(&self) -> bool {
-        let mut changes = self
-            .waiting
-            .iter()
-            .flat_map(|(_, proposal, _)| &proposal.changes);
-        !self.waiting.is_empty() && changes.all(|c| matches!(c, Change::SetTaskStatus { .. }))
+        !self.waiting.is_empty() && self.waiting.iter().all(|(_, _, only)| *only)
     }
 
     /// Encodes an entry in `format` from as many proposals as fit into `max_bytes`, and at least one.
     pub(super) fn take(&mut self, format: u32, max_bytes: usize) -> Option<(InFlight, Vec<u8>)> {
-        /// The size of an entry without its proposals, in bytes.
-        const HEAD: usize = 64;
-        let mut bytes = HEAD;
-        let (mut origins, mut proposals) = (Vec::new(), Vec::new());
-        while let Some((_, _, size)) = self.waiting.front() {
-            bytes += size;
-            if bytes > max_bytes && !origins.is_empty() {
-                break;
-            }
-            let (origin, proposal, _) = self.waiting.pop_front()?;
-            origins.push(origin);
-            proposals.push(proposal);
-        }
-        if origins.is_empty() {
+        if self.waiting.is_empty() {
             return None;
         }
-        let batch = random::number();
-        let entry = wire::log::encode_entry(format, batch, &proposals);
+        let (batch, mut origins) = (random::number(), Vec::new());
+        let mut entry = wire::log::entry_head(format, batch);
+        while let Some((_, bytes, _)) = self.waiting.front() {
+            if entry.len() + bytes.len() > max_bytes && !origins.is_empty() {
+                break;
+            }
+            entry.extend_from_slice(bytes);
+            origins.push(self.waiting.pop_front()?.0);
+        }
         Some((InFlight { batch, origins }, entry))
     }
 

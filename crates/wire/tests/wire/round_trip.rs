@@ -26,8 +26,6 @@ proptest! {
     #[test]
     fn entries(batch in any::<u64>(), proposals in vec(proposal(), 0..4)) {
         let bytes = encode_entry(0, batch, &proposals);
-        let lengths: usize = proposals.iter().map(wire::log::encoded_len).sum();
-        prop_assert!(bytes.len() <= lengths + 32, "{} of {lengths}", bytes.len());
         let entry = decode_entry(&bytes).unwrap();
         prop_assert_eq!(entry.batch, batch);
         prop_assert_eq!(&entry.proposals, &proposals);
