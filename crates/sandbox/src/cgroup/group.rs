@@ -51,7 +51,7 @@ impl Group {
         &self.name
     }
 
-    pub(super) fn path(&self, root: &Path) -> PathBuf {
+    pub(crate) fn path(&self, root: &Path) -> PathBuf {
         root.join(self.name.trim_start_matches('/'))
     }
 

@@ -100,9 +100,7 @@ pub(crate) fn enter(
     devices: DeviceAccess<'_>,
 ) -> Result<(), CgroupError> {
     let limits = values::limits(layout, resources)?;
-    for (controller, root) in layout.v1() {
-        v1::enter(controller, root, group, &limits, devices)?;
-    }
+    v1::enter(layout, group, &limits, devices)?;
     if let Some(path) = group.v2_path(layout) {
         v2::limit(layout, group, &limits)?;
         if let DeviceAccess::More(more) = devices

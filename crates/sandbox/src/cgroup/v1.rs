@@ -12,38 +12,42 @@ use super::{CgroupError, DeviceAccess, Group, Layout, V1Controller, devices, wri
 /// The number of rounds of moving processes into a cgroup. A forking process may leave a child behind in a round.
 const GATHER_ROUNDS: u32 = 10;
 
-/// Creates the container's cgroup in one hierarchy, sets its limits and enters it.
+/// Creates the container's cgroups, sets their limits and enters them.
 pub(super) fn enter(
-    controller: V1Controller,
-    root: &Path,
+    layout: &Layout,
     group: &Group,
     limits: &Limits,
     devices: DeviceAccess<'_>,
 ) -> Result<(), CgroupError> {
-    let path = group.path(root);
-    let parent = path.parent().unwrap_or(root);
-    if controller == V1Controller::Cpuset {
-        // Without a cpuset cgroup for the parent, there is no restriction to inherit.
-        if !limits.has_v1(controller) && (parent == root || !parent.is_dir()) {
-            return Ok(());
+    // Several controllers may share a hierarchy.
+    let mut made = BTreeSet::new();
+    for (controller, root) in layout.v1() {
+        let path = group.path(root);
+        let parent = path.parent().unwrap_or(root);
+        if controller == V1Controller::Cpuset {
+            // Without a cpuset cgroup for the parent, there is no restriction to inherit.
+            if !limits.has_v1(controller) && (parent == root || !parent.is_dir()) {
+                continue;
+            }
+            inherit_cpuset(root, parent)?;
         }
-        inherit_cpuset(root, parent)?;
-    } else {
-        std::fs::create_dir_all(parent)
-            .map_err(|source| CgroupError::file("create", parent, source))?;
-    }
-    make(&path)?;
-    match controller {
-        V1Controller::Cpuset => copy_cpuset(parent, &path)?,
-        V1Controller::Devices => restrict_devices(&path, devices)?,
-        _ => {}
-    }
-    for (_, file) in limits.v1.iter().filter(|(c, _)| *c == controller) {
-        write_limit(&path, file)?;
+        if !made.contains(&path) {
+            make(&path, parent)?;
+        }
+        match controller {
+            V1Controller::Cpuset => copy_cpuset(parent, &path)?,
+            V1Controller::Devices => restrict_devices(&path, devices)?,
+            _ => {}
+        }
+        for (_, file) in limits.v1.iter().filter(|(c, _)| *c == controller) {
+            write_limit(&path, file)?;
+        }
+        made.insert(path);
     }
     // 0 stands for the writer. Write to "tasks", not "cgroup.procs": a thread that moves only itself does not need the
     // kernel's global thread group lock, which waits for a grace period (up to 14 ms). This process has one thread.
-    write(&path.join("tasks"), "0")
+    made.iter()
+        .try_for_each(|path| write(&path.join("tasks"), "0"))
 }
 
 /// Writes the limits of a running container.
@@ -80,16 +84,16 @@ fn gather(layout: &Layout, group: &Group, path: &Path) {
     }
 }
 
-/// Creates the cgroup. If two controllers share a hierarchy, the second finds that it already exists and contains
-/// this process.
-fn make(path: &Path) -> Result<(), CgroupError> {
-    let own_pid = std::process::id().to_string();
-    let made_already = std::fs::read_to_string(path.join("cgroup.procs"))
-        .is_ok_and(|pids| pids.lines().any(|pid| pid == own_pid));
-    if made_already {
-        return Ok(());
+/// Creates the cgroup, and its parent if this is the first container there.
+fn make(path: &Path, parent: &Path) -> Result<(), CgroupError> {
+    match create(path) {
+        Err(CgroupError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            std::fs::create_dir_all(parent)
+                .map_err(|source| CgroupError::file("create", parent, source))?;
+            create(path)
+        }
+        other => other,
     }
-    create(path)
 }
 
 /// Creates each cgroup from the root down to `path`. One without CPUs or memory nodes inherits its parent's.

@@ -4,10 +4,11 @@ use std::cell::OnceCell;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::{FileType, Mode, OFlags};
+use rustix::fs::{CWD, FileType, Mode, OFlags};
 use rustix::io::Errno;
-use rustix::mount::MountAttrFlags;
+use rustix::mount::{MountAttrFlags, MoveMountFlags, OpenTreeFlags};
 
+use super::ContainerPlan;
 use super::error::{Context, SetupError};
 use super::root::{Root, attach, clone_mount, new_mount, stat};
 use super::userns::Users;
@@ -84,11 +85,12 @@ pub(super) struct Mounted {
 /// Mounts `/proc`, `/dev` and its contents, `/sys` and the cgroups.
 pub(super) fn mount_all(
     root: &Root,
-    spec: &ContainerSpec,
+    plan: &ContainerPlan,
     layout: &Layout,
     users: &Users<'_>,
     shared_memory: Option<OwnedFd>,
 ) -> Result<Mounted, SetupError> {
+    let spec = &plan.spec;
     let kernel_own = match spec.privileged {
         true => NOSUID | NODEV | NOEXEC,
         false => NOSUID | NODEV | NOEXEC | RDONLY,
@@ -120,7 +122,7 @@ pub(super) fn mount_all(
     }
     mount(root, "/dev/mqueue", "mqueue", &[], NOSUID | NODEV | NOEXEC)?;
     mount(root, "/sys", "sysfs", &[], kernel_own)?;
-    mount_cgroups(root, layout, kernel_own)?;
+    mount_cgroups(root, plan, layout, kernel_own)?;
     Ok(Mounted {
         proc,
         dev,
@@ -164,13 +166,18 @@ fn fill_dev(dev: &OwnedFd) -> rustix::io::Result<OwnedFd> {
 /// Mounts the cgroup hierarchies. The cgroup namespace makes the container's own cgroup their root.
 fn mount_cgroups(
     root: &Root,
+    plan: &ContainerPlan,
     layout: &Layout,
     attributes: MountAttrFlags,
 ) -> Result<(), SetupError> {
     let mut names = Vec::new();
     for (controller, hierarchy) in layout.v1() {
         let name = hierarchy.file_name().and_then(|name| name.to_str());
-        names.push((controller.name(), name.unwrap_or(controller.name())));
+        names.push((
+            controller.name(),
+            name.unwrap_or(controller.name()),
+            hierarchy,
+        ));
     }
     if names.is_empty() {
         mount(root, "/sys/fs/cgroup", "cgroup2", &[], attributes)?;
@@ -184,17 +191,24 @@ fn mount_cgroups(
         &options,
         NOSUID | NODEV | NOEXEC,
     )?;
-    for (controller, name) in &names {
+    for (controller, name, hierarchy) in &names {
         match rustix::fs::mkdirat(&top, *name, Mode::from_raw_mode(0o755)) {
             // Two controllers in one hierarchy, which is mounted already.
             Err(Errno::EXIST) => {}
             other => {
                 other.context(|| format!("cannot create /sys/fs/cgroup/{name}"))?;
+                let own = plan.group.path(hierarchy);
+                let own = (!plan.spec.namespaces.host_cgroup).then_some(own.as_path());
                 // Mounting a hierarchy requires all its controllers, which form its name (`cpu,cpuacct`).
                 let controllers = if name.contains(',') { name } else { controller };
-                let options: Vec<(&str, &str)> = controllers.split(',').map(|c| (c, "")).collect();
-                let path = format!("/sys/fs/cgroup/{name}");
-                mount(root, &path, "cgroup", &options, attributes)?;
+                let steps = || -> std::io::Result<()> {
+                    let mount = v1_mount(own, controllers, attributes)?;
+                    let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
+                    Ok(rustix::mount::move_mount(&mount, "", &top, *name, flags)?)
+                };
+                steps().context(|| {
+                    format!("cannot mount cgroup on /sys/fs/cgroup/{name} in the container")
+                })?;
             }
         }
         if name != controller {
@@ -207,6 +221,30 @@ fn mount_cgroups(
         ..MountAttributes::default()
     };
     sys::mount_setattr(top.as_fd(), change).context(|| "cannot make /sys/fs/cgroup read-only")
+}
+
+/// A detached mount of a v1 hierarchy. If the root of the cgroup namespace is the container's `own` cgroup, a bind shows
+/// the same as a new mount, for which the kernel takes its global cgroup lock and visits every v2 cgroup of the host.
+fn v1_mount(
+    own: Option<&Path>,
+    controllers: &str,
+    attributes: MountAttrFlags,
+) -> std::io::Result<OwnedFd> {
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+    match own.map(|own| rustix::mount::open_tree(CWD, own, flags)) {
+        None | Some(Err(Errno::NOENT)) => {
+            let options: Vec<(&str, &str)> = controllers.split(',').map(|c| (c, "")).collect();
+            Ok(new_mount("cgroup", &options, attributes)?)
+        }
+        Some(bind) => {
+            let bind = bind?;
+            let change = MountAttributes {
+                flags: attributes.bits().into(),
+                ..MountAttributes::default()
+            };
+            sys::mount_setattr(bind.as_fd(), change).map(|()| bind)
+        }
+    }
 }
 
 /// Masks parts of `/proc` and `/sys` or makes them read-only. Paths that this kernel lacks are skipped.

@@ -164,7 +164,7 @@ fn set_up_and_exec(
     let init = spec.init.then(Init::prepare).transpose()?;
     let socket = child_fds.extra.take();
     let users = Users::of(host, plan)?;
-    if let Some(terminal) = build_root(host, spec, &users, &devices, socket, profile)? {
+    if let Some(terminal) = build_root(host, plan, &users, &devices, socket, profile)? {
         console::take(&terminal)?;
     }
     let program = Program {
@@ -205,19 +205,20 @@ fn enter_cgroups(host: &Host, plan: &ContainerPlan, devices: &[Node]) -> Result<
 /// Returns the container's terminal, if there is a socket for it.
 fn build_root(
     host: &Host,
-    spec: &ContainerSpec,
+    plan: &ContainerPlan,
     users: &Users<'_>,
     devices: &[Node],
     socket: Option<OwnedFd>,
     profile: Option<&str>,
 ) -> Result<Option<OwnedFd>, SetupError> {
+    let spec = &plan.spec;
     let prepared = mounts::prepare(spec)?;
     root::separate_from_host()?;
     let shm = namespaces::shared_memory(spec).context(|| "cannot share /dev/shm")?;
     users.map_layers(&spec.rootfs)?;
     users.create_as_root()?;
     let root = Root::mount(&spec.rootfs, spec.volatile).map_err(|error| users.explain(error))?;
-    let mounted = filesystems::mount_all(&root, spec, &host.layout, users, shm)?;
+    let mounted = filesystems::mount_all(&root, plan, &host.layout, users, shm)?;
     for mount in prepared {
         mount.for_users(users)?.attach(&root)?;
     }
