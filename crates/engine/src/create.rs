@@ -120,19 +120,16 @@ impl Engine {
             process,
         };
         check_start(&record, &inner.paths, self.remap(&record.config))?;
-        make_files(&inner.paths, &record).await?;
         let mut container =
             Container::new(record, State::default(), Some(rootfs.hold), &inner.paths);
         container.mounted_layers = mounted_layers;
-        if let Err(error) = self.make_volumes(&container).await {
-            self.undo(&container);
-            return Err(error);
-        }
         container.inject(injected);
-        if let Err(error) = persist(&inner.paths, &container).await {
-            self.undo(&container);
-            return Err(error);
-        }
+        let engine = self.clone();
+        let stored =
+            tokio::task::spawn_blocking(move || engine.store(&container).map(|()| container));
+        let container = stored
+            .await
+            .map_err(|error| CreateError::Record(error.to_string()))??;
         let id = container.id.clone();
         let container = Arc::new(container);
         self.manage_log(&container);
@@ -165,55 +162,52 @@ impl Engine {
         })
     }
 
-    /// Claims the container's volumes, creating and populating them as needed.
-    async fn make_volumes(&self, container: &Container) -> Result<(), CreateError> {
-        if !container.has_volumes() {
-            return Ok(());
+    /// Creates the container's files, volumes and record, or none of them. Blocks.
+    fn store(&self, container: &Container) -> Result<(), CreateError> {
+        let (paths, record) = (&self.0.paths, container.record());
+        sources(&record.config)?;
+        let stored = directories(paths, &record)
+            .and_then(|()| self.make_volumes(container))
+            .and_then(|()| {
+                persist(paths, &record).map_err(|error| CreateError::Record(error.to_string()))
+            });
+        if stored.is_err() {
+            self.0
+                .volumes
+                .release(container.volume_names(), &record.id, true);
+            self.discard(&record.id);
         }
-        let engine = self.clone();
-        let record = container.record();
-        let lower = container.layers.as_ref().map(|layers| layers.lower.clone());
-        let lower = lower.unwrap_or_default();
-        let work = move || {
-            let store = &engine.0.volumes;
-            for (target, volume) in volumes::of(&record.config) {
-                let claim = store.claim(volume, &record.id)?;
-                if !volume.no_copy && volume.subpath.is_empty() {
-                    store.fill(&claim, &lower, target)?;
-                }
-            }
-            Ok(())
-        };
-        match tokio::task::spawn_blocking(work).await {
-            Ok(result) => result,
-            Err(error) => Err(CreateError::Record(error.to_string())),
-        }
+        stored
     }
 
-    fn undo(&self, container: &Container) {
-        let id = &container.id;
-        self.0.volumes.release(container.volume_names(), id, true);
-        self.discard(id);
+    /// Claims the container's volumes, creating and populating them as needed.
+    fn make_volumes(&self, container: &Container) -> Result<(), CreateError> {
+        let (store, record) = (&self.0.volumes, container.record());
+        let lower = container
+            .layers
+            .as_ref()
+            .map_or(&[][..], |layers| &layers.lower[..]);
+        for (target, volume) in volumes::of(&record.config) {
+            let claim = store.claim(volume, &record.id)?;
+            if !volume.no_copy && volume.subpath.is_empty() {
+                store.fill(&claim, lower, target)?;
+            }
+        }
+        Ok(())
     }
 }
 
 /// Writes the container's record, after which it survives a crash.
-async fn persist(paths: &Paths, container: &Container) -> Result<(), CreateError> {
-    let (paths, record) = (paths.clone(), container.record());
-    let work = move || {
-        let (directory, root) = (paths.container(&record.id), paths.rootfs(&record.id));
-        let line = file::line(&record, &State::default());
-        if record.config.auto_remove {
-            // Keep it marked as unfinished: after a power loss its remains are removed, as they would be anyway.
-            return file::write_new(&directory.join(file::NAME), &line).map(drop);
-        }
-        file::create(&directory, &root, &line)?;
-        paths.sync()?;
-        paths.finished(&record.id)
-    };
-    let written = tokio::task::spawn_blocking(work).await;
-    let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
-    written.map_err(|error| CreateError::Record(error.to_string()))
+fn persist(paths: &Paths, record: &ContainerRecord) -> io::Result<()> {
+    let (directory, root) = (paths.container(&record.id), paths.rootfs(&record.id));
+    let line = file::line(record, &State::default());
+    if record.config.auto_remove {
+        // Keep it marked as unfinished: after a power loss its remains are removed, as they would be anyway.
+        return file::write_new(&directory.join(file::NAME), &line).map(drop);
+    }
+    file::create(&directory, &root, &line)?;
+    paths.sync()?;
+    paths.finished(&record.id)
 }
 
 pub(crate) fn new_id() -> io::Result<String> {
@@ -292,24 +286,6 @@ pub(crate) fn check(config: &ContainerConfig) -> Result<(), CreateError> {
     Ok(())
 }
 
-async fn make_files(paths: &Paths, record: &ContainerRecord) -> Result<(), CreateError> {
-    let (paths, record) = (paths.clone(), record.clone());
-    let work = move || {
-        sources(&record.config)?;
-        let made = directories(&paths, &record);
-        if made.is_err()
-            && let Err(error) = paths.discard(&record.id)
-        {
-            tracing::warn!(container = record.id, %error, "cannot remove the files of a failed container");
-        }
-        made
-    };
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => Err(CreateError::Record(error.to_string())),
-    }
-}
-
 /// Checks that the sources of bind mounts exist, or creates them if requested.
 fn sources(config: &ContainerConfig) -> Result<(), CreateError> {
     for mount in &config.mounts {
@@ -353,7 +329,11 @@ pub(crate) fn directories(paths: &Paths, record: &ContainerRecord) -> Result<(),
     let (private, public) = (files::PRIVATE, files::PUBLIC);
     let make = |path: PathBuf, mode| files::make_directory(&path, mode).map_err(files_error(&path));
     paths.begin(&record.id).map_err(files_error(&dir))?;
-    make(root.clone(), private)?;
+    // Created beside the other files and then moved, because ext4 compares all block groups for each directory that it
+    // spreads (`Paths::spread`).
+    let nested = dir.join("rootfs");
+    make(nested.clone(), private)?;
+    std::fs::rename(&nested, &root).or_else(|_| make(root.clone(), private))?;
     for name in ["upper", "work", "merged"] {
         make(root.join(name), public)?;
     }

@@ -216,6 +216,10 @@ impl Engine {
             })?;
         }
         paths.spread();
+        // A full disk must not keep the daemon from starting.
+        if let Err(error) = paths.make_mount_points() {
+            tracing::warn!(%error, "cannot create the shared mount points: each container creates its own");
+        }
         let loaded = load(&paths, &config.data_root).map_err(OpenError::Containers)?;
         let index = index(&loaded, &images, &paths);
         let volumes = volumes::Store::open(&paths, index.volume_users(), &loaded);

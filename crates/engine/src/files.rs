@@ -171,7 +171,7 @@ pub(crate) fn edit_hosts(
 }
 
 /// Writes in place, since the file may be mounted. It is never truncated to empty, which would make ext4 flush it.
-fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn overwrite(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::options()
         .write(true)
         .create(true)

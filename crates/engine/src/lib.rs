@@ -7,6 +7,7 @@
 //! ```text
 //! <data root>/containers/<id>/   record, hostname, hosts, resolv.conf, <id>-json.log[.1, .2]
 //! <data root>/rootfs/<id>/       upper, work and merged of the overlay, a copy of the record
+//! <data root>/mount-points/      the lowest layer of every container
 //! <data root>/volumes/<name>/    volume.json, _data
 //! <data root>/incoming/         copies of volumes that are moving to this host
 //! <data root>/networks/          <id>.json for each network of this host

@@ -20,6 +20,7 @@ pub(crate) struct Paths {
     incoming: PathBuf,
     mounts: PathBuf,
     empty: PathBuf,
+    mount_points: PathBuf,
 }
 
 static TRASH_NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -58,6 +59,7 @@ impl Paths {
             incoming: data_root.join("incoming"),
             mounts: data_root.join("mounts"),
             empty: data_root.join("empty"),
+            mount_points: data_root.join("mount-points"),
         }
     }
 
@@ -122,6 +124,26 @@ impl Paths {
     /// A directory that is always empty.
     pub(crate) fn empty(&self) -> PathBuf {
         self.empty.clone()
+    }
+
+    /// Creates the layer of [`Paths::mount_points`], or completes it.
+    pub(crate) fn make_mount_points(&self) -> io::Result<()> {
+        for name in ["", "dev", "proc", "sys", "etc"] {
+            let directory = self.mount_points.join(name);
+            files::make_directories(&directory)?;
+            files::set_mode(&directory, files::PUBLIC)?;
+        }
+        ["etc/hostname", "etc/hosts", "etc/resolv.conf"]
+            .iter()
+            .try_for_each(|name| files::overwrite(&self.mount_points.join(name), ""))
+    }
+
+    /// A layer with the mount points that every container needs. Below the image's layers it hides nothing, and saves
+    /// each container from copying `/etc` up and creating them. Without it, containers do that.
+    pub(crate) fn mount_points(&self) -> Option<PathBuf> {
+        self.mount_points
+            .is_dir()
+            .then(|| self.mount_points.clone())
     }
 
     /// Moves a volume to the trash. Any mounts inside it move too, and prevent its deletion.

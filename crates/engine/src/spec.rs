@@ -37,13 +37,17 @@ pub(crate) type Sources = BTreeMap<PathBuf, PathBuf>;
 pub(crate) fn build(
     record: &ContainerRecord,
     paths: &Paths,
-    lower: Vec<PathBuf>,
+    mut lower: Vec<PathBuf>,
     sources: &Sources,
     injected: Injected,
 ) -> Result<ContainerSpec, CreateError> {
     let (config, process) = (&record.config, &record.process);
     let files = paths.container(&record.id);
     let root = paths.rootfs(&record.id);
+    // Without layers there is no overlay, and a build step must see only its own.
+    if !lower.is_empty() && !crate::step::is_step(&record.id) {
+        lower.extend(paths.mount_points());
+    }
     let rootfs = Rootfs::Overlay {
         lower,
         upper: root.join("upper"),
