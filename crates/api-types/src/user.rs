@@ -17,6 +17,12 @@ go_json! {
         fingerprint: String = "Fingerprint",
     }
 
+    /// The response to `GET /whoami`.
+    pub struct Caller {
+        name: String = "Name",
+        spec: UserSpec = "Spec",
+    }
+
     /// The rights of a user; the body of `POST /users/{name}/update`.
     pub struct UserSpec {
         /// `monitor`, `viewer`, `deployer` or `admin`.

@@ -9,11 +9,14 @@ use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The size of a request for the daemon. The largest are service specs, which the daemon limits further.
 const MAX_API_BYTES: usize = 4 << 20;
 /// The size of a request for a token or a ticket: a code, or a path with its filters.
 const MAX_OWN_BYTES: usize = 16 << 10;
+/// How long the page's start waits for the user's role: longer than an election.
+const WHOAMI_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The headers that reach the daemon. The token, the origin and the cookies of other local servers do not.
 const REQUEST_HEADERS: [&str; 2] = ["content-type", "x-registry-auth"];
@@ -50,11 +53,7 @@ async fn route(state: Arc<State>, request: Request<Incoming>) -> Result<Answer, 
         _ if !has_token(&state, request.headers()) => {
             Err(unauthorized("this browser is not signed in"))
         }
-        ("GET", "/session") => {
-            let host = &state.daemon.host;
-            let session = json!({ "Context": host.context, "Endpoint": host.to_string() });
-            Ok(answer::json(&session))
-        }
+        ("GET", "/session") => Ok(session(&state).await),
         ("POST", "/ticket") => {
             let path = api_path(&field(request, "Path").await?)?;
             Ok(answer::json(
@@ -67,6 +66,26 @@ async fn route(state: Arc<State>, request: Request<Incoming>) -> Result<Answer, 
         }
         _ => Err(Refusal::new(StatusCode::NOT_FOUND, "page not found")),
     }
+}
+
+/// Describes the context. The user is null if the daemon is older, or cannot be reached.
+async fn session(state: &State) -> Answer {
+    let asking = async {
+        let mut request = Request::new(Full::default());
+        *request.uri_mut() = Uri::from_static("/whoami");
+        let response = state.daemon.send(request).await.ok()?;
+        let body = read(response.into_body(), MAX_API_BYTES).await.ok()?;
+        serde_json::from_slice::<Value>(&body).ok()
+    };
+    let caller = tokio::time::timeout(WHOAMI_TIMEOUT, asking).await;
+    let caller = caller.ok().flatten().unwrap_or_default();
+    let host = &state.daemon.host;
+    answer::json(&json!({
+        "Context": host.context,
+        "Endpoint": host.to_string(),
+        "User": caller["Name"],
+        "Role": caller["Spec"]["Role"],
+    }))
 }
 
 fn unauthorized(why: &str) -> Refusal {

@@ -196,7 +196,11 @@ pub fn of_task(old: Option<&Task>, new: Option<&Task>, index: u64, now: i64) -> 
     let before = attributes.len();
     changed(&mut attributes, "state", state(old), state(new));
     changed(&mut attributes, "desiredstate", desired(old), desired(new));
-    if old.is_some() && new.is_some() && attributes.len() == before {
+    // The reason why a task is pending changes without its state.
+    let has_same_error = old
+        .zip(new)
+        .is_some_and(|(old, new)| old.status.error == new.status.error);
+    if has_same_error && attributes.len() == before {
         return None;
     }
     if !subject.status.error.is_empty() {

@@ -15,6 +15,7 @@ fn here(route: &str) -> &'static [UserRole] {
         "system.options" | "system.ping" | "system.ping_head" | "system.version"
         | "system.events" | "network.list" | "node.list" | "node.inspect" | "service.list"
         | "task.list" => &[Monitor, Viewer, Deployer],
+        "user.whoami" => &[Monitor, Viewer, Deployer],
         "container.list" | "container.inspect" => &[Monitor, Viewer],
 
         "system.info" | "network.inspect" | "service.inspect" | "service.history"
@@ -23,8 +24,15 @@ fn here(route: &str) -> &'static [UserRole] {
             &[Viewer, Deployer]
         }
 
-        "container.logs" | "container.stats" | "image.list" | "image.inspect" | "image.history"
-        | "plugin.list" | "system.disk_usage" => &[Viewer],
+        "container.logs"
+        | "container.stats"
+        | "image.list"
+        | "image.inspect"
+        | "image.history"
+        | "plugin.list"
+        | "system.disk_usage"
+        | "swarm.doctor"
+        | "swarm.backup_schedule" => &[Viewer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
         "service.create" | "service.update" | "service.restart" | "service.remove"
@@ -108,8 +116,11 @@ mod tests {
         --d POST /networks/create
         -vd GET /networks/{id}
         --d DELETE /networks/{id}
+        -v- GET /swarm/backup/schedule
+        -v- GET /swarm/doctor
         mvd GET /nodes
         mvd GET /nodes/{id}
+        mvd GET /whoami
         mvd GET /services
         --d POST /services/create
         -vd GET /services/{id}

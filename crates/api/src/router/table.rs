@@ -165,6 +165,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/nodes/{id}/update" "node.update"  Write Node Client |call, id| nodes::update(call, id).await;
     DELETE "/nodes/{id}"        "node.remove"  Write Node Client |call, id| nodes::remove(call, id).await;
 
+    GET    "/whoami"              "user.whoami"  Read  User Client |call| Ok(users::whoami(&call));
     GET    "/users"               "user.list"    Read  User Client |call| users::list(call).await;
     POST   "/users/create"        "user.create"  Write User Client |call| users::create(call).await;
     GET    "/users/{name}"        "user.inspect" Read  User Client |call, name| users::inspect(call, name).await;

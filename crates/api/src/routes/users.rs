@@ -25,6 +25,14 @@ const MAX_EXPIRY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The length limit of a DNS name, in bytes.
 const MAX_HOST_LEN: usize = 253;
 
+pub(crate) fn whoami(call: &Call) -> Response<Body> {
+    let actor = &call.api.actor;
+    json(&out::Caller {
+        name: actor.name.clone(),
+        spec: spec(&actor.grant),
+    })
+}
+
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let cluster = cluster(&call.api).await?;
     Ok(json(&Vec::from_iter(cluster.users.list.iter().map(shown))))
@@ -225,11 +233,19 @@ fn time(at: Timestamp) -> api_types::Timestamp {
     api_types::Timestamp::from_unix_nanos(at.0)
 }
 
-fn shown(user: &User) -> out::User {
+fn spec(grant: &Grant) -> UserSpec {
     let range = |range: &RangeInclusive<u16>| match (range.start(), range.end()) {
         (first, last) if first == last => first.to_string(),
         (first, last) => format!("{first}-{last}"),
     };
+    UserSpec {
+        role: grant.role.name().into(),
+        stacks: grant.stacks.iter().cloned().collect(),
+        ports: grant.ports.iter().map(range).collect(),
+    }
+}
+
+fn shown(user: &User) -> out::User {
     let digest = user.certificate.fingerprint.0;
     out::User {
         id: user.id.clone(),
@@ -238,11 +254,7 @@ fn shown(user: &User) -> out::User {
         },
         created_at: time(user.created_at),
         name: user.name.clone(),
-        spec: UserSpec {
-            role: user.grant.role.name().into(),
-            stacks: user.grant.stacks.iter().cloned().collect(),
-            ports: user.grant.ports.iter().map(range).collect(),
-        },
+        spec: spec(&user.grant),
         expires_at: time(user.certificate.expires_at),
         fingerprint: digest.map(|byte| format!("{byte:02x}")).concat(),
     }

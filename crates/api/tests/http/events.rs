@@ -211,6 +211,9 @@ async fn tasks_nodes_secrets_and_configs() {
     let old = fake.state().tasks[0].task.clone();
     let mut new = (*old).clone();
     assert_eq!(of_task(Some(&old), Some(&new), 1, NOW), None);
+    new.status.error = "no suitable node".into();
+    let explained = of_task(Some(&old), Some(&new), 1, NOW).expect("an event");
+    assert_eq!(explained.actor.attributes["error"], "no suitable node");
     new.status.state = TaskState::Failed;
     let changed = of_task(Some(&old), Some(&new), 1, NOW).expect("an event");
     assert_eq!(changed.actor.attributes["state.old"], "running");

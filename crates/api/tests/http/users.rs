@@ -101,6 +101,10 @@ async fn the_role_is_looked_up_for_each_request() {
     user.get("/_ping").await.expect(401);
     servers.set_user(Some(UserRole::Viewer), 0);
     user.get("/secrets").await.expect(200);
+    for (server, name, role) in [(user, "ann", "viewer"), (&servers.root, "root", "admin")] {
+        let caller = json!({"Name": name, "Spec": {"Role": role}});
+        assert_eq!(server.get("/whoami").await.json(), caller);
+    }
     assert_eq!(
         user.get("/swarm").await.expect(403).message(),
         "access denied: ann has the role viewer, and GET /swarm needs the role admin"
