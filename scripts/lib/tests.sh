@@ -40,6 +40,32 @@ install_log_receivers() {
     fi
 }
 
+web=$PWD/crates/dashboard/web
+
+# The dashboard's tools need Node 20.11, which is newer than that of Debian 12.
+has_recent_node() {
+    have npm && node -e 'const [a, b] = process.versions.node.split("."); process.exit(a * 1000 + +b < 20011 ? 1 : 0)'
+}
+
+install_web_tools() {
+    if ! has_recent_node && [ ! -x "$target/node/bin/npm" ]; then
+        if have micromamba; then run micromamba create -y -q -p "$target/node" -c conda-forge nodejs=22; else need npm; fi
+    fi
+    [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
+    has_recent_node || return 0
+    need chromium
+    run npm ci --prefix "$web" --ignore-scripts
+}
+
+# Types, lints, format and unit tests of the dashboard, and that its committed bundle is that of its sources.
+check_web_application() {
+    if has_recent_node; then
+        run npm run --prefix "$web" check
+    else
+        echo "the dashboard's sources: Node 20.11 or later is missing" >>"$STARLING_NOT_CHECKED"
+    fi
+}
+
 # The programs that tests drive, and Docker's clients that Debian does not have.
 install_test_tools() {
     # The package enables its service for the next boot. Tests start their own sshd, with their own keys and users.
@@ -51,6 +77,7 @@ install_test_tools() {
         apparmor_parser curl iptables sshd sudo
     need prometheus promtool
     need pebble
+    install_web_tools
     install_log_receivers
     # The package would create a database cluster, and start it at the next boot. Tests create their own.
     if ! have postgres && is_root && have apt-get; then
@@ -95,6 +122,8 @@ export_test_tools() {
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
     [ ! -x "$target/traefik/bin/traefik" ] || export STARLING_TRAEFIK="${STARLING_TRAEFIK:-$target/traefik/bin/traefik}"
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"
+    [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
+    [ ! -d crates/dashboard/web/node_modules ] || export STARLING_WEB="${STARLING_WEB:-$PWD/crates/dashboard/web}"
     [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
 }
 

@@ -57,6 +57,23 @@ fn every_licence_is_permissive() {
 }
 
 #[test]
+fn the_dashboards_packages_name_no_registry_and_those_it_ships_are_permissive() {
+    let lock =
+        fs::read(root().join("crates/dashboard/web/package-lock.json")).expect("a lock file");
+    let lock: serde_json::Value = serde_json::from_slice(&lock).expect("JSON");
+    let packages = lock["packages"].as_object().expect("a table of packages");
+    // The entry without a name is the application itself.
+    for (name, package) in packages.iter().filter(|(name, _)| !name.is_empty()) {
+        assert_eq!(text(package, "resolved"), "", "{name}");
+        let licence = text(package, "license");
+        assert!(
+            package["dev"] == true || permits(licence),
+            "{name}: {licence}"
+        );
+    }
+}
+
+#[test]
 fn every_package_is_ours_or_from_the_public_registry() {
     let metadata = metadata();
     for package in list(&metadata, "packages") {
