@@ -3,6 +3,7 @@
 
 pub mod checks;
 pub mod cpu;
+pub mod dashboard;
 pub mod hosts;
 pub mod moves;
 pub mod random;

@@ -7,6 +7,7 @@ mod backup;
 mod bad_input;
 mod canary;
 mod command_lines;
+mod dashboard;
 mod deployers;
 mod devices;
 mod doctor;

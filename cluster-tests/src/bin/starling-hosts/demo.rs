@@ -400,6 +400,14 @@ fn how_to_talk(cluster: &Cluster) -> Result<()> {
         "For example:         {} service ps {SERVICE}",
         cluster.host("m1").binary()?.display()
     );
+    // The sockets belong to root. The command listens on this machine's loopback, which the browser can reach.
+    let sudo = std::env::var_os("SUDO_USER").map_or("", |_| "sudo ");
+    let manager = cluster.host("m1");
+    println!(
+        "Open the dashboard:  {sudo}{} -H {} ui",
+        manager.binary()?.display(),
+        manager.docker_host()
+    );
     println!("Inside of a host:    {} exec m1 -- ps", me.display());
     println!("Take it down:        {} down", me.display());
     Ok(())

@@ -4,7 +4,7 @@
 mod demo;
 
 use std::convert::Infallible;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
 use anyhow::{Context, Result};
@@ -26,6 +26,11 @@ struct Arguments {
 enum Command {
     /// Run the demo: a cluster, a service, a forced update, a lost leader, a lost host
     Demo(demo::Demo),
+    /// Run the dashboard's browser test on a new cluster
+    Browse {
+        /// The directory crates/dashboard/web, after `npm ci`
+        web: PathBuf,
+    },
     /// Show the clusters that were left up
     List,
     /// Run a command inside of a host of a cluster that was left up
@@ -66,6 +71,9 @@ fn run(command: Command) -> Result<i32> {
     let ended = |status: ExitStatus| exit_code(status);
     match command {
         Command::Demo(arguments) => demo::tell(&arguments).map(|()| 0),
+        Command::Browse { web } => {
+            cluster_tests::dashboard::browse(&web.canonicalize()?).map(|()| 0)
+        }
         Command::List => list().map(|()| 0),
         Command::Exec { host, command } => exec(&host, &command),
         Command::Down => down().map(|()| 0),
