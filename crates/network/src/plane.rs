@@ -33,7 +33,7 @@ use crate::kernel::KernelError;
 use crate::local::LocalNetworks;
 use crate::nft::NftError;
 pub(crate) use container::VETH_PREFIX;
-pub(crate) use guard::PATROL_PERIOD;
+pub(crate) use guard::next_patrol;
 pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
 use model::network::{Attachment, Facts, Port, TunnelKey};

@@ -5,7 +5,7 @@ use super::succession::Duty;
 use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State};
 use crate::dns::{Names, Upstreams, Zone};
 use crate::nft::{Balanced, ContainerRules, Filter, Services};
-use crate::plane::{PATROL_PERIOD, parts};
+use crate::plane::{next_patrol, parts};
 use model::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -191,7 +191,7 @@ impl LocalNetworks {
         let shared = Arc::downgrade(&self.0);
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(PATROL_PERIOD).await;
+                tokio::time::sleep_until(next_patrol()).await;
                 match shared.upgrade() {
                     Some(shared) => LocalNetworks(shared).repair_flushed().await,
                     None => return,

@@ -4,9 +4,9 @@ use super::outside;
 use super::problems::Topic;
 use super::work::Shared;
 use crate::kernel::{Changed, Changes, KernelError, sysctl};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 /// The delay between a change and the check for differences. Changes come in bursts, which include our own.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -19,7 +19,14 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// The interval for polling what the kernel does not notify us of: sysctls, and the rules inside containers.
 /// Subscribing in each container would send us a copy of each of our own changes.
-pub(crate) const PATROL_PERIOD: Duration = Duration::from_secs(5);
+pub(super) const PATROL_PERIOD: Duration = Duration::from_secs(5);
+
+/// The next time to poll. It is the same for all who poll, so that an idle daemon wakes only once for them.
+pub(crate) fn next_patrol() -> Instant {
+    static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let (first, period) = (*FIRST, PATROL_PERIOD.as_secs());
+    first + Duration::from_secs((first.elapsed().as_secs() / period + 1) * period)
+}
 
 /// Starts the repair tasks, which run until the data plane is dropped.
 pub(super) async fn start(shared: &Arc<Shared>) -> Result<(), KernelError> {
@@ -31,7 +38,7 @@ pub(super) async fn start(shared: &Arc<Shared>) -> Result<(), KernelError> {
 
 async fn patrol(shared: Weak<Shared>) {
     loop {
-        sleep(PATROL_PERIOD).await;
+        sleep_until(next_patrol()).await;
         let Some(shared) = shared.upgrade() else {
             return;
         };
@@ -62,7 +69,7 @@ async fn is_filtering_new(shared: &Shared) -> bool {
 async fn watch(changes: Changes, shared: Weak<Shared>) {
     let mut rested = Instant::now();
     while shared.strong_count() > 0 {
-        let heard = timeout(RETRY, changes.next()).await;
+        let heard = timeout_at(next_patrol(), changes.next()).await;
         match &heard {
             Ok(Ok(_)) => sleep_until(rested.max(Instant::now() + PAUSE)).await,
             Ok(Err(error)) => {

@@ -5,7 +5,7 @@ use super::hosts::{
     self, Switch, TIMEOUT, assert_delivery, attach, connect, inside, listen, look_up, publish, run,
     udp, with_switch,
 };
-use crate::plane::PATROL_PERIOD;
+use crate::plane::guard::PATROL_PERIOD;
 use model::network::{Port, Protocol, PublishMode};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::net::{TcpListener, TcpStream};
