@@ -40,7 +40,10 @@ const WATCH_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) async fn campaign(inner: Arc<Inner>) {
     let mut timeout = inner.draw_election_timeout();
     let mut last: Option<Instant> = None;
+    let mut steady = inner.steady.subscribe();
     loop {
+        // The sender lives in `inner`.
+        let _ = steady.wait_for(|steady| !steady).await;
         let metrics = inner.metrics();
         if !may_stand(&inner, &metrics) {
             tokio::time::sleep(IDLE).await;
@@ -175,10 +178,14 @@ where
 pub(crate) async fn watch_leader(inner: Arc<Inner>) {
     loop {
         let metrics = inner.metrics();
-        let leader = metrics
-            .current_leader
-            .filter(|leader| *leader != inner.me());
-        let member = leader.and_then(|leader| {
+        if metrics.running_state.is_err() {
+            return;
+        }
+        if metrics.current_leader == Some(inner.me()) {
+            until_other_term(&inner, metrics.current_term).await;
+            continue;
+        }
+        let member = metrics.current_leader.and_then(|leader| {
             members_of(metrics.membership_config.membership())
                 .into_iter()
                 .find(|member| member.raft_id == leader)
@@ -198,7 +205,7 @@ pub(crate) async fn watch_leader(inner: Arc<Inner>) {
                 term = metrics.current_term,
                 "the leader is gone"
             );
-            inner.leader_contact.note_gone(metrics.current_term);
+            inner.note_gone(metrics.current_term);
         } else {
             tokio::time::sleep(WATCH_RETRY_DELAY).await;
         }

@@ -31,8 +31,20 @@ pub(crate) const REMOVED_MARK: &str = "removed";
 /// stops sending heartbeats so that another takes over, and a stalled follower stops answering them directly.
 const STALL_LIMIT: u32 = 2;
 
+/// openraft's loop is probed after this long without progress, or sooner during a slow sync. A blocked loop and an idle
+/// one look the same otherwise.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
+
 /// Sequential syncs needed until a new leader has committed its first entry.
 const FSYNCS_PER_ELECTION: u32 = 4;
+
+/// What is known of openraft's loop, which blocks on the disk.
+pub(crate) enum Progress {
+    /// It last made progress at this time.
+    Made(Instant),
+    /// It has made none since it was probed at this time.
+    Probed(Instant),
+}
 
 /// One running member.
 pub(crate) struct Inner {
@@ -56,8 +68,9 @@ pub(crate) struct Inner {
     pub(crate) common_format: watch::Sender<u32>,
     /// What [`Inner::members`] last returned.
     pub(crate) known_members: watch::Sender<Vec<Member>>,
-    /// When openraft's loop, which blocks on the disk, last made progress.
-    pub(crate) last_progress: Mutex<Instant>,
+    pub(crate) progress: Mutex<Progress>,
+    /// Whether there is a leader whose heartbeats are punctual, so that no election can be due.
+    pub(crate) steady: watch::Sender<bool>,
     /// Set when the member shuts down gracefully.
     pub(crate) closing: watch::Sender<bool>,
     /// Set while leadership is handed over.
@@ -90,7 +103,7 @@ impl Inner {
         self.raft.metrics().borrow().clone()
     }
 
-    /// openraft's leader lease: how long a voter refuses other candidates after a message from the leader.
+    /// The leader's lease: how long a voter refuses other candidates after a message from the leader.
     pub(crate) fn lease(&self) -> Duration {
         self.config.election_min
     }
@@ -118,13 +131,34 @@ impl Inner {
     /// Whether openraft's loop has been blocked for so long that the disk is presumed dead. A disk that was already
     /// slow gets more time.
     pub(crate) fn is_stalled(&self) -> bool {
-        let last_progress = *self
-            .last_progress
-            .lock()
-            .expect("no panic while it is locked");
-        let last_progress = last_progress.max(self.wal.latency.last_sync());
+        let latency = &self.wal.latency;
+        let mut progress = self.progress.lock().expect("no panic while it is locked");
+        let probed = match *progress {
+            Progress::Probed(at) => at,
+            Progress::Made(at) => {
+                if at.elapsed() >= PROBE_AFTER || latency.current() > latency.typical() {
+                    *progress = Progress::Probed(Instant::now());
+                    // The loop publishes its metrics after each request.
+                    self.raft.external_request(|_| {});
+                }
+                return false;
+            }
+        };
         let limit = self.election_max() * STALL_LIMIT;
-        last_progress.elapsed() > limit.max(self.wal.latency.typical() * FSYNCS_PER_ELECTION)
+        probed.max(latency.last_sync()).elapsed()
+            > limit.max(latency.typical() * FSYNCS_PER_ELECTION)
+    }
+
+    /// Records that openraft's loop has published its metrics.
+    pub(crate) fn note_progress(&self) {
+        *self.progress.lock().expect("no panic while it is locked") =
+            Progress::Made(Instant::now());
+    }
+
+    /// Records that the leader of `term` has stopped or is handing over.
+    pub(crate) fn note_gone(&self, term: u64) {
+        self.leader_contact.note_gone(term);
+        self.peers.signals.news.notify_one();
     }
 
     pub(crate) fn members(&self) -> Vec<Member> {

@@ -1,27 +1,22 @@
-//! The leader's duties that openraft 0.9 lacks: it stops serving when it has lost its quorum, and its heartbeats wait
-//! neither for its own disk nor behind large messages.
+//! What openraft 0.9 lacks around leadership: a leader stops serving when it has lost its quorum, and can hand over.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
-use tokio::time::MissedTickBehavior;
+use tokio::sync::watch;
 use wire::raft as pb;
 
 use crate::inner::Inner;
 use crate::quorum;
 use crate::transport::network;
-use crate::transport::peer::{Beat, Lane};
-use crate::types::{LogId, Metrics, Vote, members_of};
+use crate::transport::peer::Lane;
+use crate::types::{LogId, Metrics, members_of};
 use crate::{Halt, Leadership};
-
-/// An idle leader triggers openraft's heartbeat once per this many of its own, so that a member that missed the last
-/// commit index receives it within a second.
-const IDLE_BEATS: u32 = 10;
 
 /// Publishes the leadership state. Runs until the node stops.
 pub(crate) async fn observe(inner: Arc<Inner>) {
@@ -35,12 +30,6 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
                 .timeout_scale
                 .note_term(Instant::now(), inner.leader_contact.is_gone(term));
             (term, quorum) = (now.current_term, None);
-        }
-        if is_leader(&inner, &now) {
-            let last = std::mem::replace(&mut quorum, last_quorum_ack(&inner, &now));
-            if let Some((last, heard)) = last.zip(quorum) {
-                inner.timeout_scale.note_gap(Instant::now(), heard - last);
-            }
         }
         let members = members_of(now.membership_config.membership());
         inner.peers.retain(&members);
@@ -63,6 +52,7 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
         });
         let next = leadership(&inner, &now);
         let joint = now.membership_config.membership().get_joint_config().len() > 1;
+        let has_leader = next.leader.is_some();
         let gained = next.is_leader && !inner.leadership.borrow().is_leader;
         inner.leadership.send_if_modified(|current| {
             let changed = current.halted.is_none() && *current != next;
@@ -77,17 +67,71 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
                 &inner,
             )));
         }
-        let due = Instant::now() + inner.config.heartbeat / 2;
-        tokio::select! {
-            changed = metrics.changed() => match changed {
-                Ok(()) => *inner.last_progress.lock().expect("no panic while it is locked") = Instant::now(),
-                Err(_) => return,
-            },
-            () = tokio::time::sleep_until(due.into()) => {}
+        if !until_news(&inner, &mut metrics, has_leader, &mut quorum).await {
+            return;
         }
+    }
+}
+
+/// Waits until the leadership may have changed. Returns `false` if openraft has stopped. `quorum` is when a quorum last
+/// acknowledged this leader.
+///
+/// While heartbeats are punctual, each one only moves a timer, which therefore never wakes the thread. Otherwise the
+/// leadership depends on the time, and is polled.
+async fn until_news(
+    inner: &Inner,
+    metrics: &mut watch::Receiver<Metrics>,
+    has_leader: bool,
+    quorum: &mut Option<Instant>,
+) -> bool {
+    let poll = inner.config.heartbeat / 2;
+    let signals = &inner.peers.signals;
+    loop {
+        let (contact, is_alone) = {
+            let now = metrics.borrow();
+            if is_leader(inner, &now) {
+                let last = std::mem::replace(quorum, last_quorum_ack(inner, &now));
+                let is_alone = now.membership_config.voter_ids().eq([inner.me()]);
+                if is_alone {
+                    // Nothing is measured, so the time until a second voter joins is no gap.
+                    *quorum = None;
+                } else if let Some((last, heard)) = last.zip(*quorum) {
+                    inner.timeout_scale.note_gap(Instant::now(), heard - last);
+                }
+                (*quorum, is_alone)
+            } else {
+                (Some(inner.leader_contact.heard()), false)
+            }
+        };
+        // Before the earliest election.
+        let overdue = contact.map(|at| at + inner.config.election_min - poll);
+        let overdue = overdue.filter(|at| has_leader && Instant::now() < *at);
+        let is_steady = overdue.is_some() || (has_leader && is_alone);
         inner
-            .timeout_scale
-            .note_stall(Instant::now(), due.elapsed());
+            .steady
+            .send_if_modified(|known| std::mem::replace(known, is_steady) != is_steady);
+        let due = overdue.unwrap_or_else(|| Instant::now() + poll);
+        let is_timed = !(is_steady && is_alone);
+        let is_news = tokio::select! {
+            changed = metrics.changed() => match changed {
+                Ok(()) => {
+                    inner.note_progress();
+                    true
+                }
+                Err(_) => return false,
+            },
+            () = signals.news.notified() => true,
+            () = signals.contact.notified() => !is_steady,
+            () = tokio::time::sleep_until(due.into()), if is_timed => true,
+        };
+        if is_timed {
+            inner
+                .timeout_scale
+                .note_stall(Instant::now(), due.elapsed());
+        }
+        if is_news {
+            return true;
+        }
     }
 }
 
@@ -152,7 +196,7 @@ fn leadership(inner: &Inner, metrics: &Metrics) -> Leadership {
     }
 }
 
-fn is_leader(inner: &Inner, metrics: &Metrics) -> bool {
+pub(crate) fn is_leader(inner: &Inner, metrics: &Metrics) -> bool {
     metrics.state == ServerState::Leader && metrics.current_leader == Some(inner.me())
 }
 
@@ -180,70 +224,6 @@ fn has_applied_all(metrics: &Metrics) -> bool {
     applied.is_some_and(|id| {
         id.leader_id.term == metrics.current_term && Some(id.index) >= metrics.last_log_index
     })
-}
-
-/// Sends heartbeats while this member is the leader. Runs until the node stops.
-///
-/// openraft's own heartbeats carry the commit index and restart failed replication. They are sent with each of ours
-/// while a member lags, and otherwise only occasionally: sending both every time would double the work of an idle
-/// cluster.
-pub(crate) async fn beat(inner: Arc<Inner>) {
-    let mut ticks = tokio::time::interval(inner.config.heartbeat);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut idle = 0;
-    loop {
-        ticks.tick().await;
-        let now = inner.metrics();
-        if is_leader(&inner, &now)
-            && !inner.is_stalled()
-            && !inner.stepping_down.load(Ordering::Acquire)
-            && inner.halted().is_none()
-        {
-            beat_all(&inner, &now);
-            idle += 1;
-            if idle >= IDLE_BEATS || lags(&now) {
-                idle = 0;
-                if inner.raft.trigger().heartbeat().await.is_err() {
-                    return;
-                }
-            }
-        }
-    }
-}
-
-/// Whether a member has not acknowledged all of the log, as far as this leader knows.
-fn lags(metrics: &Metrics) -> bool {
-    let matched = metrics.replication.iter().flatten();
-    matched
-        .into_iter()
-        .any(|(_, matched)| matched.map(|id| id.index) < metrics.last_log_index)
-}
-
-fn beat_all(inner: &Arc<Inner>, metrics: &Metrics) {
-    let timeout = inner.election_max();
-    for member in members_of(metrics.membership_config.membership()) {
-        if member.raft_id == inner.me() {
-            continue;
-        }
-        if let Some(beat) = inner.peers.get(&member).begin_beat() {
-            tokio::spawn(beat_one(beat, metrics.vote, timeout));
-        }
-    }
-}
-
-/// A heartbeat claims nothing about the log: entries and the commit index are openraft's to send.
-async fn beat_one(beat: Beat, vote: Vote, timeout: Duration) {
-    let rpc = AppendEntriesRequest {
-        vote,
-        prev_log_id: None,
-        entries: Vec::new(),
-        leader_commit: None,
-    };
-    let sent = tokio::time::timeout(timeout, network::append(&beat.0, Lane::Control, rpc)).await;
-    if !matches!(sent, Ok(Ok(_))) && beat.0.note_silence() {
-        beat.0.disconnect(Lane::Control).await;
-        beat.0.disconnect(Lane::Bulk).await;
-    }
 }
 
 /// Whether a majority confirms, in reply to a new request, that it follows this leader. The replies come from each
@@ -300,6 +280,7 @@ pub(crate) async fn step_down(inner: &Arc<Inner>) {
     inner
         .leadership
         .send_if_modified(|now| std::mem::replace(&mut now.is_leader, false));
+    inner.peers.signals.news.notify_one();
     let request = pb::CampaignRequest {
         to: successor.raft_id,
         term,
@@ -323,6 +304,7 @@ pub(crate) async fn step_down(inner: &Arc<Inner>) {
         let _ = tokio::time::timeout(inner.election_max() * 2, gone).await;
     }
     inner.stepping_down.store(false, Ordering::Release);
+    inner.peers.signals.news.notify_one();
 }
 
 /// The reachable voter with the longest log.

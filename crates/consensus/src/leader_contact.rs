@@ -92,6 +92,17 @@ impl LeaderContact {
         (gone == term && state.election <= found).then_some(state.heard)
     }
 
+    /// When the last message of a leader arrived.
+    pub(crate) fn heard(&self) -> Instant {
+        self.state().heard
+    }
+
+    /// Whether a message from the leader of `term` has arrived within `lease`.
+    pub(crate) fn is_leased(&self, term: u64, lease: Duration) -> bool {
+        let state = self.state();
+        state.term == term && state.heard.elapsed() <= lease
+    }
+
     /// Time since the last message of a leader.
     pub(crate) fn silence(&self) -> Duration {
         self.state().heard.elapsed()

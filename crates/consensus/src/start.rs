@@ -10,7 +10,7 @@ use wire::raft as pb;
 use crate::barrier;
 use crate::compaction;
 use crate::election;
-use crate::inner::{Inner, REMOVED_MARK};
+use crate::inner::{Inner, Progress, REMOVED_MARK};
 use crate::leader;
 use crate::leader_contact::LeaderContact;
 use crate::log_store::LogStore;
@@ -94,7 +94,8 @@ pub(crate) async fn start(
         }),
         common_format: watch::Sender::default(),
         known_members: watch::Sender::default(),
-        last_progress: Mutex::new(Instant::now()),
+        progress: Mutex::new(Progress::Made(Instant::now())),
+        steady: watch::Sender::default(),
         closing: watch::Sender::new(false),
         stepping_down: false.into(),
         membership_lock: tokio::sync::Mutex::default(),
@@ -104,7 +105,7 @@ pub(crate) async fn start(
     });
     let tasks = vec![
         tokio::spawn(leader::observe(Arc::clone(&inner))),
-        tokio::spawn(leader::beat(Arc::clone(&inner))),
+        tokio::spawn(crate::heartbeat::serve(Arc::clone(&inner))),
         tokio::spawn(election::campaign(Arc::clone(&inner))),
         tokio::spawn(election::watch_leader(Arc::clone(&inner))),
         tokio::spawn(compaction::serve(Arc::clone(&inner))),
@@ -159,7 +160,7 @@ fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_elect: false,
-        // Our own heartbeats suffice, and `leader::beat` triggers openraft's when they are needed.
+        // Our own heartbeats suffice, and `heartbeat` triggers openraft's when they are needed.
         enable_heartbeat: false,
         ..openraft::Config::default()
     }

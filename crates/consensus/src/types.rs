@@ -16,6 +16,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = MemberNode,
         SnapshotData = SnapshotData,
+        AsyncRuntime = crate::runtime::RareTicks,
 );
 
 pub(crate) type LogId = openraft::LogId<u64>;

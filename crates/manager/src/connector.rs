@@ -55,7 +55,7 @@ const SESSION: KeepAlive = KeepAlive {
 /// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. Pings only clean up connections
 /// left over from a partition.
 const RAFT: KeepAlive = KeepAlive {
-    interval: Duration::from_secs(1),
+    interval: Duration::from_secs(3),
     timeout: Duration::from_secs(5),
     buffer: None,
     unacknowledged: None,

@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use tokio::sync::Notify;
 use tonic::transport::Channel;
 use wire::raft::raft_client::RaftClient;
 
+use crate::heartbeat::Route;
 use crate::{Connector, Member};
 
 /// How long the [`Connector`] may take.
@@ -28,11 +30,21 @@ pub(crate) enum Lane {
     Bulk,
 }
 
+/// Wakes [`observe`](crate::leader::observe) for what openraft's metrics do not show.
+#[derive(Default)]
+pub(crate) struct Signals {
+    /// A message of the leader has arrived, or an acknowledgement for this leader.
+    pub(crate) contact: Notify,
+    /// Anything else that the published leadership or the common format depends on has changed.
+    pub(crate) news: Notify,
+}
+
 /// All peers, by Raft id. A member whose address changes becomes a new peer.
 pub(crate) struct Peers {
     connector: Arc<dyn Connector>,
     max_message: usize,
     known: Mutex<HashMap<u64, Arc<Peer>>>,
+    pub(crate) signals: Arc<Signals>,
 }
 
 impl Peers {
@@ -41,6 +53,7 @@ impl Peers {
             connector,
             max_message: max_entry_bytes + MESSAGE_OVERHEAD,
             known: Mutex::default(),
+            signals: Arc::default(),
         }
     }
 
@@ -66,7 +79,9 @@ impl Peers {
             bulk: Slot::default(),
             acked: Mutex::default(),
             silent_since: Mutex::default(),
-            beating: AtomicBool::default(),
+            heartbeats: Arc::default(),
+            applied: Mutex::default(),
+            signals: Arc::clone(&self.signals),
             missed: AtomicBool::default(),
             max_format: AtomicU32::default(),
             taking: Mutex::default(),
@@ -104,8 +119,11 @@ pub(crate) struct Peer {
     acked: Mutex<Option<(u64, Instant)>>,
     /// The time since which heartbeats have gone unanswered.
     silent_since: Mutex<Option<Instant>>,
-    /// Whether a heartbeat is in flight.
-    beating: AtomicBool,
+    /// Locked while a heartbeat is in flight.
+    pub(crate) heartbeats: Arc<tokio::sync::Mutex<Route>>,
+    /// The applied index in its reply to the last heartbeat.
+    applied: Mutex<Option<u64>>,
+    signals: Arc<Signals>,
     /// Whether this member has been logged as not responding.
     missed: AtomicBool,
     /// The newest format that it last reported it can read; initially 0.
@@ -148,6 +166,7 @@ impl Peer {
             .silent_since
             .lock()
             .expect("no panic while it is locked") = None;
+        self.signals.contact.notify_one();
         if self.missed.swap(false, Ordering::AcqRel) {
             tracing::info!(node = self.member.node_id, "a manager is responding again");
         }
@@ -175,7 +194,9 @@ impl Peer {
     }
 
     pub(crate) fn set_max_format(&self, format: u32) {
-        self.max_format.store(format, Ordering::Release);
+        if self.max_format.swap(format, Ordering::AcqRel) != format {
+            self.signals.news.notify_one();
+        }
     }
 
     /// The newest format that this member can read, or 0 if unknown.
@@ -194,10 +215,13 @@ impl Peer {
         *self.taking.lock().expect("no panic while it is locked")
     }
 
-    /// Marks the start of a heartbeat. Returns `None` while one is in flight.
-    pub(crate) fn begin_beat(self: &Arc<Self>) -> Option<Beat> {
-        let busy = self.beating.swap(true, Ordering::AcqRel);
-        (!busy).then(|| Beat(Arc::clone(self)))
+    pub(crate) fn set_applied(&self, index: Option<u64>) {
+        *self.applied.lock().expect("no panic while it is locked") = index;
+    }
+
+    /// The last entry that this member has applied, if it reports that.
+    pub(crate) fn applied(&self) -> Option<u64> {
+        *self.applied.lock().expect("no panic while it is locked")
     }
 
     fn acked(&self, term: u64) -> Option<Instant> {
@@ -212,14 +236,5 @@ impl Peer {
             Lane::Control => &self.control,
             Lane::Bulk => &self.bulk,
         }
-    }
-}
-
-/// A heartbeat in flight.
-pub(crate) struct Beat(pub(crate) Arc<Peer>);
-
-impl Drop for Beat {
-    fn drop(&mut self) {
-        self.0.beating.store(false, Ordering::Release);
     }
 }

@@ -2,12 +2,13 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
 use openraft::error::RaftError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use tokio_stream::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 use wire::raft as pb;
 use wire::raft::append_reply::Result as Reply;
@@ -19,6 +20,9 @@ use crate::leader;
 use crate::snapshot::MAX_SNAPSHOT_BYTES;
 use crate::types::{LogId, TypeConfig, Vote};
 
+/// A call is authorized when it begins, so a stream of heartbeats ends after this time and the leader calls again.
+const BEATS_LIFETIME: Duration = Duration::from_secs(10);
+
 /// The gRPC service that the other members call.
 pub struct RaftService {
     pub(crate) inner: Arc<Inner>,
@@ -29,6 +33,18 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl pb::raft_server::Raft for RaftService {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::WatchReply, Status>> + Send>>;
+
+    type BeatsStream = Pin<Box<dyn Stream<Item = Result<pb::BeatReply, Status>> + Send>>;
+
+    async fn beats(&self, request: Request<Streaming<pb::Beat>>) -> Answer<Self::BeatsStream> {
+        let inner = Arc::clone(&self.inner);
+        let (service, end) = (RaftService { inner }, Instant::now() + BEATS_LIFETIME);
+        let replies = request.into_inner().map_while(move |beat| {
+            let beat = beat.ok().filter(|_| Instant::now() < end)?;
+            service.answer_beat(&beat).map(Ok::<_, Status>)
+        });
+        Ok(Response::new(Box::pin(replies)))
+    }
 
     async fn pre_vote(&self, request: Request<pb::PreVoteRequest>) -> Answer<pb::PreVoteReply> {
         let request = request.into_inner();
@@ -59,6 +75,17 @@ impl pb::raft_server::Raft for RaftService {
                 granted: false,
                 last_log: None,
                 removed: Some(removed),
+            }));
+        }
+        // Heartbeats do not reach openraft, so its own lease covers only other messages.
+        let mine = self.inner.raft.metrics().borrow().vote;
+        let contact = &self.inner.leader_contact;
+        if mine.committed && contact.is_leased(mine.leader_id.term, self.inner.lease()) {
+            return Ok(Response::new(pb::VoteReply {
+                vote: Some(codec::vote(&mine)),
+                granted: false,
+                last_log: self.inner.wal.ends().1.as_ref().map(codec::log_id),
+                removed: None,
             }));
         }
         let candidate = vote.leader_id.node_id;
@@ -100,9 +127,6 @@ impl pb::raft_server::Raft for RaftService {
             leader_commit: request.committed.as_ref().map(codec::to_log_id),
         };
         if self.can_reply_directly(&rpc) {
-            // openraft's loop also needs the heartbeat for its lease, but can process it later.
-            let raft = self.inner.raft.clone();
-            tokio::spawn(async move { raft.append_entries(rpc).await });
             return Ok(Response::new(pb::AppendReply {
                 result: Some(Reply::Success(pb::Done {})),
                 reads: self.inner.config.reads,
@@ -163,7 +187,7 @@ impl pb::raft_server::Raft for RaftService {
         let request = request.into_inner();
         self.check_target(request.to)?;
         if self.inner.metrics().current_term == request.term {
-            self.inner.leader_contact.note_gone(request.term);
+            self.inner.note_gone(request.term);
         }
         Ok(Response::new(pb::CampaignReply {}))
     }
@@ -209,23 +233,39 @@ impl RaftService {
 
     /// Records contact with the leader, unless the message is from a former leader.
     fn note_leader(&self, vote: &Vote) {
-        if vote.committed
-            && vote.leader_id.term >= self.inner.raft.metrics().borrow().current_term
-            && let Some(gap) = self.inner.leader_contact.note_leader(vote.leader_id.term)
+        if !vote.committed || vote.leader_id.term < self.inner.raft.metrics().borrow().current_term
         {
+            return;
+        }
+        if let Some(gap) = self.inner.leader_contact.note_leader(vote.leader_id.term) {
             self.inner.timeout_scale.note_gap(Instant::now(), gap);
         }
+        self.inner.peers.signals.contact.notify_one();
     }
 
-    /// Whether a heartbeat can be answered without openraft: it claims nothing about the log, it comes from this
-    /// member's leader, and at most a disk sync blocks the loop.
+    /// The reply to a heartbeat on a stream, unless it must come again as a call.
+    fn answer_beat(&self, beat: &pb::Beat) -> Option<pb::BeatReply> {
+        self.check_target(beat.to).ok()?;
+        let vote = need_vote(beat.vote.as_ref()).ok()?;
+        self.note_leader(&vote);
+        let applied = self.inner.raft.metrics().borrow().last_applied;
+        self.follows(&vote).then(|| pb::BeatReply {
+            applied: applied.map_or(0, |id| id.index),
+            reads: self.inner.config.reads,
+        })
+    }
+
+    /// Whether a heartbeat can be answered without openraft, which requires that it claims nothing about the log.
     fn can_reply_directly(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         let claims_nothing =
             rpc.entries.is_empty() && rpc.prev_log_id.is_none() && rpc.leader_commit.is_none();
-        claims_nothing
-            && self.inner.raft.metrics().borrow().vote == rpc.vote
-            && !self.inner.is_stalled()
-            && self.inner.halted().is_none()
+        claims_nothing && self.follows(&rpc.vote)
+    }
+
+    /// Whether `vote` is that of this member's leader, and at most a disk sync blocks openraft's loop.
+    fn follows(&self, vote: &Vote) -> bool {
+        let mine = self.inner.raft.metrics().borrow().vote;
+        mine == *vote && !self.inner.is_stalled() && self.inner.halted().is_none()
     }
 
     /// Whether this member, too, has no leader.

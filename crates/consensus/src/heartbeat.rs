@@ -1,0 +1,177 @@
+//! The leader's heartbeats. They wait neither for its own disk nor behind large messages, and claim nothing about the
+//! log: entries and the commit index are openraft's to send. They are all that an idle group does, so each is one small
+//! message on an open stream, and passes through openraft on neither side.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use openraft::ServerState;
+use openraft::raft::AppendEntriesRequest;
+use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status, Streaming};
+use wire::raft as pb;
+
+use crate::codec;
+use crate::inner::Inner;
+use crate::leader::is_leader;
+use crate::transport::network;
+use crate::transport::peer::{Lane, Peer};
+use crate::types::{Vote, members_of};
+
+/// While a member does not report what it has applied, the leader triggers openraft's heartbeat once per this many of
+/// its own, so that a member that missed the last commit index receives it within a second.
+const BLIND_BEATS: u32 = 10;
+
+/// How heartbeats reach one member.
+#[derive(Default)]
+pub(crate) enum Route {
+    /// The next heartbeat opens a stream.
+    #[default]
+    Closed,
+    Stream(mpsc::Sender<pb::Beat>, Box<Streaming<pb::BeatReply>>),
+    /// The member's version has no such stream.
+    Calls,
+}
+
+/// Sends heartbeats while this member leads others. Runs until the node stops.
+pub(crate) async fn serve(inner: Arc<Inner>) {
+    let mut server = inner.raft.server_metrics();
+    loop {
+        let (leads, vote, mut others) = {
+            let now = server.borrow_and_update();
+            let members = members_of(now.membership_config.membership());
+            (now.state == ServerState::Leader, now.vote, members)
+        };
+        others.retain(|member| member.raft_id != inner.me());
+        tokio::select! {
+            () = beat(&inner, vote, &others), if leads && !others.is_empty() => return,
+            changed = server.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Returns when openraft has stopped.
+async fn beat(inner: &Inner, vote: Vote, others: &[crate::Member]) {
+    let mut ticks = tokio::time::interval(inner.config.heartbeat);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let metrics = inner.raft.metrics();
+    let mut blind = 0;
+    loop {
+        let late = ticks.tick().await.elapsed();
+        inner.timeout_scale.note_stall(Instant::now(), late);
+        let (leads, applied, mut lags) = {
+            let now = metrics.borrow();
+            let mut matched = now.replication.iter().flatten();
+            let lags = matched.any(|(_, matched)| matched.map(|id| id.index) < now.last_log_index);
+            let applied = now.last_applied.map_or(0, |id| id.index);
+            (is_leader(inner, &now) && now.vote == vote, applied, lags)
+        };
+        if !leads
+            || inner.is_stalled()
+            || inner.stepping_down.load(Ordering::Acquire)
+            || inner.halted().is_some()
+        {
+            continue;
+        }
+        let mut is_blind = false;
+        for member in others {
+            let peer = inner.peers.get(member);
+            match peer.applied() {
+                Some(theirs) => lags |= theirs < applied,
+                None => is_blind = true,
+            }
+            // While one heartbeat is in flight, no other is sent.
+            if let Ok(mut route) = Arc::clone(&peer.heartbeats).try_lock_owned() {
+                let timeout = inner.election_max();
+                tokio::spawn(async move { beat_one(&peer, &mut route, vote, timeout).await });
+            }
+        }
+        // openraft's heartbeats carry the commit index and restart failed replication.
+        blind += u32::from(is_blind);
+        if lags || blind >= BLIND_BEATS {
+            blind = 0;
+            if inner.raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+async fn beat_one(peer: &Peer, route: &mut Route, vote: Vote, timeout: Duration) {
+    let send = async {
+        if !matches!(route, Route::Calls) {
+            let sent = Instant::now();
+            match on_stream(peer, route, vote).await {
+                Ok(Some(reply)) => {
+                    peer.set_max_format(reply.reads);
+                    peer.set_applied(Some(reply.applied));
+                    peer.note_ack(vote.leader_id.term, sent);
+                    return true;
+                }
+                Err(status) if status.code() == Code::Unimplemented => *route = Route::Calls,
+                Ok(None) | Err(_) => {}
+            }
+        }
+        peer.set_applied(None);
+        let rpc = AppendEntriesRequest {
+            vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        // Boxed, so that each heartbeat on a stream does not allocate and copy this large future.
+        let call = Box::pin(network::append(peer, Lane::Control, rpc));
+        call.await.is_ok()
+    };
+    if tokio::time::timeout(timeout, send).await == Ok(true) {
+        return;
+    }
+    // The member may come back with another version, and without its last commit index.
+    *route = Route::Closed;
+    peer.set_applied(None);
+    if peer.note_silence() {
+        peer.disconnect(Lane::Control).await;
+        peer.disconnect(Lane::Bulk).await;
+    }
+}
+
+/// Sends one heartbeat. The stream stays open only if it was answered, so that no reply counts for a later heartbeat.
+async fn on_stream(
+    peer: &Peer,
+    route: &mut Route,
+    vote: Vote,
+) -> Result<Option<pb::BeatReply>, Status> {
+    let beat = pb::Beat {
+        to: peer.member.raft_id,
+        vote: Some(codec::vote(&vote)),
+    };
+    let (beats, mut replies) = match std::mem::take(route) {
+        Route::Stream(beats, replies) => {
+            if beats.try_send(beat).is_err() {
+                return Ok(None);
+            }
+            (beats, replies)
+        }
+        Route::Closed | Route::Calls => {
+            let (beats, queue) = mpsc::channel(1);
+            beats.try_send(beat).expect("an empty queue has room");
+            (beats, Box::new(Box::pin(open(peer, queue)).await?))
+        }
+    };
+    let reply = replies.message().await?;
+    if reply.is_some() {
+        *route = Route::Stream(beats, replies);
+    }
+    Ok(reply)
+}
+
+async fn open(
+    peer: &Peer,
+    beats: mpsc::Receiver<pb::Beat>,
+) -> Result<Streaming<pb::BeatReply>, Status> {
+    let mut client = peer.client(Lane::Control).await?;
+    Ok(client.beats(ReceiverStream::new(beats)).await?.into_inner())
+}
