@@ -142,7 +142,11 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn append<'a>(dir: &Path, name: &str, records: impl IntoIterator<Item = &'a AuditRecord>) -> io::Result<()> {
+fn append<'a>(
+    dir: &Path,
+    name: &str,
+    records: impl IntoIterator<Item = &'a AuditRecord>,
+) -> io::Result<()> {
     let path = dir.join(name);
     let mut options = File::options();
     options.read(true).append(true).mode(0o600);

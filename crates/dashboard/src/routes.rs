@@ -68,7 +68,7 @@ async fn route(state: Arc<State>, request: Request<Incoming>) -> Result<Answer, 
     }
 }
 
-/// Describes the context. The user is null if the daemon is older, or cannot be reached.
+/// Describes the context. The user is absent if the daemon is older, or cannot be reached.
 async fn session(state: &State) -> Answer {
     let asking = async {
         let mut request = Request::new(Full::default());
@@ -80,12 +80,12 @@ async fn session(state: &State) -> Answer {
     let caller = tokio::time::timeout(WHOAMI_TIMEOUT, asking).await;
     let caller = caller.ok().flatten().unwrap_or_default();
     let host = &state.daemon.host;
-    answer::json(&json!({
-        "Context": host.context,
-        "Endpoint": host.to_string(),
-        "User": caller["Name"],
-        "Role": caller["Spec"]["Role"],
-    }))
+    let mut session = json!({ "Context": host.context, "Endpoint": host.to_string() });
+    if let Some(role) = caller["Spec"].get("Role") {
+        session["User"] = caller["Name"].clone();
+        session["Role"] = role.clone();
+    }
+    answer::json(&session)
 }
 
 fn unauthorized(why: &str) -> Refusal {

@@ -61,6 +61,19 @@ fn assert_success(cmd: &RunResult) {
 const SERVICE: &str = r#"{"ID":"s1","Version":{"Index":11},"Spec":{"Name":"web","Labels":{"keep":"me"},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1@sha256:aa","Init":false},"ForceUpdate":4},"Mode":{"Replicated":{"Replicas":2}}},"Endpoint":{"Spec":{}}}"#;
 
 #[test]
+fn ui_needs_a_daemon_and_the_port_that_it_was_given() {
+    let cmd = run_at("/nowhere/starling.sock", &["ui"]);
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, ""));
+    assert!(cmd.err.contains("Cannot connect"), "{}", cmd.err);
+
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    let cmd = run(&start("ui", |_| json("")), &["ui", "--port", &port]);
+    assert_eq!((cmd.code, cmd.out.as_str()), (1, ""));
+    assert!(cmd.err.contains("choose another port"), "{}", cmd.err);
+}
+
+#[test]
 fn create_pins_the_image_and_prints_the_id() {
     let daemon = start("create", |request| match request.path.as_str() {
         "/distribution/nginx:latest/json" => json(

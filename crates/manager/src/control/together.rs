@@ -1,7 +1,7 @@
 //! Forwards the writes that arrive together in one call. A call costs both managers more than the write in it.
 
-use super::forward::{self, Failed, classify_status};
 use super::ATTEMPT_TIMEOUT;
+use super::forward::{self, Failed, classify_status};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
 use tonic::Status;
