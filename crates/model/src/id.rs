@@ -1,6 +1,7 @@
 //! Typed IDs, so that a service ID cannot be used as a task ID.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Length of every id in characters, as in Docker Swarm: 17 random bytes in base 36.
@@ -33,45 +34,73 @@ pub fn encode(bytes: [u8; ID_BYTES]) -> String {
     digits.iter().map(|d| char::from(*d)).collect()
 }
 
+/// The text of an ID, ordered like a string. Most comparisons end at the copy of its first bytes, so that a search among
+/// many IDs does not wait for the memory of each text.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Text {
+    /// The first eight bytes, big-endian and padded with zeros.
+    head: u64,
+    whole: Arc<str>,
+}
+
+impl Text {
+    fn new(text: &str) -> Text {
+        let mut head = [0; 8];
+        let length = text.len().min(head.len());
+        head[..length].copy_from_slice(&text.as_bytes()[..length]);
+        Text {
+            head: u64::from_be_bytes(head),
+            whole: text.into(),
+        }
+    }
+}
+
+/// Hashes like a string, as `Borrow<str>` requires.
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.whole.hash(state);
+    }
+}
+
 macro_rules! ids {
     ($($(#[$doc:meta])* $name:ident;)*) => {$(
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
+        pub struct $name(Text);
 
         impl $name {
             /// Generates an ID from `source`.
             pub fn generate(source: &mut dyn IdSource) -> Self {
-                Self(encode(source.next_id()).into())
+                encode(source.next_id()).into()
             }
             /// The id as text.
             pub fn as_str(&self) -> &str {
-                &self.0
+                &self.0.whole
             }
         }
         impl From<&str> for $name {
             fn from(text: &str) -> Self {
-                Self(text.into())
+                Self(Text::new(text))
             }
         }
         impl From<String> for $name {
             fn from(text: String) -> Self {
-                Self(text.into())
+                Self(Text::new(&text))
             }
         }
         impl std::borrow::Borrow<str> for $name {
             fn borrow(&self) -> &str {
-                &self.0
+                &self.0.whole
             }
         }
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
+                f.write_str(self.as_str())
             }
         }
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "{}({})", stringify!($name), self.0)
+                write!(f, "{}({})", stringify!($name), self.as_str())
             }
         }
     )*};
@@ -97,6 +126,26 @@ ids! {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ids_are_ordered_like_their_texts() {
+        let texts = [
+            "",
+            "a",
+            "a\0",
+            "ab",
+            "abcdefgh",
+            "abcdefghi",
+            "abcdefgi",
+            "b",
+            "é",
+        ];
+        for a in texts {
+            for b in texts {
+                assert_eq!(TaskId::from(a).cmp(&TaskId::from(b)), a.cmp(b), "{a} {b}");
+            }
+        }
+    }
 
     #[test]
     fn ids_have_25_base36_digits_and_order_of_their_bytes() {
