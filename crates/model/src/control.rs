@@ -4,12 +4,14 @@ use crate::audit::AuditRecord;
 use crate::change::RequestId;
 use crate::doctor::Diagnosis;
 use crate::plan::WritePlan;
+use crate::replicas::Replicas;
 use crate::trust::CaChange;
 use crate::{
     Actor, Claim, Cluster, ClusterSpec, Labels, Network, NetworkId, NetworkSpec, Node, NodeId,
     NodeSpec, Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
     Service, ServiceId, ServiceSpec, Task, TaskId,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A change that a client requests.
@@ -200,6 +202,8 @@ pub enum Query {
     Audit,
     /// Tasks.
     Tasks(TaskSelector),
+    /// The counts of these services' tasks; answers [`Found::replicas`]. A leader up to 0.2.0 answers the tasks instead.
+    Replicas(Vec<ServiceId>),
     /// Secrets or configs.
     SecretsAndConfigs(SecretOrConfigKind, Selector<SecretOrConfigId>),
     /// Networks.
@@ -240,6 +244,10 @@ pub enum TaskSelector {
     Services(Vec<ServiceId>),
     /// The tasks on these nodes.
     Nodes(Vec<NodeId>),
+    /// The tasks that hold an address on this network. A leader up to 0.2.0 answers all tasks.
+    OnNetwork(NetworkId),
+    /// The tasks whose service had this label and value. A leader up to 0.2.0 answers all tasks.
+    Labelled(String, String),
 }
 
 /// The answer to a [`Query`]. Objects are shared with the store, not copied.
@@ -253,6 +261,8 @@ pub struct Found {
     pub services: Vec<Arc<Service>>,
     /// Tasks, by ID, each with whether it matches its service's current spec (Docker's `_up-to-date`).
     pub tasks: Vec<FoundTask>,
+    /// The counts of services' tasks.
+    pub replicas: BTreeMap<ServiceId, Replicas>,
     /// Secrets or configs, by id.
     pub secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     /// Audit records, oldest first.

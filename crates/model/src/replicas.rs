@@ -1,6 +1,7 @@
 //! Counts a service's tasks, as swarmkit's `ListServiceStatuses` does.
 
 use crate::{NodeId, NodeState, Service, Task, TaskState};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,8 +27,10 @@ impl Replicas {
     ) -> Replicas {
         let (spec, mut count) = (&service.spec, Replicas::default());
         count.desired = spec.completions().map_or(spec.replicas(), |(most, _)| most);
-        let wanted = tasks.iter().filter(|task| task.is_wanted());
-        let wanted: BTreeSet<_> = wanted.map(|task| &task.id).collect();
+        let wanted = LazyCell::new(|| {
+            let wanted = tasks.iter().filter(|task| task.is_wanted());
+            wanted.map(|task| &task.id).collect::<BTreeSet<_>>()
+        });
         for task in tasks {
             // A task that is prepared while its predecessor runs is not an additional replica.
             let is_next = task

@@ -17,7 +17,8 @@ const HOST_ADDRESS: &str = "Host IP";
 
 /// Fills in the current members of an overlay network.
 pub(super) async fn fill(api: &Api, network: &mut Network, verbose: bool) -> Result<(), ApiError> {
-    let found = match api.swarm.query(Query::Tasks(TaskSelector::All)).await {
+    let members = TaskSelector::OnNetwork(network.id.as_str().into());
+    let found = match api.swarm.query(Query::Tasks(members)).await {
         Err(ControlError::NotManager(_)) => {
             add_own_tasks(api, network);
             return Ok(());

@@ -37,7 +37,8 @@ async fn allocated(api: &Api, id: &str) -> Result<Vec<IpNet>, ControlError> {
     let (networks, services, tasks) = tokio::try_join!(
         api.swarm.query(Query::Networks(Selector::All)),
         api.swarm.query(Query::Services(Selector::All)),
-        api.swarm.query(Query::Tasks(TaskSelector::All)),
+        api.swarm
+            .query(Query::Tasks(TaskSelector::OnNetwork(id.into()))),
     )?;
     let mut taken = Vec::new();
     for network in networks.networks.iter().filter(|it| it.id.as_str() == id) {

@@ -8,7 +8,7 @@ use api_types::service as json_service;
 use api_types::starling::Difference;
 use api_types::swarm_images::RESOLVE_IMAGE;
 use http::{Response, StatusCode};
-use model::control::{ControlError, Query, Selector, TaskSelector, Write, Written};
+use model::control::{ControlError, Query, Selector, Write, Written};
 use model::plan::WritePlan;
 use model::replicas::Replicas;
 use model::{Service, ServiceId, ServiceSpec, Task};
@@ -72,16 +72,16 @@ async fn count(
     services: &[Arc<Service>],
 ) -> Result<BTreeMap<ServiceId, Replicas>, ApiError> {
     let ids = services.iter().map(|s| s.id.clone()).collect();
-    let tasks = call
-        .api
-        .swarm
-        .query(Query::Tasks(TaskSelector::Services(ids)))
-        .await?;
+    let found = call.api.swarm.query(Query::Replicas(ids)).await?;
+    if !found.replicas.is_empty() {
+        return Ok(found.replicas);
+    }
+    // An older leader has sent the tasks.
     let nodes = call.api.swarm.query(Query::Nodes(Selector::All)).await?;
     let nodes = nodes.nodes.iter().map(|found| &found.node);
     let states: BTreeMap<_, _> = nodes.map(|node| (&node.id, node.status.state)).collect();
     let mut by_service: BTreeMap<&ServiceId, Vec<Arc<Task>>> = BTreeMap::new();
-    for task in tasks.tasks.iter().map(|found| &found.task) {
+    for task in found.tasks.iter().map(|found| &found.task) {
         by_service
             .entry(&task.service)
             .or_default()

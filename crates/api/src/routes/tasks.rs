@@ -55,7 +55,10 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let selector = match (&services, &nodes) {
         (Some(services), _) => TaskSelector::Services(services.clone()),
         (None, Some(nodes)) => TaskSelector::Nodes(nodes.clone()),
-        (None, None) => TaskSelector::All,
+        (None, None) => match filters.values("label").find_map(|it| it.split_once('=')) {
+            Some((name, value)) => TaskSelector::Labelled(name.into(), value.into()),
+            None => TaskSelector::All,
+        },
     };
     let found = call.api.swarm.query(Query::Tasks(selector)).await?;
     let mut tasks: Vec<_> = found

@@ -56,6 +56,7 @@ impl Swarm for Scoped {
             | Query::Nodes(_)
             | Query::Services(_)
             | Query::Tasks(_)
+            | Query::Replicas(_)
             | Query::SecretsAndConfigs(..)
             | Query::Networks(_) => {}
             Query::Claims => names = self.service_names().await?,
@@ -71,7 +72,7 @@ impl Swarm for Scoped {
         let mut found = self.all.query(query).await?;
         found.services.retain(|it| grant.owns(&it.spec.labels));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));
-        if !found.tasks.is_empty() {
+        if !found.tasks.is_empty() || !found.replicas.is_empty() {
             // A task keeps its labels when an admin moves its service to another stack. The tasks of a removed service
             // stay visible, because clients wait for them to end.
             let all = self.all.query(Query::Services(Selector::All)).await?;
@@ -81,6 +82,7 @@ impl Swarm for Scoped {
                 .filter(|it| !grant.owns(&it.spec.labels));
             let foreign = BTreeSet::from_iter(foreign.map(|it| &it.id));
             found.tasks.retain(|it| !foreign.contains(&it.task.service));
+            found.replicas.retain(|id, _| !foreign.contains(&id));
         }
         found
             .networks

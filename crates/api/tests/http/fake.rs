@@ -396,10 +396,14 @@ impl FakeState {
                     |s| s.spec.name.clone(),
                 );
             }
+            // This and the narrower selectors of tasks are answered as a leader of 0.2.0 does.
+            Query::Replicas(_) => found.tasks.clone_from(&self.tasks),
             Query::Tasks(wanted) => {
                 let all = self.tasks.iter();
                 found.tasks = match wanted {
-                    TaskSelector::All => all.cloned().collect(),
+                    TaskSelector::All | TaskSelector::OnNetwork(_) | TaskSelector::Labelled(..) => {
+                        all.cloned().collect()
+                    }
                     TaskSelector::Reference(text) => all
                         .filter(|t| t.task.id.as_str() == text)
                         .cloned()

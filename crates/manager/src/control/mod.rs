@@ -19,7 +19,7 @@ use crate::roles;
 use consensus::{MembershipError, Raft};
 use leader::plan;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
-use model::{Change, NodeId, NodeState};
+use model::{Change, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,6 +96,9 @@ impl LocalControl {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
             return self.plan(&write).await;
         }
+        if let Query::Replicas(ids) = query {
+            return Ok(self.count(ids).await);
+        }
         if let Query::Images(only) = query {
             let common_format = *self.raft.common_format().borrow();
             let format = self.machine.view().format().max(common_format);
@@ -130,6 +133,19 @@ impl LocalControl {
                 .collect(),
         };
         query::answer(&self.machine.view(), &managers, wall(), query)
+    }
+
+    /// Locks the state for one service at a time, so that counting all tasks of a large swarm delays nothing else.
+    async fn count(&self, ids: &[ServiceId]) -> Found {
+        let mut found = Found::default();
+        for id in ids {
+            let count = query::replicas(&self.machine.view(), id);
+            found
+                .replicas
+                .extend(count.map(|count| (id.clone(), count)));
+            tokio::task::coop::consume_budget().await;
+        }
+        found
     }
 
     /// Runs the loops on a copy of the state. This uses a blocking thread, because it may take seconds.

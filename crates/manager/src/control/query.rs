@@ -3,6 +3,7 @@
 use model::audit::{FORMAT_WITH_AUDIT, OLDER_MANAGERS};
 use model::control::{ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector};
 use model::node::Away;
+use model::replicas::Replicas;
 use model::secret_or_config::SecretOrConfigData;
 use model::{
     Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
@@ -10,7 +11,7 @@ use model::{
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::{FindError, Store};
+use store::{FindError, Holder, Store};
 
 /// Information about managers that only the leader has.
 #[derive(Default)]
@@ -62,12 +63,19 @@ pub(crate) fn answer(
             let nodes = ids.into_iter().filter_map(|id| view.node(id).cloned());
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
-        Query::Plan(..) | Query::Diagnosis | Query::Images(_) => {
+        Query::Plan(..) | Query::Diagnosis | Query::Images(_) | Query::Replicas(_) => {
             let text = "only the leader can answer this query";
             return Err(ControlError::FailedPrecondition(text.into()));
         }
     }
     Ok(found)
+}
+
+/// The counts of a service's tasks, if it exists.
+pub(crate) fn replicas(view: &Store, id: &ServiceId) -> Option<Replicas> {
+    let tasks: Vec<Arc<Task>> = view.tasks_of_service(id).cloned().collect();
+    let state = |node: &NodeId| view.node(node).map(|node| node.status.state);
+    Some(Replicas::of(view.service(id)?, &tasks, state))
 }
 
 fn found_node(node: Arc<Node>, managers: &Managers) -> FoundNode {
@@ -195,6 +203,17 @@ fn select_tasks(view: &Store, selector: &TaskSelector) -> Result<Vec<Arc<Task>>,
         TaskSelector::Services(ids) => {
             let tasks = ids.iter().flat_map(|id| view.tasks_of_service(id));
             tasks.cloned().collect()
+        }
+        TaskSelector::OnNetwork(id) => {
+            let tasks = view.taken_on(id).filter_map(|(_, holder)| match holder {
+                Holder::Task(task) => view.task(task),
+                _ => None,
+            });
+            tasks.cloned().collect()
+        }
+        TaskSelector::Labelled(name, value) => {
+            let has_label = |task: &&Arc<Task>| task.service_labels.get(name) == Some(value);
+            view.tasks().filter(has_label).cloned().collect()
         }
         TaskSelector::Nodes(ids) => {
             let tasks = ids.iter().flat_map(|id| view.tasks_on_node(id));

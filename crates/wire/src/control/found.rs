@@ -7,9 +7,11 @@ use crate::convert::{each, maybe};
 use crate::error::need;
 use crate::pb::control as pb;
 use crate::template::{Reader, Writer};
+use model::ServiceId;
 use model::control::{ControlError, Found, FoundNode, FoundTask};
 use model::image::HeldImage;
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
+use model::replicas::Replicas;
 use std::sync::Arc;
 
 impl From<&Result<Found, ControlError>> for pb::QueryReply {
@@ -62,6 +64,7 @@ impl From<&Found> for pb::Found {
             plan: found.plan.as_ref().map(Into::into),
             audit: write_audit(&found.audit),
             diagnosis: found.diagnosis.as_ref().map(Into::into),
+            replicas: found.replicas.iter().map(write_replicas).collect(),
             templates: templates.finish(),
             tasks,
         }
@@ -106,6 +109,7 @@ impl TryFrom<pb::Found> for Found {
             plan: maybe(found.plan)?,
             audit: read_audit(found.audit),
             diagnosis: found.diagnosis.map(Into::into),
+            replicas: found.replicas.into_iter().map(read_replicas).collect(),
             tasks: found
                 .tasks
                 .into_iter()
@@ -113,6 +117,26 @@ impl TryFrom<pb::Found> for Found {
                 .collect::<Result<_, _>>()?,
         })
     }
+}
+
+fn write_replicas((service, count): (&ServiceId, &Replicas)) -> pb::Replicas {
+    pb::Replicas {
+        service: service.to_string(),
+        desired: count.desired,
+        running: count.running,
+        healthy: count.healthy,
+        completed: count.completed,
+    }
+}
+
+fn read_replicas(count: pb::Replicas) -> (ServiceId, Replicas) {
+    let replicas = Replicas {
+        desired: count.desired,
+        running: count.running,
+        healthy: count.healthy,
+        completed: count.completed,
+    };
+    (count.service.into(), replicas)
 }
 
 impl From<&HeldImage> for pb::HeldImage {

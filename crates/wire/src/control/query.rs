@@ -16,6 +16,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Nodes(selector) => Kind::Nodes(selector.into()),
             Query::Services(selector) => Kind::Services(selector.into()),
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
+            Query::Replicas(ids) => Kind::Tasks((&TaskSelector::Services(ids.clone())).into()),
             Query::Audit => Kind::Audit(pb::All {}),
             Query::SecretsAndConfigs(kind, selector) => {
                 Kind::SecretsAndConfigs(pb::SecretOrConfigQuery {
@@ -33,7 +34,10 @@ impl From<&Query> for pb::QueryRequest {
                 write: Some(write_write(write)),
             }),
         };
-        pb::QueryRequest { query: Some(kind) }
+        pb::QueryRequest {
+            query: Some(kind),
+            count_tasks: matches!(query, Query::Replicas(_)),
+        }
     }
 }
 
@@ -45,7 +49,10 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Cluster(pb::AllCluster {}) => Query::Cluster,
             Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
             Kind::Services(selector) => Query::Services(selector.try_into()?),
-            Kind::Tasks(selector) => Query::Tasks(selector.try_into()?),
+            Kind::Tasks(selector) => match TaskSelector::try_from(selector)? {
+                TaskSelector::Services(ids) if request.count_tasks => Query::Replicas(ids),
+                selector => Query::Tasks(selector),
+            },
             Kind::Audit(pb::All {}) => Query::Audit,
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
                 Enumeration::from_wire(query.kind)?,
@@ -94,8 +101,18 @@ impl<Id: From<String>> TryFrom<pb::Selector> for Selector<Id> {
 impl From<&TaskSelector> for pb::TaskSelector {
     fn from(selector: &TaskSelector) -> Self {
         use task_selector::Selector as Kind;
+        let (mut network, mut label) = (None, None);
         let kind = match selector {
             TaskSelector::All => Kind::All(pb::All {}),
+            TaskSelector::OnNetwork(id) => {
+                network = Some(id.to_string());
+                Kind::All(pb::All {})
+            }
+            TaskSelector::Labelled(name, value) => {
+                let (name, value) = (name.clone(), value.clone());
+                label = Some(pb::Label { name, value });
+                Kind::All(pb::All {})
+            }
             TaskSelector::Reference(reference) => Kind::Reference(reference.clone()),
             TaskSelector::Id(id) => Kind::Id(id.to_string()),
             TaskSelector::Services(services) => Kind::Services(ids(services)),
@@ -103,6 +120,8 @@ impl From<&TaskSelector> for pb::TaskSelector {
         };
         pb::TaskSelector {
             selector: Some(kind),
+            network,
+            label,
         }
     }
 }
@@ -113,7 +132,11 @@ impl TryFrom<pb::TaskSelector> for TaskSelector {
         use task_selector::Selector as Kind;
         Ok(
             match need("the selector (or it is unknown)", selector.selector)? {
-                Kind::All(pb::All {}) => TaskSelector::All,
+                Kind::All(pb::All {}) => match (selector.network, selector.label) {
+                    (Some(id), _) => TaskSelector::OnNetwork(id.into()),
+                    (None, Some(label)) => TaskSelector::Labelled(label.name, label.value),
+                    (None, None) => TaskSelector::All,
+                },
                 Kind::Reference(reference) => TaskSelector::Reference(reference),
                 Kind::Id(id) => TaskSelector::Id(id.into()),
                 Kind::Services(services) => TaskSelector::Services(read_ids(services)),

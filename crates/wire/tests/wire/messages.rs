@@ -353,11 +353,17 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         id().prop_map(TaskSelector::Id),
         vec(id(), 0..3).prop_map(TaskSelector::Services),
         vec(id(), 0..3).prop_map(TaskSelector::Nodes),
+        id().prop_map(TaskSelector::OnNetwork),
+        (text(), text()).prop_map(|(name, value)| TaskSelector::Labelled(name, value)),
     ];
     prop_oneof![
         Just(Query::Cluster),
         Just(Query::Diagnosis),
-        prop_oneof![Just(Query::Claims), of(text()).prop_map(Query::Images)],
+        prop_oneof![
+            Just(Query::Claims),
+            vec(id(), 0..3).prop_map(Query::Replicas),
+            of(text()).prop_map(Query::Images)
+        ],
         selector().prop_map(Query::Nodes),
         selector().prop_map(Query::Services),
         tasks.prop_map(Query::Tasks),
@@ -447,6 +453,14 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
         task: Arc::new(task),
         up_to_date,
     });
+    let replicas = any::<[u64; 4]>().prop_map(|[desired, running, healthy, completed]| {
+        model::replicas::Replicas {
+            desired,
+            running,
+            healthy,
+            completed,
+        }
+    });
     (
         of(cluster().prop_map(Arc::new)),
         vec(node, 0..3),
@@ -458,6 +472,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
             of(plan()),
             vec(audit_record(), 0..3),
             vec(held_image(), 0..3),
+            vec((id::<model::ServiceId>(), replicas), 0..3),
         ),
         vec(claim().prop_map(Arc::new), 0..3),
     )
@@ -474,6 +489,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     plan: plan.0,
                     audit: plan.1,
                     images: plan.2,
+                    replicas: plan.3.into_iter().collect(),
                     diagnosis: None,
                 }
             },
