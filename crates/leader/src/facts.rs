@@ -13,7 +13,8 @@ use model::service::EndpointSpec;
 use model::{
     Meta, Network, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
-use std::collections::BTreeSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use store::{Changed, Event, Holder, Store};
@@ -54,7 +55,7 @@ impl Leader {
         let touched = touched(step.view, events);
         // The networks that a host needs depend on its tasks and on whether an ingress network exists.
         let mut moved: BTreeSet<&NodeId> = BTreeSet::new();
-        let mut has_new_network = false;
+        let mut concerns_any_host = false;
         for event in events {
             match event {
                 Event::Task(Changed {
@@ -67,13 +68,19 @@ impl Leader {
                     let tasks = tasks.filter(|task| !task.attachments.is_empty());
                     moved.extend(tasks.filter_map(|task| task.node.as_ref()));
                 }
-                Event::Network(_) => has_new_network = true,
+                Event::Network(Changed { old, new, .. }) => {
+                    concerns_any_host |=
+                        old.iter().chain(new).any(|it| is_wanted_without_tasks(it));
+                }
                 _ => {}
             }
         }
-        self.inform(step, index, &touched, |node| {
-            has_new_network || moved.contains(node)
-        });
+        // Most entries concern no network, and then no session needs a look.
+        if concerns_any_host || !moved.is_empty() || !touched.is_empty() {
+            self.inform(step, index, &touched, |node| {
+                concerns_any_host || moved.contains(node)
+            });
+        }
         if step.view.recovery().is_some_and(|it| it.awaited.is_empty()) {
             let waiting = self.sessions.iter().filter(|(_, it)| it.awaits_facts);
             for node in Vec::from_iter(waiting.map(|(node, _)| node.clone())) {
@@ -88,7 +95,9 @@ impl Leader {
         let tasks = step.view.tasks_on_node(node);
         tasks.for_each(|task| note_task(&mut touched, task));
         // Use the last seen index: the state may contain later changes that hosts have not received yet.
-        self.inform(step, self.leaving.seen, &touched, |_| false);
+        if !touched.is_empty() {
+            self.inform(step, self.leaving.seen, &touched, |_| false);
+        }
     }
 
     /// Sends nodes the `touched` facts of their networks. Recomputes a node's set of networks if it `may_differ`.
@@ -106,8 +115,14 @@ impl Leader {
             view: step.view,
             quiet: self.liveness.quiet(),
         };
-        let touched = touched.iter().map(|key| (key, seen.find(key)));
-        let touched: Vec<(&FactKey, Option<Fact>)> = touched.collect();
+        let mut by_network: BTreeMap<&NetworkId, Vec<(&FactKey, Option<Fact>)>> = BTreeMap::new();
+        for key in touched {
+            let of_network = by_network.entry(key.network()).or_default();
+            of_network.push((key, seen.find(key)));
+        }
+        let common = LazyCell::new(|| wanted_without_tasks(seen.view));
+        // Many hosts join a network together.
+        let mut whole: BTreeMap<NetworkId, Vec<Fact>> = BTreeMap::new();
         for (node, session) in &mut self.sessions {
             if session.awaits_facts || (touched.is_empty() && !may_differ(node)) {
                 continue;
@@ -116,19 +131,20 @@ impl Leader {
                 index,
                 ..Facts::default()
             };
-            let known = std::mem::take(&mut session.networks);
-            session.networks = match may_differ(node) {
-                true => wanted(step.view, node),
-                false => known.clone(),
-            };
-            let gone = known.difference(&session.networks);
-            facts.removed.extend(gone.cloned().map(FactKey::Network));
-            let new = session.networks.difference(&known);
-            facts.put.extend(new.flat_map(|id| seen.of_network(id)));
-            let stays = |key: &FactKey| {
-                known.contains(key.network()) && session.networks.contains(key.network())
-            };
-            for (key, fact) in touched.iter().filter(|(key, _)| stays(key)) {
+            let next = may_differ(node).then(|| wanted_with(&common, step.view, node));
+            let before = next.map(|next| std::mem::replace(&mut session.networks, next));
+            let known = before.as_ref().unwrap_or(&session.networks);
+            if before.is_some() {
+                let gone = known.difference(&session.networks);
+                facts.removed.extend(gone.cloned().map(FactKey::Network));
+                for id in session.networks.difference(known) {
+                    let all = whole.entry(id.clone());
+                    let all = all.or_insert_with(|| seen.of_network(id));
+                    facts.put.extend(all.iter().cloned());
+                }
+            }
+            let stay = known.intersection(&session.networks);
+            for (key, fact) in stay.filter_map(|id| by_network.get(id)).flatten() {
                 match fact {
                     Some(fact) => facts.put.push(fact.clone()),
                     None => facts.removed.push((*key).clone()),
@@ -148,15 +164,33 @@ impl Leader {
 
 /// The networks whose facts a host needs.
 pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
+    wanted_with(&wanted_without_tasks(view), view, node)
+}
+
+/// The ingress network has no hosts until the first port is published.
+fn routes(network: &Network) -> bool {
+    network.spec.ingress && !network.hosts.is_empty()
+}
+
+/// Whether some host needs the network's facts even if it has no task there.
+fn is_wanted_without_tasks(network: &Network) -> bool {
+    routes(network) || !network.standalone_containers.is_empty()
+}
+
+fn wanted_without_tasks(view: &Store) -> Vec<&Network> {
+    let networks = view.networks().map(Arc::as_ref);
+    networks.filter(|it| is_wanted_without_tasks(it)).collect()
+}
+
+/// As [`wanted`], given the result of [`wanted_without_tasks`].
+fn wanted_with(common: &[&Network], view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
     let visits = |network: &Network| {
         network
             .standalone_containers
             .values()
             .any(|standalone_container| standalone_container.node == *node)
     };
-    // The ingress network has no hosts until the first port is published.
-    let routes = |network: &Network| network.spec.ingress && !network.hosts.is_empty();
-    let others = view.networks().filter(|n| routes(n) || visits(n));
+    let others = common.iter().filter(|n| routes(n) || visits(n));
     let others = others.map(|network| network.id.clone());
     let tasks = view.tasks_on_node(node).filter(|task| task.may_run());
     let own = tasks.flat_map(|task| &task.attachments);
@@ -461,11 +495,15 @@ fn standalone_container(
     }))
 }
 
+fn publishes(service: &Service) -> bool {
+    let endpoint = service.serving_spec().endpoint.as_ref();
+    endpoint.is_some_and(EndpointSpec::publishes_everywhere)
+}
+
 /// The networks on which a service has a name.
 fn joined(view: &Store, service: &Service) -> Vec<NetworkId> {
-    let endpoint = service.serving_spec().endpoint.as_ref();
-    let publishes = endpoint.is_some_and(EndpointSpec::publishes_everywhere);
-    let ingress = view.networks().filter(|n| publishes && n.spec.ingress);
+    let candidates = publishes(service).then(|| view.networks());
+    let ingress = candidates.into_iter().flatten().filter(|n| n.spec.ingress);
     let ingress = ingress.map(|network| network.id.clone());
     let own = service
         .serving_spec()
@@ -476,10 +514,12 @@ fn joined(view: &Store, service: &Service) -> Vec<NetworkId> {
 }
 
 fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact> {
-    if !joined(view, service).contains(network) {
+    let is_ingress = || view.network(network).is_some_and(|n| n.spec.ingress);
+    let mut own = service.serving_spec().task.joined_networks();
+    if !(own.any(|id| id == network.as_str()) || (publishes(service) && is_ingress())) {
         return None;
     }
-    let is_ingress = view.network(network).is_some_and(|n| n.spec.ingress);
+    let is_ingress = is_ingress();
     let mut attachments = service.serving_spec().task.networks.iter();
     let attachment = attachments.find(|attachment| attachment.target == network.as_str());
     let resolves =

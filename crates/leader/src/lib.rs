@@ -8,7 +8,9 @@
 //! is, so nothing is decided twice. Client requests and reports are proposed independently of the loops.
 #![forbid(unsafe_code)]
 
+mod agenda;
 mod assign;
+mod backlog;
 mod facts;
 pub mod images;
 mod io;
@@ -31,6 +33,7 @@ pub use liveness::silence;
 pub use plan::{MAX_ROUNDS, plan};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
 
+use agenda::Agenda;
 use model::{IdSource, NodeId, Proposal, ServiceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use store::{Dirty, Store};
@@ -46,7 +49,7 @@ pub struct Leader {
     /// The loops' proposals in flight.
     deciding: BTreeSet<ProposalToken>,
     /// When each service must be reconciled even without an event.
-    due: BTreeMap<ServiceId, Timestamp>,
+    due: Agenda<ServiceId, Timestamp>,
     /// How far the wall clock has stepped ahead of the leader's, in nanoseconds.
     wall_ahead: i64,
     rebalance: rebalance::Rebalance,
@@ -75,7 +78,7 @@ impl Leader {
             dirty: Dirty::default(),
             loop_state: loops::LoopState::default(),
             deciding: BTreeSet::new(),
-            due: BTreeMap::new(),
+            due: Agenda::default(),
             wall_ahead: 0,
             rebalance: rebalance::Rebalance::default(),
             requests: requests::Pending::default(),
@@ -198,7 +201,7 @@ impl Leader {
         self.dirty = Dirty::everything();
         self.loop_state = loops::LoopState::default();
         self.deciding.clear();
-        self.due.clear();
+        self.due = Agenda::default();
         self.rebalance.wait(step.now, self.limits.rebalance_quiet);
         self.sessions.clear();
         self.reports = reports::Reports::default();
@@ -248,7 +251,8 @@ impl Leader {
     fn schedule_wake_up(&mut self, step: &mut Step<'_>) {
         // While a decision is in flight, its outcome triggers the next step.
         let loops = [
-            self.due.values().min().copied(),
+            self.due.first(),
+            self.loop_state.backlog.due(),
             self.rebalance.due(),
             self.loop_state.moves_due,
         ];

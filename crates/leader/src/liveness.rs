@@ -4,6 +4,7 @@
 //! tasks until it stops them itself, after the absence limit that the node reported; only then are they replaced. This
 //! is recorded in the node's status, so a leader change does not restart the wait.
 
+use super::agenda::{Agenda, Timed};
 use super::io::{Limits, ProbeTarget, SessionId};
 use super::{Leader, Output, Step};
 use hosts::Hosts;
@@ -33,6 +34,10 @@ const QUIET: Duration = Duration::from_secs(1);
 const NEARLY_QUIET: Duration = Duration::from_millis(400);
 /// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
+/// The sessions that a new leader opens within its usual grace period, and the time that it takes for each further one:
+/// a few times the cost of the handshakes and of comparing the node's tasks.
+const PROMPT_SESSIONS: usize = 200;
+const TIME_PER_SESSION: Duration = Duration::from_millis(4);
 /// The stop grace period of a task that sets none, as in Docker.
 const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
 
@@ -57,7 +62,7 @@ struct Presence {
 /// Tracks when each node will count as down unless a message arrives from it.
 #[derive(Default)]
 pub(super) struct Liveness {
-    deadlines: BTreeMap<NodeId, Deadline>,
+    deadlines: Agenda<NodeId, Deadline>,
     hosts: Hosts,
     /// The nodes that announced a shutdown and still have a session.
     leaving: BTreeMap<NodeId, Away>,
@@ -79,6 +84,12 @@ struct Deadline {
     asked_from: Option<Timestamp>,
     /// Whether the deadline was already postponed because this leader ran late.
     is_postponed: bool,
+}
+
+impl Timed for Deadline {
+    fn due(&self) -> Option<Timestamp> {
+        Some(self.quiet_at.map_or(self.at, |quiet| quiet.min(self.at)))
+    }
 }
 
 /// The reason a node is marked down when its deadline expires.
@@ -159,6 +170,9 @@ impl Liveness {
     pub(super) fn start(&mut self, now: Timestamp, view: &Store, limits: &Limits) {
         let silence = silence(view, limits);
         let grace = limits.new_leader_grace.max(silence);
+        // A node is not late while it waits for its turn.
+        let queue = view.nodes().len().saturating_sub(PROMPT_SESSIONS);
+        let now = now + TIME_PER_SESSION * u32::try_from(queue).unwrap_or(u32::MAX);
         *self = Liveness::default();
         for node in view.nodes() {
             let (at, cause) = match (node.status.state, node.status.away) {
@@ -196,9 +210,11 @@ impl Liveness {
     }
 
     pub(super) fn due(&self) -> Option<Timestamp> {
-        let deadlines = self.deadlines.values();
-        let deadlines = deadlines.flat_map(|d| [Some(d.at), d.quiet_at]).flatten();
-        deadlines.chain(self.hosts.due()).min()
+        self.deadlines
+            .first()
+            .into_iter()
+            .chain(self.hosts.due())
+            .min()
     }
 
     /// The nodes that have been silent for a short while.
@@ -210,7 +226,10 @@ impl Liveness {
     /// they are checked again later.
     fn fallen_quiet(&mut self, now: Timestamp, limits: &Limits) -> Vec<NodeId> {
         let due = |deadline: &Deadline, at: Timestamp| deadline.quiet_at.is_some_and(|q| q <= at);
-        if !self.deadlines.values().any(|deadline| due(deadline, now)) {
+        let candidates = self.deadlines.due_by(now);
+        let is_due = |id: &NodeId| self.deadlines.get(id).is_some_and(|it| due(it, now));
+        let mut fallen = Vec::from_iter(candidates.filter(is_due));
+        if fallen.is_empty() {
             return Vec::new();
         }
         // Also count nodes that have missed a heartbeat and are about to become quiet.
@@ -219,15 +238,14 @@ impl Liveness {
             .values()
             .filter(|d| due(d, now + NEARLY_QUIET));
         let missing = missing.count() + self.quiet.len();
-        let all = self.deadlines.len().max(missing);
+        let all = self.deadlines.values().len().max(missing);
         let is_mass = missing >= limits.mass_loss_nodes && missing * 2 > all;
-        let mut fallen = Vec::new();
-        for (id, deadline) in &mut self.deadlines {
-            match deadline.quiet_at.take_if(|at| *at <= now) {
-                Some(_) if is_mass => deadline.quiet_at = Some(now + QUIET),
-                Some(_) => fallen.push(id.clone()),
-                None => {}
-            }
+        let again = is_mass.then(|| now + QUIET);
+        for id in &fallen {
+            self.deadlines.change(id, |it| it.quiet_at = again);
+        }
+        if is_mass {
+            fallen.clear();
         }
         self.quiet.extend(fallen.iter().cloned());
         fallen
@@ -553,17 +571,24 @@ impl Leader {
         }
         let silence = silence(step.view, &self.limits);
         self.liveness.extend_slow_deadlines(step.now, silence);
-        let mass_loss = self.liveness.is_mass_loss(step.now, silence, &self.limits);
+        let deadlines = &self.liveness.deadlines;
+        let late = deadlines.due_by(step.now).filter_map(|id| {
+            let deadline = deadlines.get(&id).filter(|it| it.at <= step.now)?;
+            Some((id, deadline.cause))
+        });
+        let late: BTreeMap<NodeId, Cause> = late.collect();
+        // Counting all nodes is worthwhile only before a verdict.
+        let mass_loss = (!late.is_empty() || self.liveness.hosts.may_be_silent(step.now))
+            && self.liveness.is_mass_loss(step.now, silence, &self.limits);
         for id in self.liveness.fallen_quiet(step.now, &self.limits) {
             self.send_node_facts(step, &id);
         }
-        let late = |(id, deadline): (&NodeId, &Deadline)| {
-            (deadline.at <= step.now).then(|| (id.clone(), deadline.cause))
-        };
-        let late: Vec<_> = self.liveness.deadlines.iter().filter_map(late).collect();
         let mut changes = Vec::new();
         for (id, cause) in late {
-            let answers = self.liveness.hosts.answered_since(&id, step.now - silence);
+            let answers = self
+                .liveness
+                .hosts
+                .may_have_answered_since(&id, step.now - silence);
             if cause == Cause::NewLeader && answers {
                 self.mark_away(
                     step,

@@ -1,5 +1,7 @@
 //! The loops: orchestrator, allocator, scheduler, one proposal at a time.
 
+use super::agenda::Agenda;
+use super::backlog::Backlog;
 use super::{Leader, Limits, Step};
 use model::{Change, IdSource, Proposal, ServiceId, Timestamp};
 use scheduler::Scheduler;
@@ -17,6 +19,7 @@ pub(crate) struct LoopState {
     pub(crate) allocator: allocator::Memory,
     /// When the first time limit of a move ends.
     pub(crate) moves_due: Option<Timestamp>,
+    pub(crate) backlog: Backlog,
 }
 
 /// The changes that the loops propose, and when they must run again without an event.
@@ -46,7 +49,12 @@ pub(crate) fn decide(
         ids,
         limits: &limits.orchestrator,
     };
-    let mut decision = orchestrator::reconcile(&mut context, view, dirty);
+    let mut services = orchestrator::dirty::services(view, dirty);
+    // A dry run delays nothing else.
+    if wall.is_some() {
+        services = (loop_state.backlog).select(now, view, &dirty.services, &services);
+    }
+    let mut decision = orchestrator::reconcile_services(&mut context, view, services);
     let wake = std::mem::take(&mut decision.wake);
     let mut postponed = std::mem::take(&mut decision.postponed);
     let mut proposals = decision.into_parts();
@@ -76,18 +84,11 @@ pub(crate) fn decide(
 }
 
 /// Marks the services that are due as dirty, and clears their wake-up times.
-pub(crate) fn mark_due(
-    due: &mut BTreeMap<ServiceId, Timestamp>,
-    now: Timestamp,
-    dirty: &mut Dirty,
-) {
-    due.retain(|service, at| {
-        let waits = *at > now;
-        if !waits {
-            dirty.services.insert(service.clone());
-        }
-        waits
-    });
+pub(crate) fn mark_due(due: &mut Agenda<ServiceId, Timestamp>, now: Timestamp, dirty: &mut Dirty) {
+    for service in Vec::from_iter(due.due_by(now)) {
+        due.remove(&service);
+        dirty.services.insert(service);
+    }
 }
 
 impl Leader {
@@ -116,13 +117,14 @@ impl Leader {
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);
         self.dirty.moves |= self.loop_state.moves_due.is_some_and(|at| at <= step.now);
-        if self.dirty.is_empty() {
+        let backlog = self.loop_state.backlog.due();
+        if self.dirty.is_empty() && backlog.is_none_or(|at| at > step.now) {
             self.rebalance(step);
             return;
         }
         let dirty = self.dirty.take();
         if dirty.everything {
-            self.due.clear();
+            self.due = Agenda::default();
         }
         let decided = decide(
             step.now,

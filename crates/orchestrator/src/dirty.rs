@@ -7,7 +7,7 @@ use store::{Dirty, Store};
 
 /// The services affected by a change to themselves, to one of their tasks, to a dependency, or to a node that is one of
 /// their slots, runs one of their tasks, or gives them a turn to leave.
-pub(crate) fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
+pub fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if dirty.everything || dirty.cluster {
         let living = view.services().map(|s| s.id.clone());
         return living.chain(view.services_with_tasks().cloned()).collect();

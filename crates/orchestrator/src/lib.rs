@@ -45,7 +45,7 @@ use drain::Moves;
 use enforcer::CapacityCache;
 use model::{Change, IdSource, Mode, ServiceId, Timestamp};
 use plan::ServicePlan;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::{Dirty, Store};
 
@@ -116,10 +116,19 @@ impl Decision {
 
 /// Reconciles everything that is dirty.
 pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
+    reconcile_services(ctx, view, dirty::services(view, dirty))
+}
+
+/// Reconciles these services, for a caller that spreads [`dirty::services`] over several decisions.
+pub fn reconcile_services(
+    ctx: &mut Context<'_>,
+    view: &Store,
+    services: BTreeSet<ServiceId>,
+) -> Decision {
     let mut decision = Decision::default();
     let mut moves = Moves::default();
     let mut capacity = CapacityCache::default();
-    for id in dirty::services(view, dirty) {
+    for id in services {
         if view.is_frozen(&id) {
             continue;
         }

@@ -136,6 +136,11 @@ impl Store {
         let slots = of_service.into_iter().flat_map(|s| s.slots.iter());
         slots.map(|(slot, tasks)| (slot.clone(), tasks.as_slice()))
     }
+    /// The number of [`Store::slots_of_service`].
+    pub fn slot_count(&self, id: &ServiceId) -> usize {
+        let of_service = self.tables.indexes.services.get(id);
+        of_service.map_or(0, |of_service| of_service.slots.len())
+    }
     /// Tasks of one slot, oldest first.
     pub fn tasks_in_slot(&self, id: &ServiceId, slot: &SlotKey) -> &[Arc<Task>] {
         let of_service = self.tables.indexes.services.get(id);

@@ -4,6 +4,7 @@
 //! firewall, any response from the kernel means that containers may still be running.
 
 use crate::ProbeTarget;
+use crate::agenda::{Agenda, Timed};
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,16 +19,32 @@ const PORT: u16 = 2377;
 /// probes and reads their answers late.
 const FAILURES: u32 = 2;
 
+/// The most probes in one round, and its duration. When thousands of nodes are overdue, the leader is probably
+/// overloaded, and a connection to each of them twice a second would keep it so.
+const PROBES_PER_ROUND: usize = 100;
+const ROUND: Duration = Duration::from_millis(100);
+
 /// The probe state of each host.
 #[derive(Default)]
 pub(super) struct Hosts {
     /// When each host last responded. Silence means nothing for a host that never responds, such as behind a firewall.
     answered: BTreeMap<NodeId, Timestamp>,
-    asked: BTreeMap<NodeId, ProbedHost>,
+    asked: Agenda<NodeId, ProbedHost>,
+    /// When each of the `asked` hosts is probed next.
+    probes: Agenda<NodeId, Timestamp>,
+    round_ends: Timestamp,
+    probes_in_round: usize,
+    /// When a round last had no room for more probes.
+    last_full_round: Option<Timestamp>,
+}
+
+impl Timed for ProbedHost {
+    fn due(&self) -> Option<Timestamp> {
+        self.silent_at
+    }
 }
 
 struct ProbedHost {
-    next: Timestamp,
     /// The host counts as silent after this long without a response. `None` while silence has no consequence.
     silence: Option<Duration>,
     silent_at: Option<Timestamp>,
@@ -59,12 +76,12 @@ impl Hosts {
     /// Starts probing at `next`, only to learn whether the host is alive.
     pub(super) fn start_probing_at(&mut self, node: &NodeId, next: Timestamp) {
         let asked = ProbedHost {
-            next,
             silence: None,
             silent_at: None,
             failures: 0,
         };
         self.asked.insert(node.clone(), asked);
+        self.probes.insert(node.clone(), next);
     }
 
     /// Starts probing now. A host that has responded before, to this manager or an earlier leader, counts as silent
@@ -72,31 +89,32 @@ impl Hosts {
     pub(super) fn watch(&mut self, node: &Node, now: Timestamp, silence: Duration) {
         let answers = node.status.presence_port.is_some() || self.answered.contains_key(&node.id);
         let asked = ProbedHost {
-            next: now,
             silence: Some(silence),
             silent_at: answers.then(|| now + silence),
             failures: 0,
         };
         self.asked.insert(node.id.clone(), asked);
+        self.probes.insert(node.id.clone(), now);
     }
 
     /// Stops probing, because the daemon is back or the result is no longer needed.
     pub(super) fn rest(&mut self, node: &NodeId) {
         self.asked.remove(node);
+        self.probes.remove(node);
     }
 
     pub(super) fn answers(&mut self, node: &NodeId, now: Timestamp) {
         self.answered.insert(node.clone(), now);
-        if let Some(asked) = self.asked.get_mut(node) {
+        self.asked.change(node, |asked| {
             asked.silent_at = asked.silence.map(|silence| now + silence);
             asked.failures = 0;
-        }
+        });
     }
 
     pub(super) fn probe_failed(&mut self, node: &NodeId) {
-        if let Some(asked) = self.asked.get_mut(node) {
+        self.asked.change(node, |asked| {
             asked.failures = asked.failures.saturating_add(1);
-        }
+        });
     }
 
     pub(super) fn is_unreachable(&self, node: &NodeId) -> bool {
@@ -104,41 +122,59 @@ impl Hosts {
         asked.is_none_or(|asked| asked.failures >= FAILURES)
     }
 
-    pub(super) fn answered_since(&self, node: &NodeId, then: Timestamp) -> bool {
+    fn answered_since(&self, node: &NodeId, then: Timestamp) -> bool {
         self.answered.get(node).is_some_and(|at| *at >= then)
     }
 
-    pub(super) fn due(&self) -> Option<Timestamp> {
-        let asked = self.asked.values();
-        let times = asked.flat_map(|asked| [Some(asked.next), asked.silent_at]);
-        times.flatten().min()
+    /// Whether the host has answered since `then`, or may have lacked the chance because probes had to wait.
+    pub(super) fn may_have_answered_since(&self, node: &NodeId, then: Timestamp) -> bool {
+        let were_delayed = self.last_full_round.is_some_and(|at| at >= then);
+        self.answered_since(node, then) || (were_delayed && !self.is_unreachable(node))
     }
 
-    /// Returns the hosts whose next probe is due.
-    pub(super) fn due_probes(&mut self, now: Timestamp) -> Vec<NodeId> {
-        let due = self.asked.iter_mut().filter(|(_, asked)| asked.next <= now);
-        let due = due.map(|(node, asked)| {
-            asked.next = now + PERIOD;
-            node.clone()
+    pub(super) fn due(&self) -> Option<Timestamp> {
+        let probe = self.probes.first().map(|at| match self.probes_in_round {
+            PROBES_PER_ROUND => at.max(self.round_ends),
+            _ => at,
         });
-        due.collect()
+        probe.into_iter().chain(self.asked.first()).min()
+    }
+
+    /// Whether [`Hosts::fallen_silent`] has anything to decide.
+    pub(super) fn may_be_silent(&self, now: Timestamp) -> bool {
+        self.asked.first().is_some_and(|at| at <= now)
+    }
+
+    /// Returns the hosts whose next probe is due, as far as the round has room. The longest wait comes first.
+    pub(super) fn due_probes(&mut self, now: Timestamp) -> Vec<NodeId> {
+        if self.round_ends <= now {
+            (self.round_ends, self.probes_in_round) = (now + ROUND, 0);
+        }
+        let room = PROBES_PER_ROUND - self.probes_in_round;
+        let due = Vec::from_iter(self.probes.due_by(now).take(room));
+        self.probes_in_round += due.len();
+        if self.probes_in_round == PROBES_PER_ROUND {
+            self.last_full_round = Some(now);
+        }
+        let next = due.iter().map(|node| (node.clone(), now + PERIOD));
+        self.probes.extend(next);
+        due
     }
 
     /// Returns the hosts that have been silent for too long. If `excused`, restarts their timeout instead.
     pub(super) fn fallen_silent(&mut self, now: Timestamp, excused: bool) -> Vec<NodeId> {
         let mut silent = Vec::new();
-        for (node, asked) in &mut self.asked {
-            if asked.silent_at.is_none_or(|at| at > now) {
-                continue;
-            }
-            if asked.failures < FAILURES {
-                asked.silent_at = Some(now + PERIOD);
-                continue;
-            }
-            asked.silent_at = asked.silence.map(|silence| now + silence);
-            if !excused {
-                silent.push(node.clone());
-            }
+        for node in Vec::from_iter(self.asked.due_by(now)) {
+            self.asked.change(&node, |asked| {
+                if asked.failures < FAILURES {
+                    asked.silent_at = Some(now + PERIOD);
+                    return;
+                }
+                asked.silent_at = asked.silence.map(|silence| now + silence);
+                if !excused {
+                    silent.push(node.clone());
+                }
+            });
         }
         silent
     }

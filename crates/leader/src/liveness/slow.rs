@@ -63,30 +63,37 @@ impl Liveness {
     /// Schedules a probe for when the next heartbeat is overdue, early enough to finish before the node counts as
     /// quiet. Only the presence port counts, because a refusal may come from a router in front of a dead host.
     pub(super) fn probe_when_overdue(&mut self, node: &Node, silence: Duration) {
-        let deadline = self.deadlines.get_mut(&node.id);
-        if let (Some(deadline), Some(_)) = (deadline, node.status.presence_port) {
+        if node.status.presence_port.is_none() {
+            return;
+        }
+        self.deadlines.change(&node.id, |deadline| {
             let from = deadline.since + quiet(silence) * 7 / 10;
             deadline.asked_from = Some(from);
             self.hosts.start_probing_at(&node.id, from);
-        }
+        });
     }
 
     /// Extends the deadlines of nodes whose hosts respond, so that they keep their tasks and connections.
     pub(super) fn extend_slow_deadlines(&mut self, now: Timestamp, silence: Duration) {
-        for (id, deadline) in &mut self.deadlines {
-            let Some(from) = deadline.asked_from else {
-                continue;
-            };
-            let answered = |within| self.hosts.answered_since(id, from.max(now - within));
-            if deadline.quiet_at.is_some_and(|at| at <= now) && answered(QUIET) {
-                deadline.quiet_at = Some(now + LOOK_AGAIN);
-            }
-            let may_be_slow =
-                deadline.cause == Cause::Silence && now.since(deadline.since) < LONGEST_SILENCE;
-            let may_be_there = answered(silence) || !self.hosts.is_unreachable(id);
-            if deadline.at <= now && may_be_slow && may_be_there {
-                deadline.at = now + LOOK_AGAIN;
-            }
+        for id in &Vec::from_iter(self.deadlines.due_by(now)) {
+            self.deadlines.change(id, |deadline| {
+                let Some(from) = deadline.asked_from else {
+                    return;
+                };
+                let answered = |within| {
+                    self.hosts
+                        .may_have_answered_since(id, from.max(now - within))
+                };
+                if deadline.quiet_at.is_some_and(|at| at <= now) && answered(QUIET) {
+                    deadline.quiet_at = Some(now + LOOK_AGAIN);
+                }
+                let may_be_slow =
+                    deadline.cause == Cause::Silence && now.since(deadline.since) < LONGEST_SILENCE;
+                let may_be_there = answered(silence) || !self.hosts.is_unreachable(id);
+                if deadline.at <= now && may_be_slow && may_be_there {
+                    deadline.at = now + LOOK_AGAIN;
+                }
+            });
         }
     }
 
@@ -96,13 +103,15 @@ impl Liveness {
             return;
         }
         let earliest = now + LOOK_AGAIN;
-        for deadline in self.deadlines.values_mut() {
-            let waits = matches!(deadline.cause, Cause::Silence | Cause::NewLeader);
-            if waits && !deadline.is_postponed {
-                deadline.is_postponed = deadline.at < earliest;
-                deadline.at = deadline.at.max(earliest);
-                deadline.quiet_at = deadline.quiet_at.map(|at| at.max(earliest));
-            }
+        for id in &Vec::from_iter(self.deadlines.due_by(earliest)) {
+            self.deadlines.change(id, |deadline| {
+                let waits = matches!(deadline.cause, Cause::Silence | Cause::NewLeader);
+                if waits && !deadline.is_postponed {
+                    deadline.is_postponed = deadline.at < earliest;
+                    deadline.at = deadline.at.max(earliest);
+                    deadline.quiet_at = deadline.quiet_at.map(|at| at.max(earliest));
+                }
+            });
         }
     }
 }

@@ -7,11 +7,12 @@ pub(super) mod compare;
 use super::Limits;
 use super::loops::{self, Decided};
 use super::requests::{self, Rejected, RequestContext};
+use crate::agenda::Agenda;
 use model::control::{ControlError, Write};
 use model::id::ID_BYTES;
 use model::plan::WritePlan;
 use model::{Change, IdSource, NodeId, Proposal, ServiceId, TaskId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use store::{Changed, Dirty, Event, Store};
 
 /// The maximum number of decisions in a plan. A service update takes about four per batch of its parallelism; the
@@ -169,7 +170,7 @@ struct Simulation<'a> {
     now: Timestamp,
     limits: &'a Limits,
     ids: SequentialIds,
-    due: BTreeMap<ServiceId, Timestamp>,
+    due: Agenda<ServiceId, Timestamp>,
     dirty: Dirty,
     loop_state: loops::LoopState,
     /// The tasks that changed since the agents last ran.
@@ -188,7 +189,7 @@ impl Simulation<'_> {
             now,
             limits,
             ids,
-            due: BTreeMap::new(),
+            due: Agenda::default(),
             dirty: Dirty::everything(),
             loop_state: loops::LoopState::default(),
             changed_tasks: state.tasks().map(|task| task.id.clone()).collect(),
@@ -212,7 +213,7 @@ impl Simulation<'_> {
                 idle = 0;
                 continue;
             }
-            let Some(next) = self.due.values().min().copied() else {
+            let Some(next) = self.due.first() else {
                 return true;
             };
             idle += 1;

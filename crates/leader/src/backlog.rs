@@ -1,0 +1,82 @@
+//! Spreads large passes of the orchestrator over time. A new leader must look at every service, and a change of one node
+//! concerns each service with a task there. In one step, that would delay requests and heartbeats by seconds.
+
+use model::{ServiceId, Timestamp};
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+use store::Store;
+
+/// The slots of one pass over waiting services, which then takes some 20 ms.
+const SLOTS_PER_PASS: usize = 20_000;
+/// What a service costs without any slot, counted in slots.
+const SLOTS_PER_SERVICE: usize = 5;
+/// The time from one such pass to the next, which leaves the leader more than half of its time.
+const PERIOD: Duration = Duration::from_millis(50);
+
+/// The services that wait for a pass, oldest first.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    queue: VecDeque<ServiceId>,
+    queued: BTreeSet<ServiceId>,
+    next_pass: Timestamp,
+}
+
+impl Backlog {
+    pub(crate) fn due(&self) -> Option<Timestamp> {
+        self.queue.front().map(|_| self.next_pass)
+    }
+
+    /// The services to reconcile now: those that have `changed` themselves, and of the others that are `concerned` now
+    /// or were earlier, as many as one pass allows.
+    pub(crate) fn select(
+        &mut self,
+        now: Timestamp,
+        view: &Store,
+        changed: &BTreeSet<ServiceId>,
+        concerned: &BTreeSet<ServiceId>,
+    ) -> BTreeSet<ServiceId> {
+        let mut selected = changed.clone();
+        let may_pass = self.due().is_none_or(|at| at <= now);
+        for id in concerned.difference(changed) {
+            if self.queued.insert(id.clone()) {
+                self.queue.push_back(id.clone());
+            }
+        }
+        if !may_pass {
+            return selected;
+        }
+        self.next_pass = now + PERIOD;
+        let mut slots = 0;
+        while slots < SLOTS_PER_PASS
+            && let Some(id) = self.queue.pop_front()
+        {
+            slots += SLOTS_PER_SERVICE + view.slot_count(&id);
+            self.queued.remove(&id);
+            selected.insert(id);
+        }
+        selected
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_service_never_waits_and_all_others_get_their_turn() {
+        let (view, none) = (Store::new(), BTreeSet::new());
+        let per_pass = SLOTS_PER_PASS / SLOTS_PER_SERVICE;
+        let all: BTreeSet<ServiceId> = (0..3 * per_pass).map(|n| n.to_string().into()).collect();
+        let (mut backlog, start) = (Backlog::default(), Timestamp(1));
+        let mut seen = backlog.select(start, &view, &none, &all);
+        assert_eq!(seen.len(), per_pass);
+        let changed = BTreeSet::from([ServiceId::from("new")]);
+        assert_eq!(backlog.select(start, &view, &changed, &changed), changed);
+        for _ in 0..2 {
+            // Services that are concerned again and again do not displace the others.
+            let now = backlog.due().unwrap();
+            seen.extend(backlog.select(now, &view, &none, &all));
+        }
+        assert_eq!(seen, all);
+    }
+}
