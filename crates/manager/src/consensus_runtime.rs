@@ -2,7 +2,7 @@
 //! processes, causes an election, and an election causes more work.
 
 use std::sync::OnceLock;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
 /// The nice value of the runtime's threads, which gives them nine times the default weight.
 const NICE: i32 = -10;
@@ -23,6 +23,14 @@ pub(crate) fn handle() -> Handle {
     });
     let own = runtime.as_ref().map(|runtime| runtime.handle().clone());
     own.unwrap_or_else(Handle::current)
+}
+
+/// Runs long work on this thread, while another thread takes over the runtime's tasks.
+pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }
 
 fn raise_priority() {

@@ -14,6 +14,7 @@ mod driver;
 mod image_directory;
 mod logs;
 mod machine;
+mod mailboxes;
 mod manager;
 mod membership;
 mod roles;

@@ -6,6 +6,7 @@ use ring::Ring;
 pub use ring::{EVENT_RING, EventReader, EventsGone};
 
 use crate::clock::wall;
+use crate::consensus_runtime;
 use consensus::{Member, Restored, SnapshotEncoder};
 use model::audit::AuditRecord;
 use model::{Refusal, Timestamp};
@@ -17,6 +18,11 @@ use tokio::sync::{broadcast, mpsc, watch};
 
 /// The number of batches that a reader of [`crate::Manager::events`] may lag before it misses events.
 const EVENT_BACKLOG: usize = 1024;
+
+/// An entry of this size has about a thousand changes, and takes some 10 ms to apply.
+const LARGE_ENTRY_BYTES: usize = 128 << 10;
+/// Reading this many tasks takes some 10 ms.
+const MANY_TASKS: usize = 10_000;
 
 /// The changes made by one log entry.
 #[derive(Clone, Debug)]
@@ -137,8 +143,8 @@ fn publish_trust(trust: &watch::Sender<u64>, store: &Store) {
     trust.send_if_modified(|known| std::mem::replace(known, serial) != serial);
 }
 
-impl consensus::StateMachine for Machine {
-    fn apply(&self, index: u64, entry: &[u8]) -> Vec<u8> {
+impl Machine {
+    fn apply_now(&self, index: u64, entry: &[u8]) -> Vec<u8> {
         if self.broken().is_some() {
             return Vec::new();
         }
@@ -184,9 +190,20 @@ impl consensus::StateMachine for Machine {
         // The proposer gets the outcomes through `applied`, together with the events.
         Vec::new()
     }
+}
+
+impl consensus::StateMachine for Machine {
+    fn apply(&self, index: u64, entry: &[u8]) -> Vec<u8> {
+        // A reader of a large state may hold the lock for longer than an election takes.
+        let is_read = || self.store.try_write().is_err() && self.view().tasks().len() > MANY_TASKS;
+        match entry.len() > LARGE_ENTRY_BYTES || is_read() {
+            true => consensus_runtime::aside(|| self.apply_now(index, entry)),
+            false => self.apply_now(index, entry),
+        }
+    }
 
     fn snapshot(&self) -> SnapshotEncoder {
-        let snapshot = self.view().snapshot();
+        let snapshot = consensus_runtime::aside(|| self.view().snapshot());
         let broken = self.broken();
         Box::new(move || match broken {
             Some(why) => Err(io::Error::other(why.as_ref())),

@@ -15,16 +15,29 @@ const PULLED_COPIES: usize = 2;
 /// a deploy stops waiting.
 const FAILURES_TO_GIVE_UP: usize = 2;
 
+/// The most images times nodes up to which every node is told of all images. Each new image sends that list to each node
+/// again, which is some 6 MB at this limit.
+const MAX_LISTED: usize = 50_000;
+
 /// What the leader asks of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Orders {
-    /// The images about which every node reports.
+    /// The images about which nodes report.
     pub report: BTreeSet<String>,
+    /// Those of them that are pinned.
+    pub pinned: BTreeSet<String>,
+    /// In a large swarm, the only nodes that report about images from registries: the managers.
+    only: Option<BTreeSet<NodeId>>,
     /// The images that each node must get. Only managers get references, and so credentials.
     copies: BTreeMap<NodeId, BTreeMap<String, Option<RegistryAuth>>>,
 }
 
 impl Orders {
+    /// Whether a node reports about all of [`Orders::report`], and not only about [`Orders::pinned`].
+    pub fn reports_all(&self, node: &NodeId) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(node))
+    }
+
     /// The images that a node must get, with the credentials for those that it pulls.
     pub fn of<'a>(
         &'a self,
@@ -70,6 +83,22 @@ fn choose<'a>(
     chosen.map(|(node, _)| node).collect()
 }
 
+/// The managers that must pull an image. Drained ones do too, because only managers can tell its ID.
+fn pullers<'a>(
+    managers: &[(&'a Node, &'a Reporter)],
+    reference: &str,
+    task: &TaskSpec,
+) -> Vec<&'a Node> {
+    let platforms = task.platforms();
+    let suits = |node: &Node| {
+        let has = node.description.as_ref().map(|it| &it.platform);
+        let runs = has.is_some_and(|has| platforms.iter().any(|it| it.runs_on(has)));
+        platforms.is_empty() || runs
+    };
+    let suitable = managers.iter().copied().filter(|it| suits(it.0));
+    choose(suitable, reference, PULLED_COPIES)
+}
+
 fn is_drained(node: &Node) -> bool {
     node.spec.availability == Availability::Drain
 }
@@ -77,16 +106,18 @@ fn is_drained(node: &Node) -> bool {
 impl Directory {
     /// Remembers the images that each service has run, for as long as it names them, because tasks get removed.
     pub fn note_runs(&mut self, view: &Store) {
-        let mut before = std::mem::take(&mut self.has_run);
+        self.has_run.retain(|id, _| view.service(id).is_some());
         for service in view.services() {
-            let mut images = before.remove(&service.id).unwrap_or_default();
-            let run: BTreeSet<&str> = run_by_tasks(view, &service.id).collect();
-            images.extend(run.into_iter().map(str::to_owned));
-            images.retain(|image| {
-                let mut specs = service.specs_with_history();
-                specs.any(|spec| spec.task.exact_image() == Some(image.as_str()))
-            });
-            self.has_run.insert(service.id.clone(), images);
+            let named = service.specs_with_history();
+            let named = BTreeSet::from_iter(named.filter_map(|spec| spec.task.exact_image()));
+            let noted = self.has_run.entry(service.id.clone()).or_default();
+            noted.retain(|image| named.contains(image.as_str()));
+            // Only the images that are not noted yet need a look at the tasks.
+            for image in named {
+                if !noted.contains(image) && run_by_tasks(view, &service.id).any(|it| it == image) {
+                    noted.insert(image.to_owned());
+                }
+            }
         }
     }
 
@@ -101,10 +132,15 @@ impl Directory {
     pub fn orders(&self, view: &Store) -> Orders {
         let mut orders = Orders::default();
         let mut copied = BTreeSet::new();
+        let managers = self.reporters(view).filter(|it| it.0.role == Role::Manager);
+        let managers: Vec<_> = managers.collect();
         for service in view.services() {
             let named = service.specs_with_history();
             let named = named.filter_map(|spec| spec.task.exact_image());
             orders.report.extend(named.map(str::to_owned));
+            let pins = service.specs_with_history();
+            let pins = pins.filter_map(|spec| spec.task.pinned_id());
+            orders.pinned.extend(pins.map(str::to_owned));
             for spec in service.specs_in_use().chain(&service.previous_spec) {
                 let Some(image) = spec.task.exact_image() else {
                     continue;
@@ -120,7 +156,7 @@ impl Directory {
                 let (nodes, auth) = match is_pinned {
                     true => (self.copiers(view, image), None),
                     false => (
-                        self.pullers(view, image, &spec.task),
+                        pullers(&managers, image, &spec.task),
                         spec.registry_auth.clone(),
                     ),
                 };
@@ -129,6 +165,9 @@ impl Directory {
                     of_node.insert(image.to_owned(), auth.clone());
                 }
             }
+        }
+        if orders.report.len() * view.nodes().len() > MAX_LISTED {
+            orders.only = Some(managers.iter().map(|it| it.0.id.clone()).collect());
         }
         orders
     }
@@ -140,18 +179,6 @@ impl Directory {
             return Vec::new();
         }
         choose(serving().filter(|it| !is_drained(it.0)), id, COPIES)
-    }
-
-    /// The managers that must pull an image. Drained ones do too, because only managers can tell its ID.
-    fn pullers<'a>(&'a self, view: &'a Store, reference: &str, task: &TaskSpec) -> Vec<&'a Node> {
-        let platforms = task.platforms();
-        let suits = |node: &Node| {
-            let has = node.description.as_ref().map(|it| &it.platform);
-            let runs = has.is_some_and(|has| platforms.iter().any(|it| it.runs_on(has)));
-            node.role == Role::Manager && (platforms.is_empty() || runs)
-        };
-        let managers = self.reporters(view).filter(|it| suits(it.0));
-        choose(managers, reference, PULLED_COPIES)
     }
 
     /// Whether a task may start on `node`, which has the pinned image: the copies exist or cannot be made, or the image

@@ -6,15 +6,17 @@ mod service;
 pub(crate) use service::ImageDirectoryService;
 
 use crate::machine::Machine;
+use crate::mailboxes::{self, Mailboxes};
 use leader::images::{Directory, Holdings, Orders};
 use model::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use store::{Event, Store};
 use tokio::sync::{Notify, watch};
+use wire::pb::image_directory::CopyOrder;
 
-/// The pause after each computation of the orders, which reads all services. Changes during it are merged.
+/// The least pause after each computation of the orders, which reads all services. Changes during it are merged.
 const ORDERS_PAUSE: Duration = Duration::from_millis(20);
 
 /// The directory, and the orders that follow from it.
@@ -23,6 +25,14 @@ pub(crate) struct ImageDirectory {
     state: Mutex<State>,
     changed: Notify,
     orders: watch::Sender<Arc<Orders>>,
+    mailboxes: Mailboxes<OwnOrders>,
+}
+
+/// The orders of one node. The list is shared, and keeps its address until it changes, which makes comparisons cheap.
+#[derive(PartialEq)]
+struct OwnOrders {
+    report: Arc<BTreeSet<String>>,
+    copies: Vec<CopyOrder>,
 }
 
 #[derive(Default)]
@@ -40,6 +50,7 @@ impl ImageDirectory {
             state: Mutex::default(),
             changed: Notify::new(),
             orders: watch::Sender::default(),
+            mailboxes: Mailboxes::default(),
         }
     }
 
@@ -80,6 +91,7 @@ impl ImageDirectory {
     /// Keeps the orders up to date. On a follower, no node calls and nothing is computed.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut events = self.machine.events();
+        let (mut all, mut pinned) = <(Arc<BTreeSet<String>>, Arc<BTreeSet<String>>)>::default();
         loop {
             let matters = tokio::select! {
                 () = self.changed.notified() => true,
@@ -90,12 +102,32 @@ impl ImageDirectory {
                 continue;
             }
             events = events.resubscribe();
+            let began = Instant::now();
             let orders = self.with(|directory, view, _| {
                 directory.note_runs(view);
                 directory.orders(view)
             });
-            self.orders.send_replace(Arc::new(orders));
-            tokio::time::sleep(ORDERS_PAUSE).await;
+            for (shared, new) in [(&mut all, &orders.report), (&mut pinned, &orders.pinned)] {
+                if **shared != *new {
+                    *shared = Arc::new(new.clone());
+                }
+            }
+            // A node that has its orders may ask for sources at once.
+            let orders = Arc::new(orders);
+            self.orders.send_replace(Arc::clone(&orders));
+            self.mailboxes.deliver(|node, last| {
+                let report = if orders.reports_all(node) {
+                    &all
+                } else {
+                    &pinned
+                };
+                let own = OwnOrders {
+                    report: Arc::clone(report),
+                    copies: service::copies_of(&orders, node),
+                };
+                (last != Some(&own)).then_some(own)
+            });
+            mailboxes::rest(began, ORDERS_PAUSE).await;
         }
     }
 }

@@ -39,8 +39,8 @@ impl ImageDirectoryService {
 
     async fn serve(self, node: NodeId, mut incoming: Streaming<pb::Holdings>, outbound: Outbound) {
         let call = self.images.open(&node);
-        // The orders that exist now may be from an earlier term. The node's first report causes new ones.
-        let mut orders = self.images.orders.subscribe();
+        // The node's first report causes its first orders.
+        let mut own = self.images.mailboxes.open(&node);
         let read = async {
             while let Ok(Some(sent)) = incoming.message().await {
                 for (image, error) in &sent.failed {
@@ -55,14 +55,14 @@ impl ImageDirectoryService {
             }
         };
         let write = async {
-            let mut last = None;
-            while orders.changed().await.is_ok() {
-                let all = Arc::clone(&orders.borrow_and_update());
-                let own = orders_of(&all, &node);
-                if last.as_ref() != Some(&own) && outbound.send(Ok(own.clone())).await.is_err() {
+            while own.changed().await.is_ok() {
+                let orders = own.borrow_and_update().as_ref().map(|own| pb::Orders {
+                    report: own.report.iter().cloned().collect(),
+                    copies: own.copies.clone(),
+                });
+                if outbound.send(Ok(orders.unwrap_or_default())).await.is_err() {
                     return;
                 }
-                last = Some(own);
             }
         };
         tokio::select! {
@@ -74,17 +74,14 @@ impl ImageDirectoryService {
     }
 }
 
-fn orders_of(orders: &Orders, node: &NodeId) -> pb::Orders {
+pub(super) fn copies_of(orders: &Orders, node: &NodeId) -> Vec<pb::CopyOrder> {
     let copies = orders.of(node).map(|(image, auth)| pb::CopyOrder {
         image: image.to_owned(),
         registry_auth: auth.map(|auth| wire::pb::objects::RegistryAuth {
             value: auth.0.clone(),
         }),
     });
-    pb::Orders {
-        report: orders.report.iter().cloned().collect(),
-        copies: copies.collect(),
-    }
+    copies.collect()
 }
 
 fn source(source: Source) -> Option<pb::Source> {

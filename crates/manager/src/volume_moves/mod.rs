@@ -9,29 +9,27 @@ use crate::control::LocalControl;
 use crate::control::forward::NOT_LEADING;
 use crate::driver::ProposalError;
 use crate::machine::Machine;
+use crate::mailboxes::{self, Mailboxes};
 use model::NodeId;
-use model::moves::{Order, Orders, Report};
+use model::moves::{Orders, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use store::Event;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use wire::pb::volume_moves as pb;
 
-/// The pause after each computation of the orders, which reads all claims. Changes during it are merged.
+/// The least pause after each computation of the orders, which reads all claims. Changes during it are merged.
 const ORDERS_PAUSE: Duration = Duration::from_millis(10);
-
-/// The orders of all nodes, and the log index that they reflect.
-type AllOrders = (u64, BTreeMap<NodeId, Vec<Order>>);
 
 /// Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct OrderBoard {
     /// The port of each node that has called.
     ports: watch::Sender<BTreeMap<NodeId, u16>>,
-    orders: watch::Sender<Arc<AllOrders>>,
+    orders: Arc<Mailboxes<Orders>>,
 }
 
 impl OrderBoard {
@@ -47,19 +45,24 @@ impl OrderBoard {
                 // After a lag, anything may have changed.
                 batch = events.recv() => batch.map_or(true, |it| it.events.iter().any(concerns)),
             };
-            if !matters || self.orders.receiver_count() == 0 {
+            if !matters || self.orders.is_empty() {
                 continue;
             }
             events = events.resubscribe();
-            let orders = {
+            let began = Instant::now();
+            let (index, all) = {
                 let view = machine.view();
                 (
                     view.index(),
                     leader::moves::orders(&view, &ports.borrow_and_update()),
                 )
             };
-            self.orders.send_replace(Arc::new(orders));
-            tokio::time::sleep(ORDERS_PAUSE).await;
+            self.orders.deliver(|node, last| {
+                let orders = all.get(node).cloned().unwrap_or_default();
+                let is_new = last.is_none_or(|last| last.orders != orders);
+                is_new.then_some(Orders { index, orders })
+            });
+            mailboxes::rest(began, ORDERS_PAUSE).await;
         }
     }
 }
@@ -87,24 +90,17 @@ impl VolumeMovesService {
         port: u16,
         outbound: mpsc::Sender<Result<pb::Orders, Status>>,
     ) {
-        // The orders that exist now may be from an earlier term. The port causes new ones.
-        let mut all = self.board.orders.subscribe();
+        // The port causes the first orders.
+        let mut own = self.board.orders.open(&node);
         self.board.ports.send_modify(|ports| {
             ports.insert(node.clone(), port);
         });
         let write = async {
-            let mut last = None;
-            while all.changed().await.is_ok() {
-                let now = Arc::clone(&all.borrow_and_update());
-                let own = Orders {
-                    index: now.0,
-                    orders: now.1.get(&node).cloned().unwrap_or_default(),
-                };
-                let is_new = last.as_ref() != Some(&own.orders);
-                if is_new && outbound.send(Ok((&own).into())).await.is_err() {
+            while own.changed().await.is_ok() {
+                let orders = own.borrow_and_update().as_ref().map(pb::Orders::from);
+                if outbound.send(Ok(orders.unwrap_or_default())).await.is_err() {
                     return;
                 }
-                last = Some(own.orders);
             }
         };
         let mut leadership = self.here.raft.leadership();
