@@ -56,6 +56,13 @@ struct LeaderRequests {
 /// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
+/// A stopped agent must not leave its connection open.
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.connector.note_session(None);
+    }
+}
+
 impl Link {
     /// Runs until it is dropped or the driver stops.
     pub(crate) async fn run(self) {
@@ -167,11 +174,13 @@ impl Link {
     async fn keep(&self, session: Session, known: Option<Summary>) -> Hint {
         let Session {
             addr,
+            channel,
             welcome,
             outbound,
             mut inbound,
         } = session;
         tracing::info!(leader = %addr, "session with the leader");
+        self.connector.note_session(Some((addr.clone(), channel)));
         let uplink = Uplink::new(Arc::clone(&self.connector), &addr);
         self.status.send_modify(|status| {
             status.leader = Some(addr.clone());
@@ -223,6 +232,7 @@ impl Link {
             () = follows => (None, "the agent is stopping".into()),
         };
         tracing::info!(%why, "the session was closed");
+        self.connector.note_session(None);
         self.status.send_modify(|status| {
             status.leader = None;
             status.error = why;

@@ -42,6 +42,9 @@ pub trait Connector: Send + Sync + 'static {
         self.connect(addr).await
     }
 
+    /// Receives the address and the channel of each session, and `None` at its end, so that other calls can share it.
+    fn note_session(&self, _session: Option<(String, Channel)>) {}
+
     /// Watches an unconfirmed address of a manager, which is tried along with the known ones.
     fn hint(&self) -> tokio::sync::watch::Receiver<Option<String>> {
         tokio::sync::watch::channel(None).1
@@ -99,6 +102,7 @@ impl Resume {
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) addr: String,
+    pub(crate) channel: Channel,
     pub(crate) welcome: Welcome,
     pub(crate) outbound: mpsc::Sender<pb::ToManager>,
     pub(crate) inbound: Streaming<pb::ToAgent>,
@@ -192,7 +196,7 @@ async fn handshake(
     outbound
         .try_send(hello)
         .expect("an empty queue takes one message");
-    let mut client = client(channel);
+    let mut client = client(channel.clone());
     let response = client.session(ReceiverStream::new(requests)).await;
     let mut inbound = response.map_err(broken)?.into_inner();
     let first = inbound.message().await.map_err(broken)?;
@@ -203,6 +207,7 @@ async fn handshake(
         Some(ToAgent::NeedInventory(_)) => Err(SessionError::NeedsInventory { addr: addr.into() }),
         Some(ToAgent::Welcome(welcome)) => Ok(Session {
             addr: addr.into(),
+            channel,
             welcome,
             outbound,
             inbound,

@@ -10,7 +10,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -100,6 +100,8 @@ pub struct Connector {
     credentials: Arc<Credentials>,
     /// This node's advertise address and listen address.
     own: Option<(SocketAddr, SocketAddr)>,
+    /// The address and the channel of the agent's session, while there is one.
+    session: Arc<Mutex<Option<(String, Channel)>>>,
 }
 
 impl Connector {
@@ -108,6 +110,7 @@ impl Connector {
         Connector {
             credentials,
             own: None,
+            session: Arc::default(),
         }
     }
 
@@ -157,6 +160,29 @@ impl Connector {
         let config = pki::tls::anonymous(self.credentials.get().identity.root_pem());
         let config = config.map_err(io::Error::other)?;
         connect(addr, MANAGER_UNIT, IDLE, move || Arc::clone(&config)).await
+    }
+
+    /// Notes the address and the channel of the agent's session, or its end, for this connector and its clones.
+    pub fn note_session(&self, session: Option<(String, Channel)>) {
+        *self.session.lock().unwrap_or_else(PoisonError::into_inner) = session;
+    }
+
+    /// The session's channel if it leads to `leader`, or else a new one. Each connection costs the leader a handshake
+    /// after an election, memory, pings and a file descriptor.
+    pub(crate) async fn leader_channel(&self, leader: &str) -> io::Result<Channel> {
+        let session = (self.session.lock())
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        match session {
+            Some((addr, channel)) if addr == leader => Ok(channel),
+            _ => self.session_channel(leader).await,
+        }
+    }
+
+    /// A channel for requests that a follower forwards to the leader. Unlike Raft's own, it is not served by the thread
+    /// that sends heartbeats, which a large answer would hold up.
+    pub(crate) async fn forwarding_channel(&self, leader: &str) -> io::Result<Channel> {
+        self.open(leader, MANAGER_UNIT, RAFT).await
     }
 
     /// This node's credentials, which follow renewals.

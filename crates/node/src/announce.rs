@@ -6,6 +6,8 @@
 use agent::AgentStatus;
 use manager::Manager;
 use model::{ClusterId, NodeId};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -56,6 +58,8 @@ async fn send_once(manager: &Manager, cluster: &ClusterId) {
     let Some(me) = members.find(|member| member.raft_id == manager.raft_id()) else {
         return;
     };
+    // One socket for each family, because thousands of nodes may have no session after an election.
+    let mut sockets = BTreeMap::new();
     for (node, host) in manager.hosts_without_session() {
         let datagram = prefix(cluster, &node) + &me.addr;
         let sent = async {
@@ -63,7 +67,10 @@ async fn send_once(manager: &Manager, cluster: &ClusterId) {
                 IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
             };
-            let socket = UdpSocket::bind((any, 0)).await?;
+            let socket = match sockets.entry(any) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(UdpSocket::bind((any, 0)).await?),
+            };
             socket.send_to(datagram.as_bytes(), (host, PORT)).await
         };
         if let Err(error) = sent.await {

@@ -87,6 +87,10 @@ impl Connector for ManagerConnector {
         Ok(self.connector.bulk_channel(addr).await?)
     }
 
+    fn note_session(&self, session: Option<(String, Channel)>) {
+        self.connector.note_session(session);
+    }
+
     fn hint(&self) -> watch::Receiver<Option<String>> {
         self.hint.subscribe()
     }

@@ -227,7 +227,7 @@ impl LeaderChannel {
         {
             return Ok(channel.clone());
         }
-        let channel = consensus::Connector::channel(&self.connector, leader).await?;
+        let channel = self.connector.forwarding_channel(&leader.addr).await?;
         *open = Some((leader.clone(), channel.clone()));
         Ok(channel)
     }

@@ -12,7 +12,7 @@ use wire::pb::image_directory::{Fetcher, Holdings, Orders, Sources, WhichImage};
 impl Connector {
     async fn directory(&self, leader: &str) -> Result<ImageDirectoryClient<Channel>, Status> {
         // A busy leader that keeps its sessions must keep these calls too, or it would forget who holds what.
-        let channel = self.session_channel(leader).await;
+        let channel = self.leader_channel(leader).await;
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(ImageDirectoryClient::new(channel))
     }

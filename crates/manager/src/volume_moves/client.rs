@@ -23,7 +23,7 @@ impl MoveOrders {
 
 impl Connector {
     async fn moves(&self, leader: &str) -> Result<VolumeMovesClient<Channel>, Status> {
-        let channel = self.session_channel(leader).await;
+        let channel = self.leader_channel(leader).await;
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(VolumeMovesClient::new(channel))
     }
