@@ -1,5 +1,6 @@
 //! One simulated host: what the real agent needs of its surroundings.
 
+use crate::orders;
 use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use agent::{AgentConfig, AgentHandle, ConnectError, ExecError, LogFrame, ProgressFn, Started};
 use anyhow::Result;
@@ -71,6 +72,7 @@ impl Host {
             journal: host.clone(),
         });
         let agent = agent.await?;
+        tokio::spawn(orders::follow(host.connector.clone(), agent.status()));
         // Every node has a second connection, on which it waits for a rotation of the CA.
         let connector = host.connector.clone();
         tokio::spawn(async move {
@@ -85,6 +87,10 @@ impl agent::Connector for Host {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
         self.attempts.fetch_add(1, Relaxed);
         Ok(self.connector.session_channel(addr).await?)
+    }
+
+    fn note_session(&self, session: Option<(String, Channel)>) {
+        self.connector.note_session(session);
     }
 
     fn answer_tunnel(&self, _: &str, _: u64) {}

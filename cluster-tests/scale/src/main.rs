@@ -7,6 +7,7 @@
 mod fleet;
 mod host;
 mod hosts;
+mod orders;
 mod phases;
 mod report;
 mod usage;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Api, eventually};
 use hyper::Method;
+use model::image::SHARE_LABEL;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -33,11 +34,12 @@ pub(crate) fn spec(name: &str, replicas: usize) -> Value {
     let settings = (0..8).map(|number| format!("SETTING_{number}=a value for {name}"));
     json!({
         "Name": name,
-        "Labels": {"team": "shop", "tier": "backend"},
+        // There is no registry, from which the managers would otherwise pull each image.
+        "Labels": {"team": "shop", "tier": "backend", SHARE_LABEL: "false"},
         "Mode": {"Replicated": {"Replicas": replicas}},
         "TaskTemplate": {
             "ContainerSpec": {
-                "Image": format!("registry.invalid/shop/{name}:1.0@sha256:{}", "5".repeat(64)),
+                "Image": format!("localhost:5000/shop/{name}:1.0@sha256:{}", "5".repeat(64)),
                 "Args": ["serve", "--port", "8080"],
                 "Env": settings.collect::<Vec<_>>(),
                 "Labels": {"team": "shop"},
