@@ -349,6 +349,30 @@ async fn queued_writes_share_a_sync() {
     close(&wal);
 }
 
+#[tokio::test]
+async fn a_write_that_is_queued_behind_a_full_batch_is_written() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let wal = open(dir.path());
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (entered, is_held) = std::sync::mpsc::channel();
+    // Holds the writer until the other two are queued.
+    let hold = move |_| {
+        entered.send(()).expect("the test waits");
+        let _ = released.recv();
+    };
+    wal.append(vec![entry(1, 0, 10)], Box::new(hold));
+    is_held.recv().expect("the writer answers");
+    for (index, bytes) in [(1, 4 << 20), (2, 10)] {
+        let sender = sender.clone();
+        let done = move |result| sender.send(result).expect("the test waits");
+        wal.append(vec![entry(1, index, bytes)], Box::new(done));
+    }
+    drop((release, sender));
+    assert_eq!(receiver.iter().filter(io::Result::is_ok).count(), 2);
+    close(&wal);
+}
+
 /// Simulates a power loss during the `fatal`-th sync. `random` decides which of the sectors written since the previous
 /// sync reach the disk.
 fn lose_power(dir: &Path, fatal: u64, random: u64) -> Wal {

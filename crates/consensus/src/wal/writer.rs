@@ -1,7 +1,7 @@
 //! The thread that writes and syncs: whatever is queued goes to disk as one frame with one sync.
 
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -194,11 +194,9 @@ impl Writer {
                 }
                 Command::Close(done) => return (batch, Some(done)),
             }
-            next = match commands.try_recv() {
-                _ if batch.bytes.len() >= BATCH_BYTES => None,
-                Ok(command) => Some(command),
-                Err(TryRecvError::Empty | TryRecvError::Disconnected) => None,
-            };
+            // A command that is received must be handled, so a full batch receives none.
+            let has_room = batch.bytes.len() < BATCH_BYTES;
+            next = has_room.then(|| commands.try_recv().ok()).flatten();
         }
         (batch, None)
     }
