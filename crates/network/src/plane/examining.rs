@@ -101,7 +101,7 @@ impl DataPlane {
             state.with_resolver().take(MOST).collect()
         };
         let asked = containers.len();
-        let ask = async |(task, namespace): (TaskId, Namespace)| {
+        let ask = |(task, namespace): (TaskId, Namespace)| async move {
             let answered = namespace.run(ask).await;
             (!matches!(answered, Ok(Ok(())))).then_some(task)
         };
