@@ -29,7 +29,12 @@ const notice = ([name, version]) => `${name} ${version}\n\n${text("node_modules"
 const files = new Map([
   ...outputFiles.map((file) => [basename(file.path), file.text]),
   ...readdirSync(join(here, "static")).map((name) => [name, text("static", name)]),
-  ["licences.txt", Object.entries(JSON.parse(text("package.json")).dependencies).map(notice).join("\n\n")],
+  [
+    "licences.txt",
+    Object.entries(JSON.parse(text("package.json")).dependencies)
+      .map(notice)
+      .join("\n\n"),
+  ],
 ]);
 
 function fail(message) {
@@ -43,7 +48,8 @@ if (size > SIZE_LIMIT) fail(`The bundle has ${size} bytes after gzip; the limit 
 if (process.argv.includes("--check")) {
   const committed = new Map(readdirSync(dist).map((name) => [name, text("../dist", name)]));
   const stale = [...new Set([...files.keys(), ...committed.keys()])].filter((name) => files.get(name) !== committed.get(name));
-  if (stale.length > 0) fail(`crates/dashboard/dist differs from its sources in ${stale.join(", ")}. Run \`npm run build\` and commit the result.`);
+  if (stale.length > 0)
+    fail(`crates/dashboard/dist differs from its sources in ${stale.join(", ")}. Run \`npm run build\` and commit the result.`);
 } else {
   mkdirSync(dist, { recursive: true });
   for (const [name, content] of files) writeFileSync(join(dist, name), content);

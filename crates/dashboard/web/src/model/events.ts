@@ -1,0 +1,56 @@
+import type { ClusterEvent } from "../api/types.ts";
+import { shortImage } from "./format.ts";
+import { href } from "./route.ts";
+import type { Tone } from "./tasks.ts";
+
+export const EVENT_TYPES = ["service", "task", "node", "network", "secret", "config", "volume"];
+
+export interface ShownEvent {
+  /** Equal for an event that is received twice. */
+  key: string;
+  time: number;
+  type: string;
+  name: string;
+  summary: string;
+  user: string;
+  tone: Tone;
+  link: string | undefined;
+}
+
+const NAMES: Record<string, string> = { updatestate: "update", desiredstate: "desired state" };
+const VERBS: Record<string, string> = { create: "created", update: "updated", remove: "removed", destroy: "removed" };
+
+function toneOf(states: (string | undefined)[]): Tone {
+  const has = (...names: string[]) => states.some((state) => state && names.includes(state));
+  if (has("down", "failed", "rejected")) return "bad";
+  if (has("paused", "rollback_paused", "rollback_started", "disconnected")) return "warn";
+  if (has("running", "completed", "complete", "rollback_completed", "ready")) return "good";
+  return has("updating") ? "busy" : "idle";
+}
+
+export function describe(event: ClusterEvent): ShownEvent {
+  const { Type: type, Action: action, Actor: actor } = event;
+  const attributes = actor.Attributes ?? {};
+  const changes = Object.entries(attributes).flatMap(([key, value]) => {
+    if (!key.endsWith(".new")) return [];
+    const field = key.slice(0, -".new".length);
+    if (field === "leader") return value === "true" ? "became the leader" : "is no longer the leader";
+    const values = [attributes[`${field}.old`], value].flatMap((it) =>
+      it ? (field === "image" ? shortImage(it) : it.replace("_", " ")) : [],
+    );
+    return `${NAMES[field] ?? field} ${values.join(" → ")}`;
+  });
+  const what = action === "update" && changes.length > 0 ? changes.join(", ") : (VERBS[action] ?? action);
+  const service = type === "service" ? attributes.name : attributes["service.name"];
+  const link = type === "node" ? href(["nodes", actor.ID]) : service ? href(["services", service]) : undefined;
+  return {
+    key: [event.Starling?.Index ?? event.timeNano, type, actor.ID, what].join(" "),
+    time: event.timeNano / 1e6,
+    type,
+    name: (attributes.name || actor.ID).replace(`.${actor.ID}`, ""),
+    summary: attributes.error && action !== "remove" ? `${what}: ${attributes.error}` : what,
+    user: attributes.user ?? "",
+    tone: toneOf([attributes["state.new"], attributes["updatestate.new"]]),
+    link: action === "remove" ? undefined : link,
+  };
+}

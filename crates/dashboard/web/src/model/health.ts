@@ -1,0 +1,99 @@
+// The state of a service in plain words, and the reason for it.
+import type { Service } from "../api/types.ts";
+import { capital } from "./format.ts";
+import { type Phase, type Status, type Task, hasEnded, hasFailed, isWanted } from "./tasks.ts";
+
+export interface ShownTask extends Task {
+  name: string;
+  serviceName: string;
+  host: string;
+  phase: Phase;
+}
+
+export interface Health extends Status {
+  /** Running tasks, or the completed ones of a job. */
+  ready: number;
+  desired: number;
+  /** Running tasks that an update has yet to replace. */
+  outdated: number;
+  reason: string;
+}
+
+export const isJob = ({ Spec: { Mode } }: Service) => Boolean(Mode.ReplicatedJob ?? Mode.GlobalJob);
+
+export const isUpdating = (service: Service) =>
+  ["updating", "paused", "rollback_started", "rollback_paused"].includes(service.UpdateStatus?.State ?? "");
+
+export function modeOf({ Spec: { Mode } }: Service): string {
+  if (Mode.ReplicatedJob) return "replicated job";
+  if (Mode.GlobalJob) return "global job";
+  return Mode.Global ? "global" : "replicated";
+}
+
+/** The number of tasks that the spec asks for; a global service has none. */
+export function replicasOf({ Spec: { Mode } }: Service): number | undefined {
+  if (Mode.Global ?? Mode.GlobalJob) return undefined;
+  return Mode.ReplicatedJob ? (Mode.ReplicatedJob.TotalCompletions ?? 1) : (Mode.Replicated?.Replicas ?? 1);
+}
+
+const slotOf = (task: Task) => task.slot || task.node;
+const slots = (tasks: Task[]) => new Set(tasks.map(slotOf));
+const newest = (tasks: ShownTask[]) =>
+  tasks.reduce<ShownTask | undefined>((best, task) => (best && best.created >= task.created ? best : task), undefined);
+
+/** Why slots are not served: what a task waits for, else how the last attempt in such a slot ended. */
+function reasonOf(tasks: ShownTask[], served: Set<string | number>, desired: number | undefined): string {
+  const wanted = slots(tasks.filter(isWanted));
+  const open = tasks.filter((task) => !served.has(slotOf(task)) && (wanted.has(slotOf(task)) || wanted.size < (desired ?? 0)));
+  const waiting = open.find((task) => isWanted(task) && !hasEnded(task) && task.error);
+  if (waiting) return `${waiting.name}: ${waiting.error}`;
+  const lost = open.find((task) => isWanted(task) && task.phase === "lost");
+  if (lost) return `${lost.name}: host ${lost.host} is down`;
+  const last = newest(open.filter(hasEnded));
+  if (last && hasFailed(last))
+    return `${last.name} ${last.state === "rejected" ? "was rejected" : "failed"}${last.error && `: ${last.error}`}`;
+  return last?.state === "complete" ? `${last.name} exited with status 0` : "";
+}
+
+function jobHealth(service: Service, all: ShownTask[]): Health {
+  const tasks = all.filter((task) => task.iteration === undefined || task.iteration === service.JobStatus?.JobIteration.Index);
+  const done = slots(tasks.filter((task) => task.state === "complete"));
+  const desired = replicasOf(service) ?? slots(tasks).size;
+  const reason = done.size < desired ? reasonOf(tasks, done, desired) : "";
+  const health = (label: string, tone: Status["tone"], why = "") => ({ label, tone, ready: done.size, desired, outdated: 0, reason: why });
+  const run = service.Starling?.Schedule?.LastRun?.State;
+  if (service.Spec.Starling?.Stopped) return health("Stopped", "idle");
+  if (run === "failed" || run === "timed out") return health(capital(run), "bad", reason || `the last run ${run}`);
+  if (service.Spec.Starling?.Schedule && run !== "running")
+    return run === "succeeded" ? health("Succeeded", "good") : health("Scheduled", "idle");
+  if (service.UpdateStatus?.State === "paused") return health("Paused", "warn", service.UpdateStatus.Message);
+  if (tasks.length > 0 && done.size >= desired) return health("Succeeded", "good");
+  const active = tasks.filter((task) => isWanted(task) && !hasEnded(task));
+  if (active.length === 0) return reason ? health("Failed", "bad", reason) : health("Waiting", "idle", service.UpdateStatus?.Message);
+  return reason ? health(tasks.some(hasFailed) ? "Retrying" : "Waiting", "warn", reason) : health("Running", "busy");
+}
+
+export function healthOf(service: Service, tasks: ShownTask[]): Health {
+  if (isJob(service)) return jobHealth(service, tasks);
+  const served = slots(tasks.filter((task) => task.phase === "running" || task.phase === "outdated"));
+  const desired = replicasOf(service) ?? slots(tasks.filter(isWanted)).size;
+  const [ready, outdated] = [served.size, slots(tasks.filter((task) => task.phase === "outdated")).size];
+  const reason = ready < desired ? reasonOf(tasks, served, replicasOf(service)) : "";
+  const health = (label: string, tone: Status["tone"], why = reason) => ({ label, tone, ready, desired, outdated, reason: why });
+  const { State: state, Message: message = "" } = service.UpdateStatus ?? {};
+  if (service.Spec.Starling?.Stopped) return health("Stopped", "idle");
+  if (service.Starling?.Canary === "healthy") return health("Awaiting promotion", "warn", message);
+  if (state === "paused" || state === "rollback_paused") {
+    return health(state === "paused" ? "Update paused" : "Rollback paused", ready < desired ? "bad" : "warn", message || reason);
+  }
+  if (isUpdating(service)) {
+    // The successor of a task that still runs can be stuck too.
+    const stuck = tasks.find((task) => task.phase === "waiting");
+    const why = reason || (stuck ? `${stuck.name}: ${stuck.error}` : "");
+    return health(state === "updating" ? "Updating" : "Rolling back", why ? "warn" : "busy", why);
+  }
+  if (desired === 0) return health("No tasks", "idle");
+  if (ready >= desired) return health("Healthy", "good");
+  if (!reason) return health("Starting", "busy");
+  return ready === 0 ? health("Down", "bad") : health("Degraded", "warn");
+}

@@ -1,0 +1,16 @@
+// What the roles of docs/users.md may do. This only decides what the page offers: the daemon checks every request.
+
+const ROLES = {
+  /** History, logs, usage, secrets' names and volumes. */
+  inspect: ["viewer", "deployer", "admin"],
+  /** Change services, and run commands in their tasks. */
+  deploy: ["deployer", "admin"],
+  /** Run the doctor and see the backups. */
+  examine: ["viewer", "admin"],
+  /** Change nodes. */
+  administer: ["admin"],
+};
+
+export type Right = keyof typeof ROLES;
+
+export const rolesWith = (right: Right) => ROLES[right];

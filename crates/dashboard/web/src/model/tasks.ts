@@ -1,0 +1,81 @@
+import type { ApiTask, TaskSpec } from "../api/types.ts";
+import { hash } from "./format.ts";
+
+/** What is kept of a task. The API repeats the whole spec and the networks in each one. */
+export interface Task {
+  id: string;
+  service: string;
+  slot: number;
+  node: string;
+  state: string;
+  desired: string;
+  error: string;
+  image: string;
+  container: string;
+  created: number;
+  changed: number;
+  iteration: number | undefined;
+  template: number;
+  nanoCpus: number;
+  memory: number;
+}
+
+/** The desired states of tasks that have not been told to stop. */
+export const WANTED = ["new", "pending", "assigned", "accepted", "ready", "running", "complete"];
+const ENDED = ["complete", "shutdown", "failed", "rejected", "orphaned", "remove"];
+
+export const templateOf = (spec: TaskSpec) => hash(JSON.stringify([spec.ContainerSpec, spec.ForceUpdate]));
+
+export const slim = (task: ApiTask): Task => ({
+  id: task.ID,
+  service: task.ServiceID ?? "",
+  slot: task.Slot ?? 0,
+  node: task.NodeID ?? "",
+  state: task.Status.State ?? "new",
+  desired: task.DesiredState ?? "",
+  error: task.Status.Err ?? "",
+  image: task.Spec.ContainerSpec?.Image ?? "",
+  container: task.Status.ContainerStatus?.ContainerID ?? "",
+  created: Date.parse(task.CreatedAt),
+  changed: Date.parse(task.Status.Timestamp),
+  iteration: task.JobIteration?.Index,
+  template: templateOf(task.Spec),
+  nanoCpus: task.Spec.Resources?.Reservations?.NanoCPUs ?? 0,
+  memory: task.Spec.Resources?.Reservations?.MemoryBytes ?? 0,
+});
+
+export const isWanted = (task: Task) => WANTED.includes(task.desired);
+export const hasEnded = (task: Task) => ENDED.includes(task.state);
+export const hasFailed = (task: Task) => task.state === "failed" || task.state === "rejected";
+
+export type Tone = "good" | "busy" | "warn" | "bad" | "idle";
+
+export interface Status {
+  label: string;
+  tone: Tone;
+}
+
+export const PHASES = {
+  running: { label: "Running", tone: "good" },
+  outdated: { label: "Old version", tone: "idle" },
+  starting: { label: "Starting", tone: "busy" },
+  waiting: { label: "Waiting", tone: "warn" },
+  unhealthy: { label: "Unhealthy", tone: "warn" },
+  stopping: { label: "Stopping", tone: "idle" },
+  lost: { label: "Host down", tone: "bad" },
+  failed: { label: "Failed", tone: "bad" },
+  complete: { label: "Complete", tone: "idle" },
+  stopped: { label: "Stopped", tone: "idle" },
+} satisfies Record<string, Status>;
+
+export type Phase = keyof typeof PHASES;
+
+export function phaseOf(task: Task, isNodeDown: boolean, isOutdated: boolean): Phase {
+  if (hasFailed(task)) return "failed";
+  if (hasEnded(task)) return task.state === "complete" ? "complete" : "stopped";
+  if (isNodeDown) return "lost";
+  if (!isWanted(task)) return task.node ? "stopping" : "stopped";
+  if (task.state !== "running") return task.error ? "waiting" : "starting";
+  if (task.error) return "unhealthy";
+  return isOutdated ? "outdated" : "running";
+}

@@ -1,0 +1,91 @@
+import { useEffect } from "preact/hooks";
+import { type ApiError, asApiError, get } from "../api/http.ts";
+import type { Diagnosis } from "../api/types.ts";
+import { Card, Time } from "../components/basics.tsx";
+import { Icon } from "../components/icon.tsx";
+import { Await } from "../components/states.tsx";
+import type { Cluster } from "../model/cluster.ts";
+import { capital, count, some } from "../model/format.ts";
+import { nodeStatus } from "../model/nodes.ts";
+import { isTrouble } from "../model/problems.ts";
+import { cell } from "../state/cell.ts";
+import { outage } from "../state/cluster.ts";
+
+/** Milliseconds. The doctor sends probes between all hosts, so its result is kept for later visits of the page. */
+const FRESH = 5 * 60_000;
+const PATIENCE = 120_000;
+
+/** `lost` names the hosts that were in trouble when it began. */
+const examination = cell<{ value?: Diagnosis; error?: ApiError; isLoading: boolean; at: number; lost: string }>({
+  isLoading: false,
+  at: 0,
+  lost: "",
+});
+
+async function examine(lost: string) {
+  examination.set({ ...examination.get(), isLoading: true });
+  const result = await get<Diagnosis>("/swarm/doctor", { timeout: PATIENCE }).catch(asApiError);
+  examination.set({ ...(result instanceof Error ? { error: result } : { value: result }), isLoading: false, at: Date.now(), lost });
+}
+
+const Finding = ({ tone, title, remedy }: { tone: "bad" | "warn" | "good"; title: string; remedy?: string }) => (
+  <li class={tone}>
+    <Icon name={tone} />
+    <div>
+      <span class="name">{title}</span>
+      {remedy && <p>{remedy}</p>}
+    </div>
+  </li>
+);
+
+export function Doctor({ cluster }: { cluster: Cluster }) {
+  const [state, isCutOff] = [examination.use(), Boolean(outage.use())];
+  const lost = cluster.hosts.flatMap((host) => (isTrouble(nodeStatus(host.node)) ? host.id : [])).join();
+  useEffect(() => {
+    if (!isCutOff && !state.isLoading && (Date.now() - state.at > FRESH || state.lost !== lost)) void examine(lost);
+  }, [lost, isCutOff, state.isLoading]);
+  // A failure during an outage is tried again once, when the outage ends.
+  useEffect(() => void (!isCutOff && state.error && !examination.get().isLoading && examine(lost)), [isCutOff]);
+  const aside = (
+    <div class="controls">
+      <span class="faint">{state.isLoading ? "Examining the hosts…" : <Time at={state.at} />}</span>
+      <button class="button" disabled={state.isLoading || isCutOff} onClick={() => void examine(lost)}>
+        Run again
+      </button>
+    </div>
+  );
+  return (
+    <Card title="Doctor" aside={aside}>
+      <Await loaded={state}>
+        {({ Findings, Hosts, Checked, NotChecked }) => (
+          <>
+            <ul class="findings">
+              {Findings.length === 0 && <Finding tone="good" title="The doctor found nothing" />}
+              {Findings.map(({ Severity, Problem, Remedy, From, To }) => (
+                <Finding
+                  tone={Severity === "error" ? "bad" : "warn"}
+                  title={(From.length > 0 ? `${some(From)} → ` : "") + (To.length > 0 ? `${some(To)}: ${Problem}` : capital(Problem))}
+                  remedy={capital(Remedy)}
+                />
+              ))}
+            </ul>
+            <details>
+              <summary>
+                {count(Checked.length, "check")} on {count(Hosts.length, "host")}
+                {NotChecked.length > 0 && `, ${NotChecked.length} skipped`}
+              </summary>
+              <ul>
+                {Checked.map((check) => (
+                  <li>{capital(check)}</li>
+                ))}
+                {NotChecked.map((check) => (
+                  <li>Skipped: {check}</li>
+                ))}
+              </ul>
+            </details>
+          </>
+        )}
+      </Await>
+    </Card>
+  );
+}

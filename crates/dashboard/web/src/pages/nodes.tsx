@@ -1,0 +1,82 @@
+import { NodeActions } from "../actions/buttons.tsx";
+import { Badge, Facts, Notice, Tags, Time } from "../components/basics.tsx";
+import { Missing, Page } from "../components/page.tsx";
+import { Empty } from "../components/states.tsx";
+import { Table } from "../components/table.tsx";
+import { TaskTable } from "../components/tasks.tsx";
+import { type Cluster, type Host, isServing } from "../model/cluster.ts";
+import { bytes, capital, count, cpus } from "../model/format.ts";
+import { nodeStatus, roleOf } from "../model/nodes.ts";
+import { SEVERITY, isTrouble } from "../model/problems.ts";
+import { href } from "../model/route.ts";
+import { pairs } from "../model/search.ts";
+
+const running = (host: Host) => host.tasks.filter(isServing).length;
+const versionOf = ({ node }: Host) => node.Description?.Engine?.EngineVersion ?? "";
+
+export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
+  const managers = hosts.filter(({ node }) => node.Spec.Role === "manager").length;
+  return (
+    <Page title="Nodes" summary={`${count(managers, "manager")} and ${count(hosts.length - managers, "worker")}`}>
+      <Table
+        of="nodes"
+        rows={hosts}
+        id={({ id }) => id}
+        text={({ id, name, node }) => [
+          id,
+          name,
+          node.Spec.Role,
+          roleOf(node),
+          nodeStatus(node).label,
+          node.Status.Addr,
+          pairs(node.Spec.Labels),
+        ]}
+        empty={<Empty icon="nodes" title="No nodes" />}
+        columns={[
+          {
+            title: "Name",
+            sort: ({ name }) => name,
+            cell: ({ id, name }) => (
+              <a class="name" href={href(["nodes", id])}>
+                {name}
+              </a>
+            ),
+          },
+          { title: "State", sort: ({ node }) => SEVERITY[nodeStatus(node).tone], cell: ({ node }) => <Badge status={nodeStatus(node)} /> },
+          { title: "Role", sort: ({ node }) => roleOf(node), cell: ({ node }) => roleOf(node) },
+          { title: "Tasks", sort: running, cell: running },
+          { title: "Address", class: "wide mono", sort: ({ node }) => node.Status.Addr ?? "", cell: ({ node }) => node.Status.Addr },
+          { title: "Version", class: "wide", sort: versionOf, cell: versionOf },
+          { title: "Labels", class: "wide", cell: ({ node }) => <Tags labels={node.Spec.Labels} /> },
+        ]}
+      />
+    </Page>
+  );
+}
+
+export function NodePage({ cluster: { hosts }, name }: { cluster: Cluster; name: string }) {
+  const host = hosts.find(({ id }) => id === name) ?? hosts.find((it) => it.name === name);
+  if (!host) return <Missing kind="node" name={name} />;
+  const { node, tasks } = host;
+  const status = nodeStatus(node);
+  const { Platform: platform, Resources: resources } = node.Description ?? {};
+  const reserved = (key: "nanoCpus" | "memory") => tasks.reduce((sum, task) => sum + task[key], 0);
+  return (
+    <Page title={host.name} parent="nodes" status={status} actions={<NodeActions host={host} />}>
+      {isTrouble(status) && node.Status.Message && <Notice tone={status.tone}>{capital(node.Status.Message)}</Notice>}
+      <Facts
+        facts={{
+          Role: roleOf(node),
+          Availability: capital(node.Spec.Availability ?? ""),
+          Address: <span class="mono">{node.Status.Addr}</span>,
+          CPU: `${cpus(resources?.NanoCPUs ?? 0)}, ${Number((reserved("nanoCpus") / 1e9).toFixed(2))} reserved`,
+          Memory: `${bytes(resources?.MemoryBytes ?? 0)}, ${bytes(reserved("memory"))} reserved`,
+          Version: `${versionOf(host)} on ${platform?.OS ?? ""}/${platform?.Architecture ?? ""}`,
+          Joined: <Time at={node.CreatedAt} />,
+          Labels: pairs(node.Spec.Labels).length > 0 && <Tags labels={node.Spec.Labels} />,
+        }}
+      />
+      <TaskTable tasks={tasks} ofNode empty={<Empty icon="services" title="No tasks run on this node" />} />
+    </Page>
+  );
+}

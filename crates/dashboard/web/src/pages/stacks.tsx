@@ -1,0 +1,90 @@
+import { Badge, Replicas, ServiceLinks, Time } from "../components/basics.tsx";
+import { Logs } from "../components/logs.tsx";
+import { Missing, Page, Tabs } from "../components/page.tsx";
+import { Empty, Needs } from "../components/states.tsx";
+import { Table } from "../components/table.tsx";
+import { type Cluster, type ShownService, groupBy } from "../model/cluster.ts";
+import { count } from "../model/format.ts";
+import { type Health, isJob } from "../model/health.ts";
+import { SEVERITY } from "../model/problems.ts";
+import { href } from "../model/route.ts";
+import { ServiceTable } from "./services.tsx";
+
+/** The state of the stack's worst service, and the tasks of all that are not jobs. */
+function healthOf(services: ShownService[]): Health {
+  const worst = services.reduce((a, b) => (SEVERITY[b.health.tone] < SEVERITY[a.health.tone] ? b : a));
+  const sum = (key: "ready" | "desired" | "outdated") =>
+    services.reduce((total, it) => total + (isJob(it.service) ? 0 : it.health[key]), 0);
+  const { tone, label, reason } = worst.health;
+  const ofStack = tone === "good" ? "Healthy" : label === "Down" && sum("ready") > 0 ? "Degraded" : label;
+  return { tone, label: ofStack, reason, ready: sum("ready"), desired: sum("desired"), outdated: sum("outdated") };
+}
+
+export function Stacks({ cluster }: { cluster: Cluster }) {
+  const groups = groupBy(
+    cluster.services.filter(({ stack }) => stack),
+    ({ stack }) => stack,
+  );
+  const stacks = [...groups].map(([name, services]) => ({
+    name,
+    names: services.map((service) => service.name),
+    health: healthOf(services),
+    updated: Math.max(...services.map(({ service }) => Date.parse(service.UpdatedAt))),
+  }));
+  return (
+    <Page title="Stacks" summary="Services that were deployed together from a Compose file.">
+      <Table
+        of="stacks"
+        rows={stacks}
+        id={({ name }) => name}
+        text={({ name, names, health }) => [name, names, health.label]}
+        empty={
+          <Empty icon="stacks" title="No stacks yet">
+            Deploy one with <code>starling stack deploy -c compose.yaml NAME</code>.
+          </Empty>
+        }
+        columns={[
+          {
+            title: "Name",
+            sort: ({ name }) => name,
+            cell: ({ name, health }) => (
+              <>
+                <a class="name" href={href(["stacks", name])}>
+                  {name}
+                </a>
+                {health.reason && <div class="reason">{health.reason}</div>}
+              </>
+            ),
+          },
+          { title: "State", sort: ({ health }) => SEVERITY[health.tone], cell: ({ health }) => <Badge status={health} /> },
+          { title: "Tasks", sort: ({ health }) => health.desired, cell: ({ health }) => <Replicas health={health} /> },
+          { title: "Services", class: "wide", cell: ({ names }) => <ServiceLinks names={names} /> },
+          { title: "Updated", class: "wide", sort: ({ updated }) => -updated, cell: ({ updated }) => <Time at={updated} /> },
+        ]}
+      />
+    </Page>
+  );
+}
+
+export function StackPage({ cluster, name, tab }: { cluster: Cluster; name: string; tab?: string }) {
+  const services = cluster.services.filter(({ stack }) => stack === name);
+  if (services.length === 0) return <Missing kind="stack" name={name} />;
+  const health = healthOf(services);
+  return (
+    <Page
+      title={name}
+      parent="stacks"
+      status={health}
+      summary={`${count(services.length, "service")} with ${health.ready} of ${count(health.desired, "task")}`}
+    >
+      <Tabs base={["stacks", name]} tabs={["services", "logs"]} current={tab ?? "services"} />
+      {tab === "logs" ? (
+        <Needs right="inspect">
+          <Logs services={services} />
+        </Needs>
+      ) : (
+        <ServiceTable services={services} />
+      )}
+    </Page>
+  );
+}
