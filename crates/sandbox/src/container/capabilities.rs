@@ -1,6 +1,7 @@
 //! Capabilities: Docker's default set, adding and dropping, and applying a set.
 
 use std::io;
+use std::sync::OnceLock;
 
 use crate::sys::check;
 
@@ -197,8 +198,13 @@ pub(crate) fn by_name(name: &str) -> Option<CapabilitySet> {
     Some(CapabilitySet(1 << bit))
 }
 
-/// The capabilities that this process can grant: the intersection of its permitted and bounding sets.
+/// The capabilities that this process can grant: the intersection of its permitted and bounding sets. They are read
+/// once, because neither the daemon nor the supervisor changes its own.
 pub(crate) fn available() -> io::Result<CapabilitySet> {
+    static KNOWN: OnceLock<CapabilitySet> = OnceLock::new();
+    if let Some(known) = KNOWN.get() {
+        return Ok(*known);
+    }
     let status = std::fs::read_to_string("/proc/self/status")?;
     let field = |name: &str| {
         status
@@ -207,7 +213,8 @@ pub(crate) fn available() -> io::Result<CapabilitySet> {
             .and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok())
             .ok_or_else(|| io::Error::other(format!("/proc/self/status has no field {name}")))
     };
-    Ok(CapabilitySet(field("CapPrm")? & field("CapBnd")?))
+    let available = CapabilitySet(field("CapPrm")? & field("CapBnd")?);
+    Ok(*KNOWN.get_or_init(|| available))
 }
 
 /// Drops all other capabilities from the bounding set, so that no later process in the container can regain them.

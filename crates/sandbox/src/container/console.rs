@@ -103,7 +103,8 @@ pub(super) fn control() -> Result<(), SetupError> {
     rustix::process::ioctl_tiocsctty(io::stdin()).context(|| "cannot set the controlling terminal")
 }
 
-fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
+/// Sends a descriptor through a Unix socket.
+pub(super) fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     let fds = [fd];
@@ -113,7 +114,7 @@ fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
     Ok(())
 }
 
-/// Receives the master in the supervisor and makes it non-blocking. Returns `None` if the peer closed the socket
+/// Receives a descriptor from [`send`] and makes it non-blocking. Returns `None` if the peer closed the socket
 /// without sending it, and EAGAIN if nothing has arrived yet.
 pub(crate) fn receive(socket: BorrowedFd<'_>) -> rustix::io::Result<Option<OwnedFd>> {
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];

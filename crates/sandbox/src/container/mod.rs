@@ -18,7 +18,7 @@ pub(crate) mod labels;
 pub(crate) mod limits;
 pub(crate) mod mounts;
 pub(crate) mod namespaces;
-mod network;
+pub(crate) mod network;
 mod process;
 pub(crate) mod program;
 mod propagation;
@@ -136,7 +136,8 @@ impl ContainerPlan {
     }
 }
 
-/// The child's entry point. Its extra descriptor is the socket for the terminal, if it has one.
+/// The child's entry point. Its extra descriptor is the socket on which it receives its network namespace and sends its
+/// terminal, if it needs either.
 pub(crate) fn run(host: &Host, plan: &ContainerPlan, streams: &ChildStreams) -> ! {
     process::run(streams, |child_fds| set_up_and_exec(host, plan, child_fds))
 }
@@ -153,13 +154,9 @@ fn set_up_and_exec(
     let profile = labels::choose(spec, &AppArmor::new())?;
     enter_cgroups(host, plan, &devices)?;
     namespaces::settle(spec)?;
-    match &spec.network {
-        Network::Host => {}
-        Network::Loopback => {
-            network::raise_loopback().context(|| "cannot bring up the loopback device")?;
-        }
-        Network::Joined(path) => network::join(path)
-            .context(|| format!("cannot enter the network namespace {}", path.display()))?,
+    if let Network::Joined(path) = &spec.network {
+        network::join(path)
+            .context(|| format!("cannot enter the network namespace {}", path.display()))?;
     }
     let init = spec.init.then(Init::prepare).transpose()?;
     let socket = child_fds.extra.take();
@@ -202,7 +199,7 @@ fn enter_cgroups(host: &Host, plan: &ContainerPlan, devices: &[Node]) -> Result<
     Ok(())
 }
 
-/// Returns the container's terminal, if there is a socket for it.
+/// Returns the container's terminal, if it has one.
 fn build_root(
     host: &Host,
     plan: &ContainerPlan,
@@ -218,12 +215,17 @@ fn build_root(
     users.map_layers(&spec.rootfs)?;
     users.create_as_root()?;
     let root = Root::mount(&spec.rootfs, spec.volatile).map_err(|error| users.explain(error))?;
+    if spec.network == Network::Loopback {
+        // As late as possible, but sysfs shows the devices of the namespace in which it is mounted.
+        network::enter_new(socket.as_ref()).context(|| "cannot create a network namespace")?;
+    }
     let mounted = filesystems::mount_all(&root, plan, &host.layout, users, shm)?;
     for mount in prepared {
         mount.for_users(users)?.attach(&root)?;
     }
     devices::make(&root, devices)?;
     files::mount(&root, &mounted.dev, &spec.files, users)?;
+    let socket = socket.filter(|_| spec.tty);
     let terminal = socket.map(|socket| console::make(&root, socket.as_fd(), spec.terminal_size));
     let terminal = terminal.transpose()?;
     limits::apply_sysctls(spec, &mounted.proc)?;

@@ -8,7 +8,7 @@ use rustix::fs::{CWD, Mode, OFlags};
 use rustix::mount::OpenTreeFlags;
 
 use super::error::{Context, SetupError};
-use crate::spec::{ContainerSpec, Namespace, Network};
+use crate::spec::{ContainerSpec, Namespace};
 use crate::sys::{self, Cloned, check};
 
 /// The kernel's limit of a host name and of a domain name, in bytes.
@@ -30,7 +30,7 @@ pub(super) fn validate(spec: &ContainerSpec) -> Result<(), String> {
 }
 
 /// Clones the container's first process into its new namespaces. The cgroup namespace is created later, after the
-/// process has entered its cgroups.
+/// process has entered its cgroups, and so is the network namespace.
 ///
 /// # Safety
 /// The requirements of [`sys::clone3`] apply.
@@ -43,7 +43,6 @@ pub(crate) unsafe fn clone(
         (asked.pid == Namespace::Own, libc::CLONE_NEWPID),
         (asked.ipc == Namespace::Own, libc::CLONE_NEWIPC),
         (asked.uts == Namespace::Own, libc::CLONE_NEWUTS),
-        (spec.network == Network::Loopback, libc::CLONE_NEWNET),
     ];
     let own = kinds.iter().filter(|(own, _)| *own);
     let flags = own.fold(libc::CLONE_NEWNS, |flags, (_, flag)| flags | flag);
@@ -121,7 +120,7 @@ fn open(id: &str, pid: i32, kind: &str) -> io::Result<OwnedFd> {
     Ok(open(&format!("ns/{kind}"))?)
 }
 
-fn enter(namespace: impl AsFd, kind: libc::c_int) -> io::Result<()> {
+pub(super) fn enter(namespace: impl AsFd, kind: libc::c_int) -> io::Result<()> {
     // SAFETY: takes no pointers.
     check(unsafe { libc::setns(namespace.as_fd().as_raw_fd(), kind) }).map(drop)
 }

@@ -12,7 +12,7 @@ use rustix::process::{Pid, PidfdFlags};
 use crate::cgroup::{self, Group};
 use crate::container::capabilities::CapabilitySet;
 use crate::container::{self, ChildStreams, ContainerPlan, Host, exec};
-use crate::spec::{ContainerSpec, ExecSpec, Rootfs};
+use crate::spec::{ContainerSpec, ExecSpec, Network, Rootfs};
 use crate::sys::{self, Cloned};
 
 /// The maximum ID length. Docker's IDs have 64 digits, and IDs must be usable as file and cgroup names.
@@ -109,17 +109,31 @@ impl Launcher {
 
     fn clone(&self, plan: &ContainerPlan, directory: Option<&OwnedFd>) -> io::Result<Launched> {
         let (report, child_report) = pipe()?;
-        let (ends, streams) = streams(plan.spec.tty, plan.spec.open_stdin, child_report)?;
+        let (ends, mut streams) = streams(plan.spec.tty, plan.spec.open_stdin, child_report)?;
+        let network = match (&plan.spec.network, &ends.console) {
+            (Network::Host | Network::Joined(_), _) => None,
+            (Network::Loopback, Some(console)) => Some(console.try_clone()?),
+            (Network::Loopback, None) => {
+                let (ours, theirs) = sockets()?;
+                streams.extra = Some(theirs);
+                Some(ours)
+            }
+        };
         // SAFETY: startup checked that there is one thread, and nothing here starts another.
         match unsafe { container::namespaces::clone(&plan.spec, directory.map(AsFd::as_fd)) }? {
             Cloned::Child => container::run(&self.host, plan, &streams),
-            Cloned::Parent(pid) => Ok(Launched {
-                pid,
-                // It is our child and has not been reaped, so it is in /proc even if it has exited.
-                start_time: sys::start_time(pid).unwrap_or_default(),
-                ends,
-                report,
-            }),
+            Cloned::Parent(pid) => {
+                if let Some(socket) = network {
+                    container::network::provide(socket.as_fd());
+                }
+                Ok(Launched {
+                    pid,
+                    // It is our child and has not been reaped, so it is in /proc even if it has exited.
+                    start_time: sys::start_time(pid).unwrap_or_default(),
+                    ends,
+                    report,
+                })
+            }
         }
     }
 
@@ -163,10 +177,7 @@ fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(StreamEn
     // A pipe at EOF stands in for the container's /dev/null. A holder of the host's could change its mode and owner.
     let null = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map(|(reader, _)| reader);
     if tty {
-        let flags = SocketFlags::CLOEXEC;
-        let kind = SocketType::SEQPACKET;
-        let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
-        rustix::io::ioctl_fionbio(&ours, true)?;
+        let (ours, theirs) = sockets()?;
         let ends = StreamEnds {
             console: Some(ours),
             ..StreamEnds::default()
@@ -223,6 +234,14 @@ fn check_absolute(path: &Path) -> Result<(), String> {
         return Err(format!("\"{}\" is not an absolute path", path.display()));
     }
     Ok(())
+}
+
+/// Returns a non-blocking socket and its blocking peer.
+fn sockets() -> io::Result<(OwnedFd, OwnedFd)> {
+    let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
+    let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
+    rustix::io::ioctl_fionbio(&ours, true)?;
+    Ok((ours, theirs))
 }
 
 /// Returns a non-blocking read end and a blocking write end.
