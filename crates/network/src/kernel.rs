@@ -16,6 +16,7 @@ mod return_route;
 mod stacked;
 pub(crate) mod sysctl;
 mod tcp;
+mod thread;
 pub(crate) mod wireguard;
 
 pub(crate) use address::AssignedAddress;

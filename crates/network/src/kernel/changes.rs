@@ -1,6 +1,6 @@
 //! Watches a namespace for changes to devices, addresses, neighbours and nftables.
 
-use super::namespace::THREAD;
+use super::thread::THREAD;
 use super::{KernelContext, KernelError, Namespace};
 use crate::netlink::{HEADER, find, u16_at, u32_at};
 use crate::plane::VETH_PREFIX;

@@ -1,5 +1,6 @@
 //! Network namespaces that outlive the process that created them.
 
+use super::thread::{OF_THIS_THREAD, on_own_thread};
 use super::{KernelContext, KernelError};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -8,14 +9,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
-use tokio::sync::oneshot;
-
-/// The namespace of the calling thread, which may differ from that of the process.
-const OF_THIS_THREAD: &str = "/proc/thread-self/ns/net";
-
-/// The name of threads that work inside a namespace. The kernel includes it in notifications of their changes.
-pub(super) const THREAD: &str = "starling-net";
 
 /// A network namespace that is held open.
 #[derive(Clone, Debug)]
@@ -102,18 +95,4 @@ impl Namespace {
     pub(crate) fn file(&self) -> &File {
         &self.0
     }
-}
-
-async fn on_own_thread<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<T> {
-    let (done, result) = oneshot::channel();
-    thread::Builder::new()
-        .name(THREAD.to_owned())
-        .spawn(move || {
-            // The caller may have been cancelled.
-            let _ = done.send(work());
-        })?;
-    let ended = |_| io::Error::other("the thread in the namespace ended without a result");
-    result.await.map_err(ended)
 }
