@@ -6,6 +6,7 @@
 mod admission;
 mod batch;
 mod handle;
+mod pause;
 
 use handle::Command;
 pub(crate) use handle::{DriverHandle, ProposalError};
@@ -20,6 +21,7 @@ use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::control::{ControlError, Written};
 use model::node::ManagerStatus;
 use model::{Change, NodeId, Proposal, Refusal, Timestamp};
+use pause::ReportsPause;
 use pki::random::OsIds;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,10 +40,6 @@ const COMMAND_BATCH: usize = 256;
 const LEAD_AGAIN_PAUSE: Duration = Duration::from_millis(50);
 /// The delay before a loop learns that older managers would not understand its proposal, which it retries immediately.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// After an entry, agent reports are delayed by this multiple of the time the leader spent on it, up to a limit. The
-/// loops process entire services, so larger services and a busier host batch more reports into one entry.
-const REPORTS_PAUSE_FACTOR: u32 = 10;
-const MAX_REPORTS_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Driver {
     machine: Arc<Machine>,
@@ -56,8 +54,7 @@ pub(crate) struct Driver {
     next_request: u64,
     batch: Batch,
     in_flight: Option<InFlight>,
-    /// The earliest time to propose an entry that contains only reports.
-    next_reports: Instant,
+    reports_pause: ReportsPause,
     /// The maximum size of an entry in bytes.
     max_entry: usize,
     wake: Option<Timestamp>,
@@ -94,7 +91,7 @@ impl Driver {
             next_request: 0,
             batch: Batch::default(),
             in_flight: None,
-            next_reports: Instant::now(),
+            reports_pause: ReportsPause::new(Instant::now()),
             max_entry,
             wake: None,
             machine,
@@ -376,8 +373,10 @@ impl Driver {
         if self.in_flight.is_some() || self.leading.is_none() {
             return None;
         }
-        if now < self.next_reports && self.batch.has_only_statuses() {
-            return Some(self.next_reports);
+        if self.batch.has_only_statuses()
+            && let Some(until) = self.reports_pause.end(now)
+        {
+            return Some(until);
         }
         let format = self.format();
         let (in_flight, entry) = self.batch.take(format, self.max_entry)?;
@@ -416,8 +415,7 @@ impl Driver {
             outcomes,
             events: events.events.clone(),
         });
-        let pause = (began.elapsed() * REPORTS_PAUSE_FACTOR).min(MAX_REPORTS_PAUSE);
-        self.next_reports = Instant::now() + pause;
+        self.reports_pause.begin(began, Instant::now());
     }
 
     /// Notifies nodes whose role changed, so that they renew their certificates.
