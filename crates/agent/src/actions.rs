@@ -35,6 +35,8 @@ pub(crate) struct Actions {
     events: mpsc::Sender<Event>,
     preparations: Arc<Semaphore>,
     starts: Arc<Semaphore>,
+    /// The permits of `starts`.
+    max_starts: usize,
     tasks: BTreeMap<TaskId, Busy>,
 }
 
@@ -60,8 +62,14 @@ impl Actions {
             events,
             preparations: Arc::new(Semaphore::new(PREPARATIONS)),
             starts: Arc::new(Semaphore::new(starts.max(1))),
+            max_starts: starts.max(1),
             tasks: BTreeMap::new(),
         }
+    }
+
+    /// Whether the executor is starting a container, which takes milliseconds.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.starts.available_permits() < self.max_starts
     }
 
     /// Starts an action. Its outcome arrives as an event.

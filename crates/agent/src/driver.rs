@@ -28,6 +28,10 @@ use wire::pb::dispatcher::to_manager::Message as ToManager;
 const EVENT_QUEUE: usize = 4096;
 /// Events that share one journal write.
 const EVENT_BATCH: usize = 1024;
+/// How long the progress of tasks is held back while others are starting, so that they share one journal write, one
+/// report and one entry of the Raft log. An entry costs the managers about as much as a start costs the node. The last
+/// start ends the wait.
+pub(crate) const PROGRESS_HOLD: Duration = Duration::from_millis(100);
 /// How long a stopping daemon waits for the leader to commit its departure. A commit takes milliseconds, or some
 /// hundred with busy disks. After the timeout, closing the session has the same effect.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -154,6 +158,7 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
         resume,
         outbound: None,
         wake: None,
+        held_until: None,
         blocked: Blocked::default(),
         end: end.clone(),
     };
@@ -189,6 +194,8 @@ struct Driver {
     outbound: Option<mpsc::Sender<pb::ToManager>>,
     /// When the worker's next tick is due. Monotonic, because the wall clock may be set back by hours.
     wake: Option<Instant>,
+    /// When the pending work is done at the latest, if it is held back.
+    held_until: Option<Instant>,
     blocked: Blocked,
     end: CancellationToken,
 }
@@ -212,7 +219,7 @@ impl Driver {
         self.execute(&mut pending).await;
         let mut events = Vec::with_capacity(EVENT_BATCH);
         loop {
-            let due = [self.wake, self.blocked.until()];
+            let due = [self.wake, self.held_until.or(self.blocked.until())];
             let sleep = due.into_iter().flatten().min();
             tokio::select! {
                 count = inbox.recv_many(&mut events, EVENT_BATCH) => {
@@ -229,8 +236,19 @@ impl Driver {
                 self.wake = None;
                 self.step(Input::Tick, &mut pending);
             }
-            self.execute(&mut pending).await;
+            if !self.holds(&pending) {
+                self.execute(&mut pending).await;
+            }
         }
+    }
+
+    /// Whether the pending work waits for the starts in progress: see [`PROGRESS_HOLD`].
+    fn holds(&mut self, pending: &PendingWork) -> bool {
+        let now = Instant::now();
+        let until = self.held_until.unwrap_or(now + PROGRESS_HOLD);
+        let holds = until > now && self.actions.is_starting() && pending.is_only_progress();
+        self.held_until = holds.then_some(until);
+        holds
     }
 
     fn take(&mut self, event: Event, pending: &mut PendingWork) {

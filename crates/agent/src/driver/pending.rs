@@ -52,6 +52,15 @@ impl Writes {
 }
 
 impl PendingWork {
+    /// Whether it only reports the progress of tasks: no action depends on it, and no task has to be replaced.
+    pub(super) fn is_only_progress(&self) -> bool {
+        let mut statuses = self.statuses.values();
+        self.actions.is_empty()
+            && !self.need_complete
+            && !self.statuses.is_empty()
+            && statuses.all(|status| !status.state.is_terminal())
+    }
+
     /// Tasks with a pending write, action or report.
     pub(super) fn tasks(&self) -> BTreeSet<&TaskId> {
         let acted = self.actions.iter().map(|action| match action {
@@ -60,5 +69,23 @@ impl PendingWork {
         });
         let written = self.writes.tasks.keys();
         written.chain(acted).chain(self.statuses.keys()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::{TaskState, Timestamp};
+
+    #[test]
+    fn exits_and_actions_are_never_held_back() {
+        let with = |state, actions| PendingWork {
+            statuses: [("a".into(), TaskStatus::new(state, Timestamp(0), ""))].into(),
+            actions,
+            ..PendingWork::default()
+        };
+        assert!(with(TaskState::Running, vec![]).is_only_progress());
+        assert!(!with(TaskState::Failed, vec![]).is_only_progress());
+        assert!(!with(TaskState::Running, vec![Action::Stop("b".into())]).is_only_progress());
     }
 }

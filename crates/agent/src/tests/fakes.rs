@@ -45,6 +45,8 @@ pub(super) struct Host {
     pub(super) calls: Mutex<Vec<String>>,
     /// Preparations of these tasks never finish.
     pub(super) stuck: Mutex<BTreeSet<TaskId>>,
+    /// Starts of these tasks never finish.
+    pub(super) stuck_starts: Mutex<BTreeSet<TaskId>>,
     /// The networks of these tasks are not ready.
     pub(super) without_networks: watch::Sender<BTreeSet<TaskId>>,
     /// The images of these tasks cannot be pulled.
@@ -143,6 +145,9 @@ impl Executor for Host {
 
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {
         self.call("start", task);
+        if self.stuck_starts.lock().unwrap().contains(task) {
+            std::future::pending::<()>().await;
+        }
         let now = self.starting.fetch_add(1, Ordering::SeqCst) + 1;
         self.most_starting.fetch_max(now, Ordering::SeqCst);
         tokio::time::sleep(std::time::Duration::from_millis(2)).await;

@@ -120,6 +120,22 @@ async fn tasks_start_concurrently_and_share_journal_writes() {
 }
 
 #[tokio::test]
+async fn progress_waits_for_other_starts_but_not_forever() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let node = Node::default();
+    node.host.stuck_starts.lock().unwrap().insert("a".into());
+    let _agent = node.start(&[&manager.addr]).await;
+    let mut session = open_session(&manager).await;
+    let (a, b) = (task("a", Running), task("b", Running));
+    session.assign(1, true, std::slice::from_ref(&a)).await;
+    eventually("the start", || node.host.called("start a")).await;
+    let assigned = std::time::Instant::now();
+    session.assign(2, true, &[a, b]).await;
+    session.wait_for_state("b", TaskState::Running).await;
+    assert!(assigned.elapsed() >= crate::driver::PROGRESS_HOLD);
+}
+
+#[tokio::test]
 async fn a_restarted_agent_adopts_running_containers() {
     let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
