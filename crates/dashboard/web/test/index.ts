@@ -1,1 +1,5 @@
-export {};
+import "./health.test.ts";
+import "./mirror.test.ts";
+import "./specs.test.ts";
+import "./streams.test.ts";
+import "./text.test.ts";

@@ -1,0 +1,70 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ApiTask, Service } from "../src/api/types.ts";
+import { problemsOf } from "../src/model/problems.ts";
+import { at, clusterOf, node, service, task } from "./objects.ts";
+
+const NODES = [node("w1"), node("w2", "down")];
+
+function health(of: Service, ...tasks: ApiTask[]): string {
+  const { label, ready, desired, reason } = clusterOf(NODES, [of], tasks).services[0]?.health ?? assert.fail();
+  return `${label} ${ready}/${desired} ${reason}`.trim();
+}
+
+test("a service that lacks tasks says why", () => {
+  const [web, first] = [service("web", 2), task("web", 1, "w1")];
+  assert.equal(health(web, first, task("web", 2, "w1")), "Healthy 2/2");
+  assert.equal(health(web, first, task("web", 2, "w1", "preparing/running")), "Starting 1/2");
+  assert.equal(health(web, first, task("web", 2, "", "pending/running", "no suitable node")), "Degraded 1/2 web.2: no suitable node");
+  assert.equal(health(web, first, task("web", 2, "w2")), "Degraded 1/2 web.2: host w2 is down");
+  assert.equal(health(web, first, task("web", 2, "w1", "running/running", "unhealthy")), "Degraded 1/2 web.2: unhealthy");
+  const crashes = [task("web", 1, "w1", "failed/shutdown", "exit 1"), task("web", 1, "w1", "failed/shutdown", "exit 2")];
+  assert.equal(health(service("web", 1), ...crashes, task("web", 1, "w1", "ready/ready")), "Down 0/1 web.1 failed: exit 2");
+});
+
+test("an old failure in a slot that runs explains nothing", () => {
+  const tasks = [task("web", 1, "w1", "failed/shutdown", "exit 1"), task("web", 1, "w1"), task("web", 2, "w1", "starting/running")];
+  assert.equal(health(service("web", 2), ...tasks), "Starting 1/2");
+});
+
+test("a slot counts once, and a global service wants the nodes that it has tasks for", () => {
+  assert.equal(health(service("web", 2), task("web", 1, "w1"), task("web", 1, "w1")), "Starting 1/2");
+  const agent = service("agent", 0, {}, { Mode: { Global: {} } });
+  assert.equal(health(agent, task("agent", 0, "w1"), task("agent", 0, "w2", "running/shutdown")), "Healthy 1/1");
+});
+
+test("an update shows which tasks it has yet to replace", () => {
+  const old = { Spec: { ContainerSpec: { Image: "app:0" } } };
+  const phases = (State: string, StartedAt: string) => {
+    const tasks = [task("web", 1, "w1"), task("web", 2, "w1", undefined, undefined, old)];
+    return clusterOf(NODES, [service("web", 2, { UpdateStatus: { State, StartedAt } })], tasks).services[0]?.tasks.map((it) => it.phase);
+  };
+  assert.deepEqual(phases("updating", at(0)), ["running", "outdated"]);
+  assert.deepEqual(phases("updating", at(9999)), ["outdated", "outdated"]);
+  assert.deepEqual(phases("rollback_started", at(9999)), ["running", "outdated"]);
+  assert.deepEqual(phases("completed", at(0)), ["running", "running"]);
+});
+
+test("a job counts only its current run", () => {
+  const run = (Index: number) => ({ JobIteration: { Index } });
+  const job = service("job", 0, { JobStatus: { ...run(2), LastExecution: at(0) } }, { Mode: { ReplicatedJob: { TotalCompletions: 1 } } });
+  const earlier = task("job", 1, "w1", "complete/complete", undefined, run(1));
+  assert.equal(health(job, earlier, task("job", 1, "w1", "running/complete", undefined, run(2))), "Running 0/1");
+  assert.equal(health(job, earlier, task("job", 1, "w1", "complete/complete", undefined, run(2))), "Succeeded 1/1");
+  assert.equal(health(job, earlier, task("job", 1, "w1", "failed/shutdown", "exit 3", run(2))), "Failed 0/1 job.1 failed: exit 3");
+});
+
+test("the problems are ordered by severity, causes first", () => {
+  const manager = (name: string, isUp: boolean) =>
+    node(name, isUp ? "ready" : "down", { Reachability: isUp ? "reachable" : "unreachable" });
+  const paused = { UpdateStatus: { State: "paused", Message: "a task failed" } };
+  const cluster = clusterOf(
+    [manager("m1", true), manager("m2", true), manager("m3", false)],
+    [service("api", 1, paused), service("db", 1), service("fine", 1), service("off", 0, {}, { Starling: { Stopped: {} } })],
+    [task("api", 1, "m1"), task("db", 1, "m3", undefined, "waits for volume data on host m3: the node is down"), task("fine", 1, "m1")],
+  );
+  assert.deepEqual(
+    problemsOf(cluster).map(({ tone, title }) => `${tone}: ${title}`),
+    ["bad: 2 of 3 managers are reachable", "bad: Host m3 is down", "bad: db.1 waits for a volume", "warn: The update of api is paused"],
+  );
+});
