@@ -54,7 +54,9 @@ pub(crate) fn replicas(options: &Options, figures: &mut Figures) -> Result<()> {
     for build in &options.builds {
         let cluster = build.hosts().managers(3).workers(3).start()?;
         let leader = cluster.leader()?;
-        leader.cli_words("node update --availability drain m1 m2 m3", &[])?;
+        for manager in cluster.managers() {
+            leader.cli_words("node update --availability drain", &[manager.name()])?;
+        }
         warm_up(&cluster)?;
         let began = Instant::now();
         start(leader, "many", REPLICAS)?;
