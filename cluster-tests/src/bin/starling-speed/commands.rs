@@ -49,6 +49,8 @@ pub(crate) fn run(options: &Options, figures: &mut Figures) -> Result<()> {
 
 /// As [`repeat`], inside of a host. Entering the host is not part of the time.
 fn repeat_on(host: &Host, command: &[&str]) -> Result<f64> {
+    // Earlier writes, such as the image's, would otherwise be flushed during the runs.
+    nix::unistd::sync();
     let me = std::env::current_exe()?.display().to_string();
     let said = host.exec(&[&[me.as_str(), "repeat", "--"][..], command].concat())?;
     let error = String::from_utf8_lossy(&said.stderr);
