@@ -3,7 +3,7 @@ import tseslint from "typescript-eslint";
 const markup = "/^(innerHTML|outerHTML|insertAdjacentHTML|dangerouslySetInnerHTML|srcdoc)$/";
 
 export default tseslint.config({
-  files: ["{src,test,e2e}/**/*.{ts,tsx}"],
+  files: ["{src,test,e2e,bench}/**/*.{ts,tsx}"],
   extends: [tseslint.configs.strictTypeChecked],
   languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
   rules: {

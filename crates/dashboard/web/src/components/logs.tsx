@@ -13,7 +13,7 @@ import { Search, Toggle } from "./page.tsx";
 import { Empty, Loading } from "./states.tsx";
 
 /** Lines that are rendered at first, and added by each "Show earlier lines". */
-const WINDOW = 300;
+const WINDOW = 200;
 /** Past lines to ask of each task, and of all together. */
 const TAIL = 300;
 const TAIL_OF_ALL = 3000;

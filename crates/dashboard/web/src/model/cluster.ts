@@ -49,6 +49,9 @@ export function groupBy<T>(items: Iterable<T>, key: (item: T) => string): Map<st
   return groups;
 }
 
+/** A change touches few tasks. The others keep their object, which spares the garbage collector and lets pages skip them. */
+const shownTasks = new WeakMap<Task, ShownTask>();
+
 function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownService {
   const { Name: name, Labels: labels, TaskTemplate: spec } = service.Spec;
   const template = isUpdating(service) ? templateOf(spec) : undefined;
@@ -58,13 +61,11 @@ function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownServ
     const node = nodes.get(task.node);
     const host = node ? hostname(node) : task.node;
     const isOutdated = template !== undefined && (task.template !== template || task.created < begun);
-    return {
-      ...task,
-      host,
-      serviceName: name,
-      name: `${name}.${task.slot || host}`,
-      phase: phaseOf(task, node?.Status.State === "down", isOutdated),
-    };
+    const [phase, known] = [phaseOf(task, node?.Status.State === "down", isOutdated), shownTasks.get(task)];
+    if (known?.phase === phase && known.host === host && known.serviceName === name) return known;
+    const shown = { ...task, host, phase, serviceName: name, name: `${name}.${task.slot || host}` };
+    shownTasks.set(task, shown);
+    return shown;
   });
   tasks.sort((a, b) => a.slot - b.slot || (a.slot ? 0 : byName(a.host, b.host)) || b.created - a.created);
   return {

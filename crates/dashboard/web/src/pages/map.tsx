@@ -29,11 +29,12 @@ interface BoxProps {
   isDense: boolean;
 }
 
-function TaskMark({ task, isDense }: { task: ShownTask; isDense: boolean }) {
+function mark(task: ShownTask, isDense: boolean) {
   const label = `${task.name}: ${PHASES[task.phase].label}`;
   return (
     // Thousands of stops would trap the keyboard. The host's page lists the same tasks.
     <a
+      key={task.id}
       class={`task ${task.phase}`}
       href={href(["services", task.serviceName])}
       aria-label={label}
@@ -55,7 +56,7 @@ function Box({ host, tasks, isDense }: BoxProps) {
     : count(tasks.length, "task");
   const name = host?.name ?? "Without a node";
   // Most hosts look the same after a change in the cluster, and are not rendered again.
-  const look = [name, status.label, detail, isDense, tasks.length, ...drawn.map((task) => task.id + task.phase + task.error)].join();
+
   return useMemo(
     () => (
       <section class={`host ${status.tone}`} aria-label={name}>
@@ -65,15 +66,13 @@ function Box({ host, tasks, isDense }: BoxProps) {
           <p class="faint">{detail}</p>
         </header>
         <div>
-          {drawn.map((task) => (
-            <TaskMark key={task.id} task={task} isDense={isDense} />
-          ))}
+          {drawn.map((task) => mark(task, isDense))}
           {tasks.length > drawn.length && <span class="faint">and {tasks.length - drawn.length} more</span>}
           {tasks.length === 0 && <span class="faint">No tasks</span>}
         </div>
       </section>
     ),
-    [look],
+    [name, status.label, detail, isDense, tasks.length, ...drawn],
   );
 }
 

@@ -8,11 +8,12 @@ import "@xterm/xterm/css/xterm.css";
  * set the same styles through the object model, which the policy allows.
  */
 function strictDocument(signal: AbortSignal): Document {
+  const create = document.createElement.bind(document) as (name: string) => HTMLElement;
   function styleElement() {
     const sheet = new CSSStyleSheet();
     document.adoptedStyleSheets.push(sheet);
     signal.addEventListener("abort", () => (document.adoptedStyleSheets = document.adoptedStyleSheets.filter((it) => it !== sheet)));
-    return Object.defineProperty(document.createElement("template"), "textContent", { set: (text: string) => sheet.replaceSync(text) });
+    return Object.defineProperty(create("template"), "textContent", { set: (text: string) => sheet.replaceSync(text) });
   }
   function setAttribute(this: HTMLElement, name: string, value: string) {
     if (name === "style") this.style.cssText = value;
@@ -31,8 +32,9 @@ function strictDocument(signal: AbortSignal): Document {
 /** Shows a terminal that fills `parent`, until `signal` aborts. */
 export function openTerminal(parent: HTMLElement, signal: AbortSignal): Terminal {
   const { fontFamily } = getComputedStyle(parent);
+  const strict = strictDocument(signal);
   const terminal = new Terminal({
-    documentOverride: strictDocument(signal),
+    documentOverride: strict,
     fontFamily,
     fontSize: 13,
     lineHeight: 1.2,
@@ -43,7 +45,13 @@ export function openTerminal(parent: HTMLElement, signal: AbortSignal): Terminal
   const fit = new FitAddon();
   terminal.loadAddon(fit);
   terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
-  terminal.open(parent);
+  // The scroll bar's styles are made here, and ignore `documentOverride`.
+  Reflect.set(document, "createElement", Reflect.get(strict, "createElement"));
+  try {
+    terminal.open(parent);
+  } finally {
+    Reflect.deleteProperty(document, "createElement");
+  }
   fit.fit();
   const observer = new ResizeObserver(() => fit.fit());
   observer.observe(parent);
