@@ -20,6 +20,8 @@ test("a service that lacks tasks says why", () => {
   assert.equal(health(web, first, task("web", 2, "w1", "running/running", "unhealthy")), "Degraded 1/2 web.2: unhealthy");
   const crashes = [task("web", 1, "w1", "failed/shutdown", "exit 1"), task("web", 1, "w1", "failed/shutdown", "exit 2")];
   assert.equal(health(service("web", 1), ...crashes, task("web", 1, "w1", "ready/ready")), "Down 0/1 web.1 failed: exit 2");
+  const delayed = task("web", 1, "w1", "ready/ready", "restart in 10s");
+  assert.equal(health(service("web", 1), ...crashes, delayed), "Down 0/1 web.1 failed: exit 2; restart in 10s");
 });
 
 test("an old failure in a slot that runs explains nothing", () => {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describe } from "../src/model/events.ts";
+import type { Labels } from "../src/api/types.ts";
+import { describe, isNotable } from "../src/model/events.ts";
 import { LogBuffer, type LogLine, MOST_LINES, logReader } from "../src/model/logs.ts";
 import { sampleOf } from "../src/model/usage.ts";
 import { at } from "./objects.ts";
@@ -64,5 +65,10 @@ test("usage is in percent of a core, without the inactive cache", () => {
 test("an event says what changed", () => {
   const Attributes = { name: "web.1.t", "service.name": "web", "state.old": "running", "state.new": "failed", error: "exit 1" };
   const { name, summary, tone, link } = describe({ Type: "task", Action: "update", Actor: { ID: "t", Attributes }, timeNano: 0 });
-  assert.deepEqual([name, summary, tone, link], ["web.1", "state running → failed: exit 1", "bad", "#/services/web"]);
+  assert.deepEqual([name, summary, tone, link], ["web.1", "failed: exit 1", "bad", "#/services/web"]);
+  const notable = (Attributes: Labels) => isNotable({ Type: "task", Action: "update", Actor: { ID: "t", Attributes }, timeNano: 0 });
+  assert.deepEqual(
+    [notable(Attributes), notable({ error: "no suitable node" }), notable({ "state.new": "assigned" })],
+    [true, true, false],
+  );
 });

@@ -54,11 +54,11 @@ function ActionDialog({ action }: { action: Action }) {
     setError(isUnknown ? `${message} The change may have been applied; a new dry run shows whether it was.` : message);
     if (status === 409) await dryRun();
   }
-  async function apply({ apply: send }: Preview) {
+  async function apply({ apply: send, dryRun: { Notes: read } }: Preview) {
     setBusy("applying");
     const result = await send().catch(asApiError);
     if (result instanceof Error) return failed(result);
-    applied.set({ title: action.title, warnings: result });
+    applied.set({ title: action.title, warnings: result.filter((warning) => !read.includes(warning)) });
     close();
   }
   function submitted(event: Event) {

@@ -40,7 +40,7 @@ export function DryRunView({ dryRun }: { dryRun: DryRun }) {
         </Notice>
       )}
       {dryRun.Notes.map((note) => (
-        <Notice tone="warn">{capital(note)}</Notice>
+        <Notice tone="idle">{capital(note)}</Notice>
       ))}
       {dryRun.Diff.length > 0 && <Diff differences={dryRun.Diff} />}
       {rows.length > 0 && (

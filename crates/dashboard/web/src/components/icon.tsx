@@ -16,7 +16,7 @@ const PATHS = {
   warn: "M12 3 2 20h20zM12 10v4M12 17h.01",
   bad: `${circle}M12 8v5M12 16h.01`,
   busy: "M20 12a8 8 0 1 1-2.5-5.8L20 8.5M20 4v4.5h-4.5",
-  idle: `${circle}M8 12h8`,
+  idle: `${circle}M12 11v5M12 8h.01`,
   light: "M12 8a4 4 0 1 0 0 8 4 4 0 0 0 0-8M12 2v2M12 20v2M2 12h2M20 12h2M5 5l1.5 1.5M17.5 17.5 19 19M5 19l1.5-1.5M17.5 6.5 19 5",
   dark: "M20 14.5A8.5 8.5 0 1 1 9.5 4 7 7 0 0 0 20 14.5",
   system: "M3 5h18v11H3zM8 20h8M12 16v4",

@@ -105,7 +105,7 @@ export function Logs({ services }: { services: ShownService[] }) {
   };
   const choices = only?.tasks.filter((it, index) => it.id === task || (it.container && index < MOST_CHOICES));
   return (
-    <div class="card">
+    <div class="card fills">
       <div class="toolbar">
         <Search of="logs" />
         {choices && (

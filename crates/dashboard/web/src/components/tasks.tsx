@@ -59,7 +59,12 @@ export function TaskTable({
             </>
           ),
         },
-        { title: "State", sort: (task) => SEVERITY[PHASES[task.phase].tone], cell: (task) => <Badge status={statusOf(task)} /> },
+        {
+          title: "State",
+          sort: (task) => SEVERITY[PHASES[task.phase].tone],
+          cell: (task) =>
+            task.phase === "outdated" ? <span class="badge old">{PHASES.outdated.label}</span> : <Badge status={statusOf(task)} />,
+        },
         ...(ofNode
           ? []
           : [

@@ -17,7 +17,9 @@ export interface ShownEvent {
   link: string | undefined;
 }
 
-const NAMES: Record<string, string> = { updatestate: "update", desiredstate: "desired state" };
+const UPDATES: Record<string, string> = { updating: "update started", paused: "update paused", completed: "update completed" };
+/** The other states are steps of each task's start, and would bury the events that matter. */
+const TASK_STATES = ["running", "complete", "shutdown", "failed", "rejected", "orphaned"];
 const VERBS: Record<string, string> = { create: "created", update: "updated", remove: "removed", destroy: "removed" };
 
 function toneOf(states: (string | undefined)[]): Tone {
@@ -28,17 +30,29 @@ function toneOf(states: (string | undefined)[]): Tone {
   return has("updating") ? "busy" : "idle";
 }
 
+/** Whether an event is worth a row. */
+export function isNotable({ Type: type, Action: action, Actor: { Attributes: attributes } }: ClusterEvent): boolean {
+  const state = attributes?.["state.new"];
+  return (
+    type !== "task" ||
+    TASK_STATES.includes(state ?? "") ||
+    (action !== "remove" && Boolean(attributes?.error) && !attributes?.["desiredstate.new"])
+  );
+}
+
 export function describe(event: ClusterEvent): ShownEvent {
   const { Type: type, Action: action, Actor: actor } = event;
   const attributes = actor.Attributes ?? {};
   const changes = Object.entries(attributes).flatMap(([key, value]) => {
     if (!key.endsWith(".new")) return [];
     const field = key.slice(0, -".new".length);
+    if (field === "updatestate") return UPDATES[value] ?? value.replace("_", " ");
+    if (field === "canary") return `canaries ${value}`;
+    if (field === "desiredstate") return [];
+    if (field === "state" && type === "task") return value;
     if (field === "leader") return value === "true" ? "became the leader" : "is no longer the leader";
-    const values = [attributes[`${field}.old`], value].flatMap((it) =>
-      it ? (field === "image" ? shortImage(it) : it.replace("_", " ")) : [],
-    );
-    return `${NAMES[field] ?? field} ${values.join(" → ")}`;
+    const values = [attributes[`${field}.old`], value].flatMap((it) => (it ? (field === "image" ? shortImage(it) : it) : []));
+    return `${field} ${values.join(" → ")}`;
   });
   const what = action === "update" && changes.length > 0 ? changes.join(", ") : (VERBS[action] ?? action);
   const service = type === "service" ? attributes.name : attributes["service.name"];

@@ -41,18 +41,23 @@ const slots = (tasks: Task[]) => new Set(tasks.map(slotOf));
 const newest = (tasks: ShownTask[]) =>
   tasks.reduce<ShownTask | undefined>((best, task) => (best && best.created >= task.created ? best : task), undefined);
 
+function endOf({ name, state, error }: ShownTask): string {
+  const verb = { complete: "exited with status 0", rejected: "was rejected", failed: "failed" }[state] ?? "stopped";
+  return `${name} ${verb}${error && `: ${error.replace(/^task: /, "")}`}`;
+}
+
 /** Why slots are not served: what a task waits for, else how the last attempt in such a slot ended. */
 function reasonOf(tasks: ShownTask[], served: Set<string | number>, desired: number | undefined): string {
   const wanted = slots(tasks.filter(isWanted));
   const open = tasks.filter((task) => !served.has(slotOf(task)) && (wanted.has(slotOf(task)) || wanted.size < (desired ?? 0)));
   const waiting = open.find((task) => isWanted(task) && !hasEnded(task) && task.error);
+  const last = newest(open.filter((task) => hasEnded(task) && (!waiting || slotOf(task) === slotOf(waiting))));
+  // A task that waits for its restart does not say what went wrong before.
+  if (waiting && last && waiting.error.startsWith("restart ")) return `${endOf(last)}; ${waiting.error}`;
   if (waiting) return `${waiting.name}: ${waiting.error}`;
   const lost = open.find((task) => isWanted(task) && task.phase === "lost");
   if (lost) return `${lost.name}: host ${lost.host} is down`;
-  const last = newest(open.filter(hasEnded));
-  if (last && hasFailed(last))
-    return `${last.name} ${last.state === "rejected" ? "was rejected" : "failed"}${last.error && `: ${last.error}`}`;
-  return last?.state === "complete" ? `${last.name} exited with status 0` : "";
+  return last && (hasFailed(last) || last.state === "complete") ? endOf(last) : "";
 }
 
 function jobHealth(service: Service, all: ShownTask[]): Health {
@@ -82,9 +87,14 @@ export function healthOf(service: Service, tasks: ShownTask[]): Health {
   const health = (label: string, tone: Status["tone"], why = reason) => ({ label, tone, ready, desired, outdated, reason: why });
   const { State: state, Message: message = "" } = service.UpdateStatus ?? {};
   if (service.Spec.Starling?.Stopped) return health("Stopped", "idle");
-  if (service.Starling?.Canary === "healthy") return health("Awaiting promotion", "warn", message);
+  // The rest of the daemon's message names commands, for which the page has buttons.
+  if (service.Starling?.Canary === "healthy") return health("Awaiting promotion", "warn", capital(message.replace(/: run '.*/, "")));
   if (state === "paused" || state === "rollback_paused") {
-    return health(state === "paused" ? "Update paused" : "Rollback paused", ready < desired ? "bad" : "warn", message || reason);
+    return health(
+      state === "paused" ? "Update paused" : "Rollback paused",
+      ready < desired ? "bad" : "warn",
+      [capital(message), reason].filter(Boolean).join(". "),
+    );
   }
   if (isUpdating(service)) {
     // The successor of a task that still runs can be stuck too.

@@ -8,6 +8,7 @@ import type { Cluster } from "../model/cluster.ts";
 import { capital, count, some } from "../model/format.ts";
 import { nodeStatus } from "../model/nodes.ts";
 import { isTrouble } from "../model/problems.ts";
+import type { Tone } from "../model/tasks.ts";
 import { cell } from "../state/cell.ts";
 import { outage } from "../state/cluster.ts";
 
@@ -22,17 +23,19 @@ const examination = cell<{ value?: Diagnosis; error?: ApiError; isLoading: boole
   lost: "",
 });
 
+export const useFindings = () => examination.use().value?.Findings.length ?? 0;
+
 async function examine(lost: string) {
   examination.set({ ...examination.get(), isLoading: true });
   const result = await get<Diagnosis>("/swarm/doctor", { timeout: PATIENCE }).catch(asApiError);
   examination.set({ ...(result instanceof Error ? { error: result } : { value: result }), isLoading: false, at: Date.now(), lost });
 }
 
-const Finding = ({ tone, title, remedy }: { tone: "bad" | "warn" | "good"; title: string; remedy?: string }) => (
+const Finding = ({ tone, title, hosts, remedy }: { tone: Tone; title: string; hosts?: string; remedy?: string }) => (
   <li class={tone}>
     <Icon name={tone} />
     <div>
-      <span class="name">{title}</span>
+      <span class="name">{title}</span> {hosts && <span class="tag">{hosts}</span>}
       {remedy && <p>{remedy}</p>}
     </div>
   </li>
@@ -64,7 +67,8 @@ export function Doctor({ cluster }: { cluster: Cluster }) {
               {Findings.map(({ Severity, Problem, Remedy, From, To }) => (
                 <Finding
                   tone={Severity === "error" ? "bad" : "warn"}
-                  title={(From.length > 0 ? `${some(From)} → ` : "") + (To.length > 0 ? `${some(To)}: ${Problem}` : capital(Problem))}
+                  title={Problem}
+                  hosts={[From, To].flatMap((hosts) => some(hosts) || []).join(" → ")}
                   remedy={capital(Remedy)}
                 />
               ))}

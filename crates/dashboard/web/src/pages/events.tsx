@@ -21,7 +21,7 @@ export function Events() {
     </select>
   );
   return (
-    <Page title="Events" summary="What has happened since the connected manager started, the newest first.">
+    <Page title="Events" summary="The recent events that the connected manager has kept, the newest first.">
       <Await loaded={useEvents(type ? [type] : EVENT_TYPES)}>
         {(events) => (
           <Table
@@ -48,6 +48,7 @@ export function Events() {
               { title: "Type", class: "wide", cell: (it) => <Badge status={{ label: capital(it.type), tone: it.tone }} /> },
               {
                 title: "Object",
+                class: "subject",
                 cell: ({ name, link }) => (
                   <a class="name" href={link}>
                     {name}

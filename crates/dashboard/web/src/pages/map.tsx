@@ -13,7 +13,7 @@ import { href } from "../model/route.ts";
 import { matcher, pairs } from "../model/search.ts";
 import { PHASES, type Phase } from "../model/tasks.ts";
 import { route } from "../state/route.ts";
-import { Updates } from "./updates.tsx";
+import { UpdateStrip } from "./updates.tsx";
 
 /** With more tasks than this, squares take the place of names. */
 const MOST_NAMED = 200;
@@ -91,7 +91,11 @@ export function ClusterMap({ cluster: { hosts, services, unplaced } }: { cluster
   const total = hosts.reduce((sum, host) => sum + host.tasks.length, unplaced.length);
   const isDense = boxes.reduce((sum, box) => sum + box.tasks.length, waiting.length) > MOST_NAMED;
   return (
-    <Page title="Cluster map" summary={`${count(total, "task")} on ${count(hosts.length, "host")}`}>
+    <Page
+      title="Cluster map"
+      summary={`${count(total, "task")} on ${count(hosts.length, "host")}`}
+      actions={<UpdateStrip services={services} />}
+    >
       <div class="toolbar bare">
         <Search of="hosts and tasks" />
         <Toggle name="changing">Only changes and problems</Toggle>
@@ -112,7 +116,6 @@ export function ClusterMap({ cluster: { hosts, services, unplaced } }: { cluster
       </div>
       {boxes.length > MOST_HOSTS && <p class="muted">{count(boxes.length - MOST_HOSTS, "more host")}: narrow the search to see them.</p>}
       {boxes.length + waiting.length === 0 && <Empty icon="search" title="No hosts or tasks match" />}
-      <Updates services={services} />
     </Page>
   );
 }

@@ -16,7 +16,7 @@ import type { Tone } from "../model/tasks.ts";
 import { outage } from "../state/cluster.ts";
 import { useEvents, useGet, useMinutes } from "../state/hooks.ts";
 import { useRight } from "../state/session.ts";
-import { Doctor } from "./doctor.tsx";
+import { Doctor, useFindings } from "./doctor.tsx";
 import { Updates } from "./updates.tsx";
 
 /** Problems that are shown before "Show all". */
@@ -64,7 +64,7 @@ function Tiles({ cluster: { hosts, services: all } }: { cluster: Cluster }) {
         </Tile>
       )}
       <Tile title="Hosts" link="#/map" tone={lost > 0 ? "bad" : "good"} value={<Share part={hosts.length - lost} of={hosts.length} />}>
-        up{resting > 0 && `, ${resting} drained or paused`}
+        hosts are up{resting > 0 && `, ${resting} drained or paused`}
       </Tile>
       <Tile
         title="Services"
@@ -72,7 +72,7 @@ function Tiles({ cluster: { hosts, services: all } }: { cluster: Cluster }) {
         tone={short > 0 ? "warn" : "good"}
         value={<Share part={services.length - short} of={services.length} />}
       >
-        at their replicas, {count(tasks, "task")}
+        at full replicas, {count(tasks, "task")}
       </Tile>
     </>
   );
@@ -110,7 +110,7 @@ function BackupTile() {
 
 function Problems({ problems }: { problems: Problem[] }) {
   const [showsAll, setShowsAll] = useState(false);
-  const isUnknown = outage.use();
+  const [isUnknown, findings] = [outage.use(), useFindings()];
   const more = !showsAll && problems.length > FIRST_PROBLEMS;
   return (
     <Card
@@ -130,8 +130,9 @@ function Problems({ problems }: { problems: Problem[] }) {
       )}
       {problems.length === 0 && !isUnknown && (
         <div class="good">
-          <Empty icon="good" title="Nothing is wrong">
+          <Empty icon="good" title={findings > 0 ? "Nothing is wrong with hosts and tasks" : "Nothing is wrong"}>
             All hosts are up, no service lacks tasks, and no update is paused.
+            {findings > 0 && ` The doctor has ${count(findings, "finding")}, below.`}
           </Empty>
         </div>
       )}

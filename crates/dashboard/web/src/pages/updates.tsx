@@ -5,6 +5,7 @@ import { href } from "../model/route.ts";
 
 /** Further updates are only counted. */
 const MOST_UPDATES = 6;
+const MOST_IN_STRIP = 3;
 
 export function UpdateProgress({ service: { name, health } }: { service: ShownService }) {
   const done = Math.min(health.ready - health.outdated, health.desired);
@@ -18,8 +19,27 @@ export function UpdateProgress({ service: { name, health } }: { service: ShownSe
   );
 }
 
+const inUpdate = (services: ShownService[]) => services.filter(({ service }) => isUpdating(service) && !isJob(service));
+
+/** The first updates, low enough for a page's heading, so that the page does not move when one begins. */
+export const UpdateStrip = ({ services }: { services: ShownService[] }) => (
+  <>
+    {inUpdate(services)
+      .slice(0, MOST_IN_STRIP)
+      .map((service) => (
+        <div key={service.id} class="update">
+          <a class="name" href={href(["services", service.name])}>
+            {service.name}
+          </a>{" "}
+          <span class="muted">{service.health.label.toLowerCase()}</span>
+          <UpdateProgress service={service} />
+        </div>
+      ))}
+  </>
+);
+
 export function Updates({ services }: { services: ShownService[] }) {
-  const updating = services.filter(({ service }) => isUpdating(service) && !isJob(service));
+  const updating = inUpdate(services);
   if (updating.length === 0) return null;
   return (
     <Card title="Updates" aside={updating.length > MOST_UPDATES && <a href="#/services?sort=state">All {updating.length}</a>}>

@@ -2,7 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type ApiError, asApiError, filtered, get } from "../api/http.ts";
 import { documents, pause, persist, stream } from "../api/socket.ts";
 import type { ClusterEvent } from "../api/types.ts";
-import { type ShownEvent, describe } from "../model/events.ts";
+import { type ShownEvent, describe, isNotable } from "../model/events.ts";
 import { generations } from "./cluster.ts";
 
 /** Milliseconds until a failed read is tried again. */
@@ -85,6 +85,7 @@ export function useEvents(types: string[]): Loaded<ShownEvent[]> {
       const opened = () => {
         render();
         return documents((received: ClusterEvent) => {
+          if (!isNotable(received)) return;
           const event = describe(received);
           events.set(event.key, event);
           if (events.size > 2 * MOST_EVENTS) trim();

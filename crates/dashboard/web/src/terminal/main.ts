@@ -4,11 +4,12 @@ import { Terminal } from "@xterm/xterm";
 import "@xterm/xterm/css/xterm.css";
 
 /**
- * The content security policy forbids the style elements and attributes that xterm.js writes. This document gives it elements that
- * set the same styles through the object model, which the policy allows.
+ * The content security policy forbids the style elements and attributes that xterm.js writes. Until `signal` aborts, the document makes
+ * elements that set the same styles through the object model, which the policy allows. The option `documentOverride` would miss the
+ * scroll bar and the cells.
  */
-function strictDocument(signal: AbortSignal): Document {
-  const create = document.createElement.bind(document) as (name: string) => HTMLElement;
+function avoidInlineStyles(signal: AbortSignal) {
+  const create = (name: string) => document.createElementNS("http://www.w3.org/1999/xhtml", name);
   function styleElement() {
     const sheet = new CSSStyleSheet();
     document.adoptedStyleSheets.push(sheet);
@@ -19,23 +20,17 @@ function strictDocument(signal: AbortSignal): Document {
     if (name === "style") this.style.cssText = value;
     else Element.prototype.setAttribute.call(this, name, value);
   }
-  const createElement = (name: string) =>
-    name === "style" ? styleElement() : Object.assign(document.createElement(name), { setAttribute });
-  return new Proxy(document, {
-    get(target, key) {
-      const value: unknown = Reflect.get(target, key);
-      return key === "createElement" ? createElement : typeof value === "function" ? (value.bind(target) as unknown) : value;
-    },
-  });
+  Reflect.set(document, "createElement", (name: string) =>
+    name === "style" ? styleElement() : Object.assign(create(name), { setAttribute }),
+  );
+  signal.addEventListener("abort", () => Reflect.deleteProperty(document, "createElement"));
 }
 
 /** Shows a terminal that fills `parent`, until `signal` aborts. */
 export function openTerminal(parent: HTMLElement, signal: AbortSignal): Terminal {
-  const { fontFamily } = getComputedStyle(parent);
-  const strict = strictDocument(signal);
+  avoidInlineStyles(signal);
   const terminal = new Terminal({
-    documentOverride: strict,
-    fontFamily,
+    fontFamily: getComputedStyle(parent).fontFamily,
     fontSize: 13,
     lineHeight: 1.2,
     theme: { background: "#0e0f16", foreground: "#dfe1ec" },
@@ -45,13 +40,7 @@ export function openTerminal(parent: HTMLElement, signal: AbortSignal): Terminal
   const fit = new FitAddon();
   terminal.loadAddon(fit);
   terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
-  // The scroll bar's styles are made here, and ignore `documentOverride`.
-  Reflect.set(document, "createElement", Reflect.get(strict, "createElement"));
-  try {
-    terminal.open(parent);
-  } finally {
-    Reflect.deleteProperty(document, "createElement");
-  }
+  terminal.open(parent);
   fit.fit();
   const observer = new ResizeObserver(() => fit.fit());
   observer.observe(parent);

@@ -94,7 +94,7 @@ export function TerminalTab({ service }: { service: ShownService }) {
     setExec(isOpen || !task ? undefined : { task, command: command.trim().split(/\s+/) });
   }
   return (
-    <div class="card">
+    <div class="card fills">
       <form class="toolbar" onSubmit={submitted}>
         <select aria-label="Task" disabled={isOpen} value={task?.id} onChange={(event) => setQuery({ task: event.currentTarget.value })}>
           {running.map(({ id, name, host }) => (
