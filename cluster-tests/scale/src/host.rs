@@ -89,6 +89,10 @@ impl agent::Connector for Host {
         Ok(self.connector.session_channel(addr).await?)
     }
 
+    fn note_reconnect_delay(&self, delay: Duration) {
+        self.connector.note_reconnect_delay(delay);
+    }
+
     fn note_session(&self, session: Option<(String, Channel)>) {
         self.connector.note_session(session);
     }

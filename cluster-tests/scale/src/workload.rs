@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The replicas of ten services in turn: most services are small, and most tasks belong to large ones.
 const REPLICAS: [usize; 10] = [200, 2, 3, 5, 10, 10, 20, 50, 200, 500];
 /// The clients that create services at the same time.
-const CLIENTS: usize = 4;
+const CLIENTS: usize = 32;
 /// Docker's status for a name that is in use.
 const CONFLICT: u16 = 409;
 

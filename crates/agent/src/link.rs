@@ -31,6 +31,8 @@ const HEARTBEAT_FLOOR: Duration = Duration::from_millis(20);
 /// How long managers must refuse this node before it counts as removed. A newly elected leader may not know of a node
 /// that has just joined, and removal is irreversible.
 const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
+/// Maximum wait for this node's turn at another manager, whatever the leader requests.
+const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(60);
 /// Maximum managers to try concurrently. A cluster seldom has more than seven.
 const MAX_ATTEMPTS: usize = 16;
 
@@ -56,6 +58,16 @@ struct LeaderRequests {
 /// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
+/// In a large swarm, nodes take turns at a new leader. The last leader may be asked at once, because then only this
+/// node's session has ended.
+#[derive(Default)]
+struct Turn {
+    last_leader: String,
+    delay: Duration,
+    /// When other managers may be asked; `None` if at once.
+    at: Option<tokio::time::Instant>,
+}
+
 /// A stopped agent must not leave its connection open.
 impl Drop for Link {
     fn drop(&mut self) {
@@ -69,23 +81,29 @@ impl Link {
         let mut pause = BACKOFF_MIN;
         let mut hint: Hint = None;
         let mut refused_since = None;
+        let mut turn = Turn::default();
         // Facts change only in a session, so one summary serves all attempts to open the next.
         let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
         let mut known = summary();
         // After leaving, another session would mark this node as up again.
         while !self.events.is_closed() && !self.status.borrow().left {
             match self
-                .find_leader(hint.take(), known.as_ref(), &mut refused_since)
+                .find_leader(hint.take(), known.as_ref(), &turn, &mut refused_since)
                 .await
             {
                 Some(session) => {
                     refused_since = None;
                     pause = BACKOFF_MIN;
+                    turn.last_leader.clone_from(&session.addr);
+                    turn.delay = duration(session.welcome.reconnect_delay).min(MAX_RECONNECT_DELAY);
+                    self.connector.note_reconnect_delay(turn.delay);
                     hint = self.keep(session, known).await;
+                    turn.at =
+                        (!turn.delay.is_zero()).then(|| tokio::time::Instant::now() + turn.delay);
                     known = summary();
                 }
                 None => {
-                    tokio::time::sleep(pause).await;
+                    tokio::time::sleep(pause.max(turn.delay)).await;
                     pause = (pause * 2).min(BACKOFF_MAX);
                 }
             }
@@ -97,6 +115,7 @@ impl Link {
         &self,
         hint: Hint,
         facts: Option<&Summary>,
+        turn: &Turn,
         refused_since: &mut Option<Instant>,
     ) -> Option<Session> {
         let mut asked = BTreeSet::new();
@@ -105,7 +124,7 @@ impl Link {
         let mut heard = self.connector.hint();
         let announced = heard.borrow_and_update().clone();
         for addr in hint.into_iter().chain(announced).chain(known) {
-            self.ask(&mut asked, &mut attempts, facts, addr);
+            self.ask(&mut asked, &mut attempts, facts, turn, addr);
         }
         let mut why = String::from("no manager is known");
         let mut refused = None;
@@ -115,7 +134,7 @@ impl Link {
                 // Attempts at addresses that are gone take seconds to fail.
                 Ok(()) = heard.changed() => {
                     if let Some(addr) = heard.borrow_and_update().clone() {
-                        self.ask(&mut asked, &mut attempts, facts, addr);
+                        self.ask(&mut asked, &mut attempts, facts, turn, addr);
                     }
                     continue;
                 }
@@ -130,7 +149,7 @@ impl Link {
                 SessionError::NotLeader { leader, .. } => {
                     refused = Some(false);
                     if !leader.is_empty() {
-                        self.ask(&mut asked, &mut attempts, facts, leader.clone());
+                        self.ask(&mut asked, &mut attempts, facts, turn, leader.clone());
                     }
                 }
                 SessionError::Refused { .. } => refused = refused.or(Some(true)),
@@ -158,6 +177,7 @@ impl Link {
         asked: &mut BTreeSet<String>,
         attempts: &mut FuturesUnordered<BoxFuture<'a, Result<Session, SessionError>>>,
         facts: Option<&Summary>,
+        turn: &Turn,
         addr: String,
     ) {
         if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
@@ -166,8 +186,14 @@ impl Link {
         let mut resume = self.resume.borrow().clone();
         resume.epoch = self.status.borrow().epoch;
         let facts = facts.map(Summary::message);
+        let not_before = turn.at.filter(|_| addr != turn.last_leader);
         let attempt = session::open(&*self.connector, &*self.executor, resume, facts, addr);
-        attempts.push(Box::pin(attempt));
+        attempts.push(Box::pin(async move {
+            if let Some(at) = not_before {
+                tokio::time::sleep_until(at).await;
+            }
+            attempt.await
+        }));
     }
 
     /// Runs a session until it closes.
@@ -324,9 +350,13 @@ impl Link {
     }
 }
 
+fn duration(sent: Option<wire::pb::objects::Duration>) -> Duration {
+    let sent = sent.unwrap_or_default();
+    Duration::new(sent.seconds, sent.nanos.min(999_999_999))
+}
+
 fn period(asked: Option<wire::pb::objects::Duration>) -> Duration {
-    let asked = asked.map(|asked| Duration::new(asked.seconds, asked.nanos.min(999_999_999)));
-    let asked = asked.filter(|period| !period.is_zero());
+    let asked = Some(duration(asked)).filter(|period| !period.is_zero());
     asked.unwrap_or(HEARTBEAT_PERIOD).max(HEARTBEAT_FLOOR)
 }
 

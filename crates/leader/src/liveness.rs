@@ -34,10 +34,10 @@ const QUIET: Duration = Duration::from_secs(1);
 const NEARLY_QUIET: Duration = Duration::from_millis(400);
 /// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
-/// The sessions that a new leader opens within its usual grace period, and the time that it takes for each further one:
-/// a few times the cost of the handshakes and of comparing the node's tasks.
-const PROMPT_SESSIONS: usize = 200;
-const TIME_PER_SESSION: Duration = Duration::from_millis(4);
+/// The nodes that come to a new leader at once. The others take turns.
+pub const PROMPT_SESSIONS: usize = 200;
+/// How much longer a new leader waits for each of those others: time for a turn, and for a second attempt.
+pub const TIME_PER_SESSION: Duration = Duration::from_millis(6);
 /// The stop grace period of a task that sets none, as in Docker.
 const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
 

@@ -102,6 +102,7 @@ pub struct Connector {
     own: Option<(SocketAddr, SocketAddr)>,
     /// The address and the channel of the agent's session, while there is one.
     session: Arc<Mutex<Option<(String, Channel)>>>,
+    reconnect_delay: Arc<Mutex<Duration>>,
 }
 
 impl Connector {
@@ -111,6 +112,7 @@ impl Connector {
             credentials,
             own: None,
             session: Arc::default(),
+            reconnect_delay: Arc::default(),
         }
     }
 
@@ -165,6 +167,16 @@ impl Connector {
     /// Notes the address and the channel of the agent's session, or its end, for this connector and its clones.
     pub fn note_session(&self, session: Option<(String, Channel)>) {
         *self.session.lock().unwrap_or_else(PoisonError::into_inner) = session;
+    }
+
+    /// Notes the time for which this node lets others go first when a manager is lost.
+    pub fn note_reconnect_delay(&self, delay: Duration) {
+        *(self.reconnect_delay.lock()).unwrap_or_else(PoisonError::into_inner) = delay;
+    }
+
+    /// See [`Connector::note_reconnect_delay`]. It is zero in a small swarm.
+    pub fn reconnect_delay(&self) -> Duration {
+        *(self.reconnect_delay.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The session's channel if it leads to `leader`, or else a new one. Each connection costs the leader a handshake

@@ -124,7 +124,11 @@ impl Driver {
         self.follow_leadership(&mut leadership);
         loop {
             let now = Instant::now();
-            let held = [self.flush(now), self.sessions.send_facts(now)];
+            let held = [
+                self.flush(now),
+                self.sessions.send_held(now),
+                self.sessions.send_facts(now),
+            ];
             let held = held.into_iter().flatten().min();
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {
@@ -245,7 +249,7 @@ impl Driver {
                 session,
                 assignments,
                 ..
-            } => self.sessions.assign(session, &assignments),
+            } => self.sessions.assign(session, assignments),
             Output::Inform { session, facts, .. } => self.sessions.inform(session, facts),
             Output::Reported {
                 session, sequence, ..

@@ -87,6 +87,10 @@ impl Connector for ManagerConnector {
         Ok(self.connector.bulk_channel(addr).await?)
     }
 
+    fn note_reconnect_delay(&self, delay: Duration) {
+        self.connector.note_reconnect_delay(delay);
+    }
+
     fn note_session(&self, session: Option<(String, Channel)>) {
         self.connector.note_session(session);
     }

@@ -167,6 +167,7 @@ impl Manager {
                 heartbeat_period: Some(Duration::from_millis(50).into()),
                 role: wire::dispatcher::role(model::Role::Worker),
                 hears_leave: true,
+                reconnect_delay: None,
             }))
             .await;
         (session, hello)

@@ -1,6 +1,7 @@
 //! Sessions between agents and the leader. Passes agent messages to the driver, and the leader's decisions to agents.
 
 mod claims;
+mod held;
 mod images;
 mod probe;
 mod recovery;

@@ -105,6 +105,7 @@ impl Dispatcher for DispatcherService {
             tunnels,
             presence_port,
         };
+        let reconnect_delay = self.sessions.reconnect_delay();
         let opened = self.sessions.open(&node, capabilities, facts, |managers| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
@@ -113,6 +114,7 @@ impl Dispatcher for DispatcherService {
                 heartbeat_period: Some(HEARTBEAT_PERIOD.min(silence / HEARTBEATS).into()),
                 role: wire::dispatcher::role(role),
                 hears_leave: true,
+                reconnect_delay: Some(reconnect_delay.into()),
             })
         });
         let Opened {

@@ -1,11 +1,12 @@
 //! The sessions that are open on this manager.
 
+use super::held::{Budget, Held};
 use super::unsent::UnsentFacts;
-use leader::SessionId;
+use leader::{PROMPT_SESSIONS, SessionId, TIME_PER_SESSION};
 use model::assignment::Assignments;
 use model::network::Facts;
 use model::{NodeId, Role};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -22,6 +23,15 @@ const OUTBOUND_QUEUE: usize = 256;
 /// leader to 500 such messages a second. Changes during a pause are merged; an isolated change is sent immediately.
 const FACTS_PAUSE: Duration = Duration::from_millis(2);
 const MAX_FACTS_PAUSE: Duration = Duration::from_millis(250);
+/// How often held messages are sent, as far as the budget has grown.
+const HELD_PERIOD: Duration = Duration::from_millis(20);
+/// The time between the turns of two agents at a new leader: a few times the cost of a handshake and of comparing the
+/// node's tasks. If all came at once, their attempts would time out and start again.
+const TURN: Duration = Duration::from_millis(3);
+const _: () = assert!(
+    2 * TURN.as_micros() <= TIME_PER_SESSION.as_micros(),
+    "the leader must wait for a second attempt"
+);
 
 /// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -41,6 +51,9 @@ struct Inner {
     has_unsent: bool,
     /// The earliest start of the next round of facts.
     next_round: Option<Instant>,
+    budget: Budget,
+    /// The sessions with held messages, in the order of their turns. A session may have been served out of turn.
+    holding: VecDeque<SessionId>,
 }
 
 /// The capabilities that an agent reported at the start of its session.
@@ -60,6 +73,7 @@ struct Open {
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
     unsent: Option<UnsentFacts>,
+    held: Option<Held>,
     /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
     known: Option<FactsSummary>,
 }
@@ -107,6 +121,7 @@ impl Sessions {
                 outbound,
                 closed: closed.clone(),
                 unsent: None,
+                held: None,
                 known,
             },
         );
@@ -131,10 +146,32 @@ impl Sessions {
             .collect()
     }
 
-    pub(crate) fn assign(&self, session: SessionId, assignments: &Assignments) {
-        // Send the facts first, because a task needs its networks.
-        self.lock().send_unsent(session);
-        self.send(session, Message::Assignments(assignments.into()));
+    /// How long the agent that connects next must let others go first when it looks for another leader.
+    pub(crate) fn reconnect_delay(&self) -> Duration {
+        let ahead = self.lock().open.len().saturating_sub(PROMPT_SESSIONS);
+        TURN * u32::try_from(ahead).unwrap_or(u32::MAX)
+    }
+
+    pub(crate) fn assign(&self, session: SessionId, assignments: Assignments) {
+        let mut inner = self.lock();
+        if assignments.complete {
+            inner.release(session);
+            inner.assign(session, &assignments);
+        } else {
+            inner.hold(session, |held| held.add(assignments));
+        }
+    }
+
+    /// Sends held messages as far as the budget allows. Returns when to call again if some are still held.
+    pub(crate) fn send_held(&self, now: Instant) -> Option<Instant> {
+        let inner = &mut *self.lock();
+        while let Some(&session) = inner.holding.front()
+            && inner.budget.take(now, inner.open.len())
+        {
+            inner.holding.pop_front();
+            inner.release(session);
+        }
+        inner.holding.front().map(|_| now + HELD_PERIOD)
     }
 
     pub(crate) fn inform(&self, session: SessionId, facts: Facts) {
@@ -163,11 +200,13 @@ impl Sessions {
     }
 
     pub(crate) fn reported(&self, session: SessionId, sequence: u64) {
-        self.send(session, Message::Reported(Reported { sequence }));
+        self.lock()
+            .hold(session, |held| held.reported = Some(sequence));
     }
 
     /// Sends the last message of a session and closes it.
     pub(crate) fn left(&self, session: SessionId) {
+        self.lock().release(session);
         self.lock().send_unsent(session);
         self.send(session, Message::Left(Left {}));
         self.close(session);
@@ -238,6 +277,40 @@ impl Inner {
         false
     }
 
+    /// Adds to what the next [`Sessions::send_held`] sends.
+    fn hold(&mut self, session: SessionId, add: impl FnOnce(&mut Held)) {
+        let Some(open) = self.open.get_mut(&session) else {
+            return;
+        };
+        if open.held.is_none() {
+            self.holding.push_back(session);
+        }
+        let held = open.held.get_or_insert_default();
+        add(held);
+        if held.is_full() {
+            self.release(session);
+        }
+    }
+
+    fn release(&mut self, session: SessionId) {
+        let open = self.open.get_mut(&session);
+        let Some(held) = open.and_then(|open| open.held.take()) else {
+            return;
+        };
+        if let Some(sequence) = held.reported {
+            self.send(session, Message::Reported(Reported { sequence }));
+        }
+        if let Some(assignments) = &held.assignments {
+            self.assign(session, assignments);
+        }
+    }
+
+    fn assign(&mut self, session: SessionId, assignments: &Assignments) {
+        // Send the facts first, because a task needs its networks.
+        self.send_unsent(session);
+        self.send(session, Message::Assignments(assignments.into()));
+    }
+
     fn send_unsent(&mut self, session: SessionId) {
         let Some(open) = self.open.get_mut(&session) else {
             return;
@@ -262,6 +335,7 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::assignment::AssignmentChange;
 
     #[test]
     fn facts_for_a_slow_agent_are_merged_and_sent_before_assignments() {
@@ -284,7 +358,8 @@ mod tests {
             changes: Vec::new(),
             digest: 0,
         };
-        sessions.assign(agent.id, &assignments);
+        sessions.assign(agent.id, assignments);
+        assert_eq!(sessions.send_held(now), None);
         let sent = std::iter::from_fn(|| agent.outbound.try_recv().ok()?.ok()?.message);
         let sent: Vec<Message> = sent.collect();
         let [
@@ -300,5 +375,41 @@ mod tests {
         sessions.inform(agent.id, facts(last + 1));
         assert_eq!(sessions.send_facts(now), None, "alone they do not wait");
         assert!(agent.outbound.try_recv().is_ok());
+    }
+
+    #[test]
+    fn a_flood_of_assignments_is_merged_and_arrives_in_order() {
+        let sessions = Sessions::default();
+        let welcome = |_: &[String]| Message::Welcome(Default::default());
+        let mut agent = sessions.open(&"a".into(), Capabilities::default(), None, welcome);
+        let (mut received, mut messages, mut digest) = (Vec::new(), 0, 0);
+        let mut read = || {
+            while let Ok(Ok(next)) = agent.outbound.try_recv() {
+                if let Some(Message::Assignments(next)) = next.message {
+                    let next = Assignments::try_from(next).unwrap();
+                    received.extend(next.changes);
+                    (messages, digest) = (messages + 1, next.digest);
+                }
+            }
+        };
+        let change = |index: u64| AssignmentChange::Remove(index.to_string().into());
+        let (now, last) = (Instant::now(), 5000);
+        let mut again = None;
+        for index in 1..=last {
+            let assignments = Assignments {
+                index,
+                complete: false,
+                changes: vec![change(index)],
+                digest: index,
+            };
+            sessions.assign(agent.id, assignments);
+            again = sessions.send_held(now);
+            read();
+        }
+        assert_eq!(sessions.send_held(again.unwrap()), None);
+        read();
+        assert_eq!(received, Vec::from_iter((1..=last).map(change)));
+        assert_eq!(digest, last);
+        assert!((1000..1100).contains(&messages), "{messages}");
     }
 }

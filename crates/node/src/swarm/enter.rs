@@ -13,6 +13,10 @@ use wire::pb::ca::ca_client::CaClient;
 /// The timeout for a manager's response, which may have to wait for a leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 
+/// When a manager is lost, the nodes of a large swarm turn to the next one over a longer time than their sessions do,
+/// which are more urgent.
+const WATCH_DELAY_FACTOR: u32 = 4;
+
 /// A connection to the CA of a manager that was verified to belong to the token's cluster.
 pub(super) struct CaConnection {
     pub(super) remote: String,
@@ -212,6 +216,7 @@ pub(super) async fn report(
 
 /// Waits at each manager in turn for a change of the cluster's trust. Returns `false` when all of them have failed.
 pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u64) -> bool {
+    let mut factor = Some(WATCH_DELAY_FACTOR);
     for manager in managers {
         if let Ok(channel) = connector.idle_channel(manager).await
             && CaClient::new(channel)
@@ -220,6 +225,9 @@ pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u6
                 .is_ok()
         {
             return true;
+        }
+        if let Some(factor) = factor.take() {
+            tokio::time::sleep(connector.reconnect_delay() * factor).await;
         }
     }
     false

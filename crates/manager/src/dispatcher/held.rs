@@ -1,0 +1,65 @@
+//! Merges the messages to each agent while the leader sends more than it should. A message costs the leader and the
+//! agent several times as much as one more task in it, and each causes a report, which causes another message.
+
+use model::assignment::{AssignmentChange, Assignments};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The time that one message uses up: 1,000 a second in the long run, which is a fraction of a core.
+const TIME_PER_MESSAGE: Duration = Duration::from_millis(1);
+/// The messages that may be sent at once after a quiet time, besides two for each session. So a single change never
+/// waits, even one that concerns all nodes.
+const BURST: usize = 1000;
+/// The most changes, and bytes of secrets and configs, that are held back for one agent. This keeps a merged message far
+/// below the size limit.
+const MAX_CHANGES: usize = 1000;
+const MAX_SECRET_OR_CONFIG_BYTES: usize = 1 << 20;
+
+/// A token bucket for the messages to all agents.
+#[derive(Default)]
+pub(super) struct Budget {
+    /// When the messages so far will have been paid for.
+    paid_at: Option<Instant>,
+}
+
+impl Budget {
+    /// Pays for one message, if the budget allows it.
+    pub(super) fn take(&mut self, now: Instant, sessions: usize) -> bool {
+        let burst = u32::try_from(BURST + 2 * sessions).unwrap_or(u32::MAX);
+        let paid_at = self.paid_at.map_or(now, |at| at.max(now));
+        let is_allowed = paid_at < now + TIME_PER_MESSAGE * burst;
+        if is_allowed {
+            self.paid_at = Some(paid_at + TIME_PER_MESSAGE);
+        }
+        is_allowed
+    }
+}
+
+/// What waits to be sent to one agent.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) assignments: Option<Assignments>,
+    /// The newest report that is committed.
+    pub(super) reported: Option<u64>,
+}
+
+impl Held {
+    /// Appends changes, which must not be a complete set. The agent applies them in order, and then checks the digest.
+    pub(super) fn add(&mut self, mut later: Assignments) {
+        if let Some(mut earlier) = self.assignments.take() {
+            earlier.changes.append(&mut later.changes);
+            later.changes = earlier.changes;
+            later.index = later.index.max(earlier.index);
+        }
+        self.assignments = Some(later);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        let changes = self.assignments.as_ref().map_or(&[][..], |it| &it.changes);
+        let bytes = changes.iter().map(|change| match change {
+            AssignmentChange::PutSecretOrConfig(it) => it.spec.data.0.len(),
+            _ => 0,
+        });
+        changes.len() > MAX_CHANGES || bytes.sum::<usize>() > MAX_SECRET_OR_CONFIG_BYTES
+    }
+}
