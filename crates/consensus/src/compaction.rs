@@ -4,9 +4,14 @@
 //! and this task triggers snapshots and purges whenever openraft's metrics change.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::inner::Inner;
 use crate::types::Metrics;
+
+/// A snapshot is also due after this many bytes of entries, or as many as the last snapshot has if that is more. A restart
+/// replays this much in a few seconds, whereas the usual number of entries may have gigabytes in a large swarm.
+const REPLAY_BYTES: u64 = 64 << 20;
 
 /// How much of the log is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +47,10 @@ struct LogIndexes {
     purged: Option<u64>,
 }
 
+fn is_outgrown(applied_bytes: u64, snapshot_bytes: u64) -> bool {
+    applied_bytes >= REPLAY_BYTES.max(snapshot_bytes)
+}
+
 impl LogIndexes {
     fn of(metrics: &Metrics) -> Self {
         Self {
@@ -73,7 +82,9 @@ pub(crate) async fn serve(inner: Arc<Inner>) {
         let compaction = *settings.borrow_and_update();
         let wanted = indexes.wanted(compaction, asked);
         let trigger = inner.raft.trigger();
-        if wanted.snapshot {
+        let bytes = &inner.snapshots.applied_bytes;
+        if wanted.snapshot || is_outgrown(bytes.load(Ordering::Relaxed), inner.snapshots.size()) {
+            bytes.store(0, Ordering::Relaxed);
             asked.snapshot = indexes.applied;
             if trigger.snapshot().await.is_err() {
                 return;
@@ -139,6 +150,13 @@ mod tests {
         assert!(asks_for_snapshot(at(20, Some(10), None), 10));
         // A snapshot from the leader counts too.
         assert!(!asks_for_snapshot(at(41, Some(40), None), 10));
+    }
+
+    #[test]
+    fn large_entries_cause_snapshots_that_never_cost_more_than_they_do() {
+        assert!(!is_outgrown(REPLAY_BYTES - 1, 0));
+        assert!(is_outgrown(REPLAY_BYTES, 0));
+        assert!(!is_outgrown(2 * REPLAY_BYTES, 3 * REPLAY_BYTES));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -141,6 +142,8 @@ pub(crate) struct SnapshotStore {
     raft_id: u64,
     seal: Arc<Seal>,
     current: Mutex<Option<Snapshot>>,
+    /// The bytes of the entries that were applied since a snapshot was last requested.
+    pub(crate) applied_bytes: AtomicU64,
     /// Serializes writers: a snapshot may arrive from the leader while one is being built. `None` once closed.
     writing: Mutex<Option<Writing>>,
 }
@@ -180,6 +183,7 @@ impl SnapshotStore {
             raft_id,
             seal,
             current,
+            applied_bytes: AtomicU64::new(0),
             writing: Mutex::new(Some(Writing { _lock: lock })),
         })
     }
@@ -189,6 +193,15 @@ impl SnapshotStore {
             .lock()
             .expect("no panic while it is locked")
             .clone()
+    }
+
+    /// The size of the current snapshot in bytes; 0 without one.
+    pub(crate) fn size(&self) -> u64 {
+        let current = self.current.lock().expect("no panic while it is locked");
+        match current.as_ref().map(|it| &*it.snapshot) {
+            Some(SnapshotData::Stored(stored)) => stored.size,
+            _ => 0,
+        }
     }
 
     /// Makes a snapshot durable and current, unless a newer one exists. Blocking.

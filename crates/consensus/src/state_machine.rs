@@ -100,6 +100,8 @@ impl Machine {
         let reply = match entry.payload {
             EntryPayload::Blank => Reply::default(),
             EntryPayload::Normal(proposal) => {
+                let bytes = proposal.data.len() as u64;
+                (self.snapshots.applied_bytes).fetch_add(bytes, Ordering::Relaxed);
                 Reply(self.inner.apply(entry.log_id.index, &proposal.data))
             }
             EntryPayload::Membership(membership) => {
