@@ -3,6 +3,7 @@
 
 mod bundle;
 mod commands;
+mod failover;
 mod figures;
 mod plot;
 mod swarms;
@@ -20,13 +21,14 @@ use crate::figures::Figures;
 type Round = fn(&Options, &mut Figures) -> Result<()>;
 
 /// Each row with its usual number of rounds, which is lower where a round is long.
-const ROWS: [(&str, usize, Round); 7] = [
+const ROWS: [(&str, usize, Round); 8] = [
     ("version", 9, commands::version),
     ("run", 7, commands::run),
     ("task", 5, swarms::task),
     ("replicas", 5, swarms::replicas),
     ("idle", 3, swarms::idle_cluster),
     ("lone", 3, swarms::idle_host),
+    ("failover", 3, failover::round),
     ("writes", 3, writes::creates),
 ];
 

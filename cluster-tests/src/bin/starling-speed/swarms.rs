@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::cpu::busy;
-use cluster_tests::hosts::service::Service;
+use cluster_tests::hosts::service::{Service, settled};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use serde_json::json;
 
@@ -31,6 +31,7 @@ const RUNNING: Quantity = ("100 replicas running", "ms");
 const REPORTED: Quantity = ("service create reports 100 replicas running", "ms");
 const IDLE_CLUSTER: Quantity = ("Idle CPU, 3 managers and 3 workers", "% of a core");
 const IDLE_MANAGER: Quantity = ("Idle CPU, a lone manager", "% of a core");
+const IDLE_WITH_TASKS: Quantity = ("Idle CPU, a lone manager with 10 tasks", "% of a core");
 const IDLE_ENGINE: Quantity = ("Idle CPU, a host without a swarm", "% of a core");
 
 pub(crate) fn task(options: &Options, figures: &mut Figures) -> Result<()> {
@@ -99,9 +100,19 @@ pub(crate) fn idle_host(options: &Options, figures: &mut Figures) -> Result<()> 
     for build in &options.builds {
         let manager = build.hosts().start()?;
         let engine = build.hosts().without_swarm().start()?;
-        let shares = idle(options, &[manager, engine])?;
+        let with_tasks = build.hosts().start()?;
+        let api = with_tasks.host("m1").api();
+        let container = json!({"Image": IMAGE, "Command": ["sleep", "10000"]});
+        Service::named("few")
+            .replicas(10)
+            .with("/TaskTemplate/ContainerSpec", container)
+            .with("/EndpointSpec", json!({"Ports": [{"TargetPort": 80}]}))
+            .create(&api)?;
+        settled(&api, "few", 10, LIMIT)?;
+        let shares = idle(options, &[manager, engine, with_tasks])?;
         figures.note(IDLE_MANAGER, &build.name, shares[0]);
         figures.note(IDLE_ENGINE, &build.name, shares[1]);
+        figures.note(IDLE_WITH_TASKS, &build.name, shares[2]);
     }
     Ok(())
 }
