@@ -30,40 +30,56 @@ struct KeepAlive {
     interval: Duration,
     /// The connection is closed if a ping is not answered within this time.
     timeout: Duration,
+    /// Whether pings are also sent while no call is open.
+    while_idle: bool,
     /// The send buffer size in bytes, if limited. The kernel doubles this value.
     buffer: Option<u32>,
     /// The connection is also closed if the peer's kernel does not acknowledge data within this time.
     unacknowledged: Option<Duration>,
 }
 
-/// Detects a dead host after 1.3 s, while leaving a busy peer time to respond. Pings are most of an idle node's
-/// traffic, so as much of that time as possible goes to the interval between them.
+/// Detects a dead host after 1.3 s, while leaving a busy peer time to respond.
 const CALL: KeepAlive = KeepAlive {
     interval: Duration::from_millis(500),
     timeout: Duration::from_millis(800),
+    while_idle: true,
     buffer: None,
     unacknowledged: None,
 };
-/// Detects a dead host as fast as [`CALL`]. An overloaded leader, whose kernel still acknowledges pings, gets longer to
-/// answer them; otherwise all agents would reconnect just when it is slowest. Agents leave a hung leader before its
-/// successor's grace period of 4 s ends.
+/// Detects a dead host as fast as [`CALL`], by a heartbeat that its kernel does not acknowledge. Pings detect only a hung
+/// leader, which agents leave before its successor's grace period of 4 s ends. They wait nearly that long, because
+/// otherwise all agents would reconnect to an overloaded leader just when it is slowest.
 const SESSION: KeepAlive = KeepAlive {
-    timeout: Duration::from_secs(3),
+    interval: Duration::from_secs(1),
+    timeout: Duration::from_millis(2750),
+    while_idle: true,
+    buffer: None,
     unacknowledged: Some(CALL.timeout),
-    ..CALL
 };
-/// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. Pings only clean up connections
-/// left over from a partition.
+/// For a session with the manager in the same process, which cannot freeze without its agent.
+const OWN_SESSION: KeepAlive = KeepAlive {
+    interval: IDLE.interval,
+    ..SESSION
+};
+/// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. These limits only clean up
+/// connections left over from a partition.
 const RAFT: KeepAlive = KeepAlive {
     interval: Duration::from_secs(3),
     timeout: Duration::from_secs(5),
+    while_idle: true,
     buffer: None,
-    unacknowledged: None,
+    unacknowledged: Some(Duration::from_secs(5)),
+};
+/// A follower keeps this connection between requests, and gives up a request when Raft loses the leader.
+const FORWARDING: KeepAlive = KeepAlive {
+    while_idle: false,
+    ..RAFT
 };
 /// Entries and snapshots may saturate a slow link for a long time. Raft heartbeats detect dead peers.
 const RAFT_BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(30),
     timeout: Duration::from_secs(60),
+    while_idle: true,
     buffer: None,
     unacknowledged: None,
 };
@@ -71,6 +87,7 @@ const RAFT_BULK: KeepAlive = KeepAlive {
 const IDLE: KeepAlive = KeepAlive {
     interval: Duration::from_secs(10),
     timeout: Duration::from_secs(5),
+    while_idle: true,
     buffer: None,
     unacknowledged: None,
 };
@@ -78,6 +95,7 @@ const IDLE: KeepAlive = KeepAlive {
 const BULK: KeepAlive = KeepAlive {
     interval: Duration::from_secs(10),
     timeout: Duration::from_secs(20),
+    while_idle: true,
     buffer: Some(BULK_BUFFER),
     unacknowledged: None,
 };
@@ -151,7 +169,9 @@ impl Connector {
     /// # Errors
     /// As [`Connector::channel`].
     pub async fn session_channel(&self, addr: &str) -> io::Result<Channel> {
-        self.open(addr, MANAGER_UNIT, SESSION).await
+        let is_own = self.own.is_some_and(|(own, _)| addr.parse() == Ok(own));
+        let alive = if is_own { OWN_SESSION } else { SESSION };
+        self.open(addr, MANAGER_UNIT, alive).await
     }
 
     /// Connects without a client certificate, which may expire meanwhile, for a call that is idle for a long time.
@@ -194,7 +214,7 @@ impl Connector {
     /// A channel for requests that a follower forwards to the leader. Unlike Raft's own, it is not served by the thread
     /// that sends heartbeats, which a large answer would hold up.
     pub(crate) async fn forwarding_channel(&self, leader: &str) -> io::Result<Channel> {
-        self.open(leader, MANAGER_UNIT, RAFT).await
+        self.open(leader, MANAGER_UNIT, FORWARDING).await
     }
 
     /// This node's credentials, which follow renewals.
@@ -278,7 +298,7 @@ async fn connect(
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(alive.interval)
         .keep_alive_timeout(alive.timeout)
-        .keep_alive_while_idle(true)
+        .keep_alive_while_idle(alive.while_idle)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     let connector = tower::service_fn(move |_: Uri| {
