@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 use wire::raft as pb;
 
+use crate::Member;
 use crate::codec;
 use crate::inner::Inner;
 use crate::leader::is_leader;
@@ -54,11 +55,11 @@ pub(crate) async fn serve(inner: Arc<Inner>) {
 }
 
 /// Returns when openraft has stopped.
-async fn beat(inner: &Inner, vote: Vote, others: &[crate::Member]) {
+async fn beat(inner: &Inner, vote: Vote, others: &[Member]) {
     let mut ticks = tokio::time::interval(inner.config.heartbeat);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let metrics = inner.raft.metrics();
-    let mut blind = 0;
+    let (mut blind, mut is_even_turn) = (0, false);
     loop {
         let late = ticks.tick().await.elapsed();
         inner.timeout_scale.note_stall(Instant::now(), late);
@@ -77,17 +78,27 @@ async fn beat(inner: &Inner, vote: Vote, others: &[crate::Member]) {
             continue;
         }
         let mut is_blind = false;
-        for member in others {
+        let takes_turns = may_take_turns(inner, vote, others);
+        is_even_turn = !is_even_turn;
+        for (position, member) in others.iter().enumerate() {
             let peer = inner.peers.get(member);
             match peer.applied() {
                 Some(theirs) => lags |= theirs < applied,
                 None => is_blind = true,
             }
             // While one heartbeat is in flight, no other is sent.
-            if let Ok(mut route) = Arc::clone(&peer.heartbeats).try_lock_owned() {
-                let timeout = inner.election_max();
-                tokio::spawn(async move { beat_one(&peer, &mut route, vote, timeout).await });
+            let Ok(mut route) = Arc::clone(&peer.heartbeats).try_lock_owned() else {
+                continue;
+            };
+            if takes_turns
+                && position.is_multiple_of(2) != is_even_turn
+                && let Route::Stream(beats, _) = &*route
+                && beats.try_send(message(&peer, vote, true)).is_ok()
+            {
+                continue;
             }
+            let timeout = inner.election_max();
+            tokio::spawn(async move { beat_one(&peer, &mut route, vote, timeout).await });
         }
         // openraft's heartbeats carry the commit index and restart failed replication.
         blind += u32::from(is_blind);
@@ -97,6 +108,24 @@ async fn beat(inner: &Inner, vote: Vote, others: &[crate::Member]) {
                 return;
             }
         }
+    }
+}
+
+/// Whether the followers may reply in turns, which halves the replies: each half is a quorum together with the leader,
+/// and none has missed its last turn.
+fn may_take_turns(inner: &Inner, vote: Vote, others: &[Member]) -> bool {
+    let is_punctual = |member: &Member| {
+        let acked = inner.peers.acked(member.raft_id, vote.leader_id.term);
+        acked.is_some_and(|sent| sent.elapsed() < inner.config.heartbeat * 5 / 2)
+    };
+    others.len().is_multiple_of(2) && others.iter().all(|it| it.voter && is_punctual(it))
+}
+
+fn message(peer: &Peer, vote: Vote, needs_no_reply: bool) -> pb::Beat {
+    pb::Beat {
+        to: peer.member.raft_id,
+        vote: Some(codec::vote(&vote)),
+        needs_no_reply,
     }
 }
 
@@ -144,10 +173,7 @@ async fn on_stream(
     route: &mut Route,
     vote: Vote,
 ) -> Result<Option<pb::BeatReply>, Status> {
-    let beat = pb::Beat {
-        to: peer.member.raft_id,
-        vote: Some(codec::vote(&vote)),
-    };
+    let beat = message(peer, vote, false);
     let (beats, mut replies) = match std::mem::take(route) {
         Route::Stream(beats, replies) => {
             if beats.try_send(beat).is_err() {

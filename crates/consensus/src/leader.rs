@@ -96,7 +96,9 @@ async fn until_news(
                     // Nothing is measured, so the time until a second voter joins is no gap.
                     *quorum = None;
                 } else if let Some((last, heard)) = last.zip(*quorum) {
-                    inner.timeout_scale.note_gap(Instant::now(), heard - last);
+                    // While followers reply in turns, the loss of one makes a gap of two heartbeats, which is no delay.
+                    let gap = (heard - last).saturating_sub(poll);
+                    inner.timeout_scale.note_gap(Instant::now(), gap);
                 }
                 (*quorum, is_alone)
             } else {

@@ -40,9 +40,12 @@ impl pb::raft_server::Raft for RaftService {
         let inner = Arc::clone(&self.inner);
         let (service, end) = (RaftService { inner }, Instant::now() + BEATS_LIFETIME);
         let replies = request.into_inner().map_while(move |beat| {
-            let beat = beat.ok().filter(|_| Instant::now() < end)?;
-            service.answer_beat(&beat).map(Ok::<_, Status>)
+            let beat = beat.ok()?;
+            // The last heartbeat counts too, because the leader repeats none that needs no reply.
+            let reply = service.answer_beat(&beat)?;
+            (Instant::now() < end).then_some((!beat.needs_no_reply).then_some(reply))
         });
+        let replies = replies.filter_map(|reply| reply.map(Ok::<_, Status>));
         Ok(Response::new(Box::pin(replies)))
     }
 
