@@ -17,6 +17,21 @@ use test_support::{DEADLINE, eventually_some};
 
 type Configure = Arc<dyn Fn(&mut Config) + Send + Sync>;
 
+/// For a test without elections: the first member stays the leader, even when a busy machine stalls.
+pub(super) fn keep_leader(config: &mut Config) {
+    config.election_min = Duration::from_secs(5);
+    config.election_max = Duration::from_secs(6);
+}
+
+/// The election timeouts of a test which asserts that a fault causes no election. A busy machine must not cause one
+/// either, and the fault must last longer.
+pub(super) const PATIENT_MIN: Duration = Duration::from_secs(1);
+pub(super) const PATIENT_MAX: Duration = Duration::from_millis(1200);
+
+pub(super) fn patient(config: &mut Config) {
+    (config.election_min, config.election_max) = (PATIENT_MIN, PATIENT_MAX);
+}
+
 /// A cluster whose members live in one temporary directory.
 pub(super) struct Cluster {
     pub(super) dir: tempfile::TempDir,
@@ -61,6 +76,16 @@ impl Node {
         if let Some(running) = self.running.take() {
             running.runtime.shutdown_background();
         }
+    }
+
+    /// How often the member's threads have gone to sleep.
+    pub(super) fn wake_ups(&self) -> u64 {
+        let running = self.running.as_ref().expect("the member runs");
+        let metrics = running.runtime.metrics();
+        let workers = 0..metrics.num_workers();
+        workers
+            .map(|worker| metrics.worker_park_count(worker))
+            .sum()
     }
 
     /// Blocks both threads of the member for a time.
@@ -245,9 +270,14 @@ impl Cluster {
 
     /// Proposes to the current leader until the entry is accepted.
     pub(super) async fn write(&self, entry: &[u8]) -> Applied {
+        self.write_except(None, entry).await
+    }
+
+    pub(super) async fn write_except(&self, except: Option<usize>, entry: &[u8]) -> Applied {
         let deadline = Instant::now() + DEADLINE;
+        let except = except.map(|position| self.nodes[position].id());
         loop {
-            for node in self.running() {
+            for node in self.running().filter(|node| Some(node.id()) != except) {
                 match node.raft().propose(entry.to_vec()).await {
                     Ok(applied) => return applied,
                     Err(ProposeError::TooLarge { .. }) => panic!("too large"),

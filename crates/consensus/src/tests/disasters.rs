@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, free_addr};
+use super::cluster::{Cluster, free_addr, keep_leader};
 use super::toy::{PlainConnector, RecordingMachine, SLOW};
 use crate::{Config, Halt, Member, Raft, StartError, force_new_group};
 use test_support::{DEADLINE, eventually_some, expect_within};
@@ -12,6 +12,7 @@ use test_support::{DEADLINE, eventually_some, expect_within};
 /// Three members, the third of which is new and receives the state as a snapshot.
 async fn joining() -> (Cluster, usize, tokio::task::JoinHandle<()>) {
     let mut cluster = Cluster::with_config(|config| {
+        keep_leader(config);
         config.compaction.snapshot_every = 50;
         config.compaction.keep_entries = 5;
     });
@@ -167,12 +168,7 @@ async fn a_forced_group_keeps_its_log_and_ignores_former_members() {
     // The others come back and form their old majority. Their leader's messages are not addressed to this member.
     cluster.start(0).await;
     cluster.start(1).await;
-    let theirs = cluster.leader_except(Some(2)).await;
-    let written = cluster.nodes[theirs]
-        .raft()
-        .propose(b"split".to_vec())
-        .await;
-    written.expect("the former members still have their own quorum");
+    cluster.write_except(Some(2), b"split").await;
     tokio::time::sleep(crate::ELECTION_MAX * 2).await;
     assert!(cluster.nodes[2].leadership().is_leader);
     assert!(!cluster.nodes[2].machine().contains(b"split"));
@@ -258,6 +254,7 @@ async fn a_member_joins_over_a_slow_link() {
     // One message of entries takes half a second on this link, and shows no progress until it is on disk.
     const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
     let mut cluster = Cluster::with_config(|config| {
+        keep_leader(config);
         config.compaction.snapshot_every = 8;
         config.compaction.keep_entries = 0;
         config.join_timeout = JOIN_TIMEOUT;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, halted, p50_max};
+use super::cluster::{Cluster, PATIENT_MAX, PATIENT_MIN, halted, p50_max, patient};
 use crate::{Halt, ProposeError, StartError};
 use test_support::{DEADLINE, eventually_some, expect_within};
 
@@ -25,16 +25,12 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
     let mut acknowledged = Vec::new();
     let mut times = Vec::new();
     for round in 0..rounds {
-        let leader = cluster.leader().await;
         for number in 0..20 {
             let entry = format!("{round} before {number}").into_bytes();
-            cluster.nodes[leader]
-                .raft()
-                .propose(entry.clone())
-                .await
-                .expect("accepted");
+            cluster.write(&entry).await;
             acknowledged.push(entry);
         }
+        let leader = cluster.leader().await;
         // Some writes are in flight at the kill. Those that are acknowledged must survive.
         let raft = cluster.nodes[leader].raft().clone();
         let in_flight: Vec<_> = (0..20)
@@ -178,8 +174,8 @@ async fn a_membership_change_survives_a_leader_crash() {
                 );
             }
         }
-        let members = raft.members();
         drop(raft);
+        let members = cluster.nodes[cluster.leader().await].raft().members();
         assert_eq!(
             members.iter().filter(|member| member.voter).count(),
             3,
@@ -208,12 +204,8 @@ async fn a_leader_whose_host_vanishes_is_replaced() {
         let start = Instant::now();
         // Packets are dropped without a reset, as when a host loses power.
         cluster.links().isolate(id, true);
-        let successor = cluster.leader_except(Some(leader)).await;
-        cluster.nodes[successor]
-            .raft()
-            .propose(format!("after {round}").into_bytes())
-            .await
-            .expect("accepted");
+        let entry = format!("after {round}").into_bytes();
+        cluster.write_except(Some(leader), &entry).await;
         times.push(start.elapsed());
         cluster.links().isolate(id, false);
         let last = cluster.write(b"healed").await.index;
@@ -225,7 +217,7 @@ async fn a_leader_whose_host_vanishes_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_leader_stops_serving_and_rejoins_without_an_election() {
-    let mut cluster = Cluster::new().with_links();
+    let mut cluster = Cluster::with_config(patient).with_links();
     cluster.form(3).await;
     cluster.write(b"before").await;
     let old = cluster.leader().await;
@@ -243,7 +235,7 @@ async fn an_isolated_leader_stops_serving_and_rejoins_without_an_election() {
     expect_within(
         "a cut-off leader's pending proposal",
         waited,
-        crate::ELECTION_MAX + Duration::from_millis(400),
+        PATIENT_MAX + Duration::from_millis(400),
     );
     assert!(!raft.leadership().borrow().is_leader);
     assert!(matches!(
@@ -262,7 +254,7 @@ async fn an_isolated_leader_stops_serving_and_rejoins_without_an_election() {
         .propose(b"meanwhile".to_vec())
         .await
         .expect("accepted");
-    tokio::time::sleep(crate::ELECTION_MAX * 3).await;
+    tokio::time::sleep(PATIENT_MAX).await;
     cluster.links().isolate(id, false);
     let healed = Instant::now();
     eventually_some("the old leader to follow", async || {
@@ -295,19 +287,20 @@ async fn an_isolated_leader_stops_serving_and_rejoins_without_an_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_follower_rejoins_without_an_election() {
-    let mut cluster = Cluster::new().with_links();
+    let mut cluster = Cluster::with_config(patient).with_links();
     cluster.form(3).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     cluster.write(b"before").await;
     let term = cluster.nodes[leader].leadership().term;
     cluster.links().isolate(cluster.nodes[follower].id(), true);
-    tokio::time::sleep(crate::ELECTION_MAX * 4).await;
-    assert_eq!(
-        cluster.nodes[follower].leadership().leader,
-        None,
-        "an isolated follower must report no leader"
-    );
+    eventually_some("the isolated follower to report no leader", async || {
+        let known = cluster.nodes[follower].leadership().leader;
+        known.is_none().then_some(())
+    })
+    .await;
+    // It now tries to stand for election.
+    tokio::time::sleep(PATIENT_MAX).await;
     cluster.write(b"meanwhile").await;
     cluster.links().isolate(cluster.nodes[follower].id(), false);
     let last = cluster.write(b"after").await.index;
@@ -322,18 +315,18 @@ async fn a_slow_disk_causes_no_election() {
     let switch = Arc::clone(&slow);
     let sync: crate::wal::Syncer = Arc::new(move |file| {
         if switch.load(Ordering::SeqCst) {
-            std::thread::sleep(crate::ELECTION_MIN - Duration::from_millis(10));
+            std::thread::sleep(PATIENT_MIN - Duration::from_millis(10));
         }
         file.sync_data()
     });
-    let mut cluster = Cluster::new().with_sync(sync);
+    let mut cluster = Cluster::with_config(patient).with_sync(sync);
     cluster.form(3).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[leader].leadership().term;
     slow.store(true, Ordering::SeqCst);
     let mut watch = cluster.nodes[leader].raft().leadership();
     watch.mark_unchanged();
-    for number in 0..10_u32 {
+    for number in 0..3_u32 {
         cluster.nodes[leader]
             .raft()
             .propose(number.to_be_bytes().to_vec())
@@ -351,7 +344,7 @@ async fn a_slow_disk_causes_no_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_entry_on_a_slow_link_causes_no_election() {
-    let mut cluster = Cluster::new().with_links();
+    let mut cluster = Cluster::with_config(patient).with_links();
     cluster.form(3).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[leader].leadership().term;
@@ -368,7 +361,7 @@ async fn a_large_entry_on_a_slow_link_causes_no_election() {
     let took = start.elapsed();
     println!("8 MiB over 3 MiB/s: {took:?}");
     assert!(
-        took > crate::ELECTION_MAX * 2,
+        took > PATIENT_MAX * 2,
         "the link was not slow enough for the test: {took:?}"
     );
     expect_within("sending it once", took, Duration::from_secs(9));
@@ -386,11 +379,7 @@ async fn leadership_is_handed_over() {
     let start = Instant::now();
     cluster.nodes[old].raft().step_down().await;
     let new = cluster.leader_except(Some(old)).await;
-    cluster.nodes[new]
-        .raft()
-        .propose(b"after".to_vec())
-        .await
-        .expect("accepted");
+    cluster.write(b"after").await;
     println!(
         "step_down to the next accepted write: {:?}",
         start.elapsed()

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::cluster::{Cluster, halted, p50_max};
+use super::cluster::{Cluster, halted, keep_leader, p50_max};
 use crate::{Compaction, Halt, InitializeError, Member, MembershipError, ProposeError, StartError};
 use test_support::eventually_some;
 
@@ -92,7 +92,7 @@ async fn a_directory_has_one_owner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_agree() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::with_config(keep_leader);
     cluster.form(3).await;
     let mut times = Vec::new();
     let mut last = 0;
@@ -180,6 +180,7 @@ async fn three_members_agree() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_catches_up_by_log_and_by_snapshot() {
     let mut cluster = Cluster::with_config(|config| {
+        keep_leader(config);
         config.compaction.snapshot_every = 100;
         config.compaction.keep_entries = 20;
         config.segment_bytes = 16 << 10;

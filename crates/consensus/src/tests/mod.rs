@@ -6,6 +6,7 @@ mod disasters;
 mod faults;
 mod full_disk;
 mod group;
+mod idle;
 mod links;
 mod rekey;
 mod store;
