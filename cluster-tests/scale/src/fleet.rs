@@ -46,7 +46,7 @@ impl Fleet {
         })
     }
 
-    pub(crate) fn ask(&mut self, question: Question) -> Result<Tally> {
+    pub(crate) fn ask(&mut self, question: &Question) -> Result<Tally> {
         let mut all = Tally::default();
         for process in &mut self.0 {
             let tally = process.ask(question);
@@ -85,8 +85,8 @@ impl Process {
         Ok(process)
     }
 
-    fn ask(&mut self, question: Question) -> Result<Tally> {
-        writeln!(self.questions, "{}", serde_json::to_string(&question)?)?;
+    fn ask(&mut self, question: &Question) -> Result<Tally> {
+        writeln!(self.questions, "{}", serde_json::to_string(question)?)?;
         let mut answer = String::new();
         self.answers.read_line(&mut answer)?;
         Ok(serde_json::from_str(&answer)?)

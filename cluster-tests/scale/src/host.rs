@@ -35,8 +35,8 @@ pub(crate) struct Host {
     /// The index of the newest facts, and all facts.
     facts: Mutex<Option<(u64, BTreeMap<FactKey, Fact>)>>,
     follows: watch::Sender<u64>,
-    /// Attempts to open a session.
-    pub(crate) attempts: AtomicUsize,
+    /// The sessions that it has opened.
+    pub(crate) sessions: AtomicUsize,
     pub(crate) prepared: AtomicUsize,
     pub(crate) started: AtomicUsize,
     pub(crate) stopped: AtomicUsize,
@@ -58,7 +58,7 @@ impl Host {
             connector: manager::Connector::new(credentials),
             facts: Mutex::default(),
             follows: watch::Sender::new(0),
-            attempts: AtomicUsize::new(0),
+            sessions: AtomicUsize::new(0),
             prepared: AtomicUsize::new(0),
             started: AtomicUsize::new(0),
             stopped: AtomicUsize::new(0),
@@ -85,7 +85,6 @@ impl Host {
 #[async_trait]
 impl agent::Connector for Host {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
-        self.attempts.fetch_add(1, Relaxed);
         Ok(self.connector.session_channel(addr).await?)
     }
 
@@ -94,6 +93,7 @@ impl agent::Connector for Host {
     }
 
     fn note_session(&self, session: Option<(String, Channel)>) {
+        self.sessions.fetch_add(session.iter().len(), Relaxed);
         self.connector.note_session(session);
     }
 

@@ -26,11 +26,11 @@ pub(crate) struct Order {
     pub(crate) token: String,
 }
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) enum Question {
     Look,
-    /// From now on, only sessions that are opened later count as connected.
-    Mark,
+    /// The managers at these addresses have lost power, so their sessions no longer count.
+    Lost(Vec<String>),
 }
 
 /// Sums over hosts.
@@ -48,7 +48,8 @@ pub(crate) struct Tally {
 struct Member {
     host: Arc<Host>,
     status: watch::Receiver<AgentStatus>,
-    attempts_at_mark: usize,
+    /// The number of its last session that does not count.
+    lost: usize,
     _agent: AgentHandle,
 }
 
@@ -103,7 +104,7 @@ async fn join_all(order: Order, presence_port: u16, members: Arc<Mutex<Members>>
             Ok((host, agent)) => lock(members).joined.push(Member {
                 host,
                 status: agent.status(),
-                attempts_at_mark: 0,
+                lost: 0,
                 _agent: agent,
             }),
             Err(error) => lock(members).failure = Some(format!("a join failed: {error:#}")),
@@ -121,13 +122,15 @@ impl Members {
             ..Tally::default()
         };
         for member in &mut self.joined {
-            let attempts = member.host.attempts.load(Relaxed);
-            if let Question::Mark = question {
-                member.attempts_at_mark = attempts;
-            }
             let status = member.status.borrow();
-            match status.leader {
-                Some(_) => tally.connected += usize::from(attempts > member.attempts_at_mark),
+            let sessions = member.host.sessions.load(Relaxed);
+            match &status.leader {
+                Some(leader) => {
+                    if matches!(&question, Question::Lost(all) if all.contains(leader)) {
+                        member.lost = sessions;
+                    }
+                    tally.connected += usize::from(sessions > member.lost);
+                }
                 None => _ = tally.error.get_or_insert_with(|| status.error.clone()),
             }
             tally.prepared += member.host.prepared.load(Relaxed);

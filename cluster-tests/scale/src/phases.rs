@@ -165,9 +165,10 @@ impl<'a> Swarm<'a> {
     fn fail_over(&mut self) -> Result<&'a Host> {
         let leader = self.leader()?;
         let api = self.api(self.other_than(leader)?);
-        self.fleet.ask(Question::Mark)?;
         leader.cut()?;
         let began = Instant::now();
+        let lost = vec![leader.cluster_address()];
+        self.fleet.ask(&Question::Lost(lost))?;
         // Ending a large process takes a while, and the others do not wait for that.
         std::thread::scope(|scope| {
             let crash = scope.spawn(|| leader.crash());
@@ -212,7 +213,8 @@ impl<'a> Swarm<'a> {
 
     fn restart_all(&mut self) -> Result<()> {
         self.cluster.crash_all()?;
-        self.fleet.ask(Question::Mark)?;
+        let lost = self.cluster.managers().map(Host::cluster_address);
+        self.fleet.ask(&Question::Lost(lost.collect()))?;
         let began = Instant::now();
         self.cluster.managers().try_for_each(Host::launch)?;
         let api = self.api(self.cluster.host("m1"));
@@ -230,7 +232,7 @@ impl<'a> Swarm<'a> {
     }
 
     fn count_mistakes(&mut self) -> Result<()> {
-        let all = self.fleet.ask(Question::Look)?;
+        let all = self.fleet.ask(&Question::Look)?;
         let replaced = all.stopped.max(all.prepared.saturating_sub(self.tasks));
         // Managers did lose power, so they may have been down.
         let managers = eventually("the managers are listed", self.options.limit, || {
@@ -260,7 +262,7 @@ impl<'a> Swarm<'a> {
         Ok(())
     }
 
-    /// Waits until each host has opened a session since the last mark, and the API shows it as ready.
+    /// Waits until each host has a session with a live manager, and the API shows it as ready.
     fn wait_for_sessions(&mut self) -> Result<()> {
         let hosts = self.size.hosts;
         self.wait_for_hosts("all hosts have a session", |all| all.connected == hosts)?;
@@ -280,7 +282,7 @@ impl<'a> Swarm<'a> {
 
     fn wait_for_hosts(&mut self, what: &str, done: impl Fn(&Tally) -> bool) -> Result<()> {
         eventually(what, self.options.limit, || {
-            let all = self.fleet.ask(Question::Look)?;
+            let all = self.fleet.ask(&Question::Look)?;
             ensure!(done(&all), "{all:?}");
             Ok(())
         })

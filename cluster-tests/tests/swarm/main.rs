@@ -35,6 +35,7 @@ mod recovery;
 mod registry_credentials;
 mod released;
 mod rotation;
+mod scale;
 mod schedules;
 mod services_further;
 mod services_in_full;
