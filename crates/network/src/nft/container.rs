@@ -107,6 +107,18 @@ impl Services {
         new
     }
 
+    /// The rules of a container without networks, which never reaches a service: only what its resolver needs.
+    pub(crate) fn without_networks() -> Services {
+        let mut table = Table::default();
+        table.base_chain("redirect", "nat", Hook::Output, DESTINATION_NAT);
+        table.base_chain("output", "filter", Hook::Output, 0);
+        add_keep(&mut table, "output");
+        Services {
+            table,
+            ..Services::default()
+        }
+    }
+
     /// Applies the difference between `old` and `new`.
     pub(crate) fn follow(&mut self, old: &Balanced, new: &Balanced) {
         let none = Bag::default();

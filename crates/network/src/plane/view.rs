@@ -24,7 +24,11 @@ impl View {
     /// The view from these networks. The first network that has a name resolves it.
     pub(crate) fn new(plan: &HostPlan, networks: &[NetworkId]) -> View {
         let new = segments(plan, networks);
-        View::from_segments(networks, &new, Services::default(), &vec![None; new.len()])
+        let services = match networks {
+            [] => Services::without_networks(),
+            _ => Services::default(),
+        };
+        View::from_segments(networks, &new, services, &vec![None; new.len()])
     }
 
     /// `services` must have been built from the `old` networks.

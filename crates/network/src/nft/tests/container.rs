@@ -225,9 +225,15 @@ fn a_retransmitted_syn_reaches_another_member() {
 
 #[test]
 fn dns_queries_are_redirected_to_the_resolver() {
+    assert_dns_is_redirected(Services::default());
+    assert_dns_is_redirected(Services::without_networks());
+}
+
+fn assert_dns_is_redirected(services: Services) {
     let container = Netns::new();
     container.serve(&["127.0.0.11:5353"]);
     let rules = ContainerRules {
+        services,
         resolver: Some(5353),
         ..ContainerRules::default()
     };
