@@ -9,7 +9,7 @@ const FACTOR: u32 = 10;
 const LONGEST: Duration = Duration::from_millis(250);
 /// In each period, pauses that add up to this share of it are skipped. Otherwise one step that was preempted would
 /// delay the last reports of a small service, which nothing follows.
-const SKIP_PERIOD: Duration = Duration::from_secs(1);
+const SKIP_PERIOD: Duration = Duration::from_secs(3);
 const SKIPPED_SHARE: u32 = 10;
 
 pub(super) struct ReportsPause {
@@ -61,6 +61,6 @@ mod tests {
                 assert_eq!(pause.end(now), None);
             }
         }
-        assert!((85..100).contains(&kept), "{kept}");
+        assert!((80..100).contains(&kept), "{kept}");
     }
 }
