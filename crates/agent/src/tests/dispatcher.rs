@@ -151,6 +151,15 @@ impl Manager {
 
     /// As [`Manager::session`], for a cluster with this epoch.
     pub(super) async fn session_in(&self, epoch: u64) -> (Session, wire::pb::dispatcher::Hello) {
+        self.session_with(epoch, Duration::ZERO).await
+    }
+
+    /// As [`Manager::session_in`], with a delay before the agent may try another manager.
+    pub(super) async fn session_with(
+        &self,
+        epoch: u64,
+        delay: Duration,
+    ) -> (Session, wire::pb::dispatcher::Hello) {
         let mut sessions = self.sessions.lock().await;
         let mut session = in_time("a session", sessions.recv())
             .await
@@ -167,7 +176,7 @@ impl Manager {
                 heartbeat_period: Some(Duration::from_millis(50).into()),
                 role: wire::dispatcher::role(model::Role::Worker),
                 hears_leave: true,
-                reconnect_delay: None,
+                reconnect_delay: Some(delay.into()),
             }))
             .await;
         (session, hello)

@@ -42,6 +42,23 @@ async fn the_agent_never_returns_to_a_lower_epoch() {
 }
 
 #[tokio::test]
+async fn the_agent_waits_for_its_turn_at_another_manager_but_not_at_the_same() {
+    let first = Manager::start(SessionResponse::Lead).await;
+    let second = Manager::start(SessionResponse::Lead).await;
+    let _agent = Node::default().start(&[&first.addr]).await;
+    let (mut session, _) = first.session_with(0, Duration::from_secs(3600)).await;
+    session.heartbeat().await;
+    drop(session);
+    let delay = Duration::from_millis(300);
+    let (mut session, _) = first.session_with(0, delay).await;
+    session.heartbeat().await;
+    let (leader, began) = (second.addr.clone(), Instant::now());
+    session.send(ToAgent::NotLeader(NotLeader { leader })).await;
+    second.session().await;
+    assert!(began.elapsed() >= delay);
+}
+
+#[tokio::test]
 async fn a_follower_redirects_the_agent() {
     let leader = Manager::start(SessionResponse::Lead).await;
     let follower = Manager::start(SessionResponse::Redirect(leader.addr.clone())).await;

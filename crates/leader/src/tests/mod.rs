@@ -8,6 +8,7 @@ mod deployers;
 mod facts;
 mod images;
 mod ingress;
+mod large;
 mod liveness;
 mod moves;
 mod plan;

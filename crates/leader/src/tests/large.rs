@@ -1,0 +1,71 @@
+//! Swarms with more nodes than come to a new leader at once, or than it probes at once.
+
+use super::*;
+use crate::images::Directory;
+
+const NODES: usize = 1200;
+
+fn large() -> (Harness, Vec<NodeId>) {
+    let ids: Vec<NodeId> = (0..NODES).map(|n| format!("n{n}").into()).collect();
+    let mut harness = Harness::with(ids.iter().map(|id| node(id.as_str())).collect());
+    harness.absence_limit = Some(Duration::from_secs(60));
+    harness.presence_port = Some(7946);
+    harness.supervised.extend(ids.iter().cloned());
+    ids.iter().for_each(|id| harness.connect(id));
+    harness.settle();
+    (harness, ids)
+}
+
+#[test]
+fn a_new_leader_lets_nodes_take_turns_and_then_finds_the_dead_one() {
+    let (mut harness, ids) = large();
+    harness.step(Input::LostLeadership);
+    harness.step(Input::BecameLeader);
+    harness.supervised.remove("n0");
+    let index = harness.store.index();
+    harness.advance(Duration::from_secs(5));
+    ids[1..].iter().for_each(|id| harness.connect(id));
+    harness.settle();
+    assert_eq!(harness.store.index(), index, "no node has changed");
+    harness.advance(Duration::from_secs(6));
+    assert_eq!(harness.state("n0"), NodeState::Down);
+    assert_eq!(harness.state("n1"), NodeState::Ready);
+}
+
+#[test]
+fn overdue_nodes_are_all_probed_but_only_a_thousand_a_second() {
+    let (mut harness, _) = large();
+    // A heartbeat schedules a probe only once the presence port is on record.
+    harness.advance(Duration::from_millis(100));
+    let (mut probes, mut probed) = (0, BTreeSet::new());
+    for tick in 1..=190 {
+        let now = harness.now + Duration::from_millis(10 * tick);
+        let (view, ids) = (&harness.store, &mut harness.ids);
+        for output in harness.leader.step(now, Input::Tick, view, ids) {
+            if let Output::ProbeHost { node, .. } = output {
+                probes += 1;
+                probed.insert(node);
+            }
+        }
+    }
+    // Probes begin after 0.7 s.
+    assert_eq!(probed.len(), NODES);
+    assert!(probes <= 1300, "{probes}");
+}
+
+#[test]
+fn workers_are_told_of_all_images_only_while_that_is_cheap() {
+    let (mut harness, ids) = large();
+    let reports_all = |harness: &Harness| {
+        let orders = Directory::default().orders(&harness.store);
+        orders.reports_all(&ids[0])
+    };
+    for number in 0..50 {
+        assert!(number > 40 || reports_all(&harness));
+        let name = format!("s{number}");
+        harness.create(changed(&replicated(&name, 0), |task| {
+            task.container.image = format!("registry/{name}:1@sha256:d");
+        }));
+    }
+    assert!(!reports_all(&harness));
+}
