@@ -220,3 +220,20 @@ async fn container_file_modes_do_not_depend_on_the_umask() {
     assert!(output.starts_with(expected), "{output}");
     assert!(!output.contains("denied"), "{output}");
 }
+
+#[tokio::test]
+async fn a_run_writes_no_mount_points_unless_the_shared_ones_are_missing() {
+    let host = Host::new().await;
+    for (name, is_shared) in [("shared", true), ("own", false)] {
+        let (state, _) = host
+            .run(host.shell(name, "cat /etc/hosts /etc/passwd"))
+            .await;
+        assert_eq!(state.exit_code, 0);
+        let id = host.engine().inspect(name).unwrap().record.id.clone();
+        let written = host.names_in(&format!("rootfs/{id}/upper"));
+        assert_eq!(written.len() == 1, is_shared, "{written:?}");
+        if is_shared {
+            std::fs::remove_dir_all(host.path("data/mount-points")).unwrap();
+        }
+    }
+}

@@ -52,8 +52,7 @@ pub(crate) struct Host {
     pub(crate) layout: Layout,
     /// The open file limit that the supervisor started with. It may have raised its own since.
     pub(crate) open_files: libc::rlimit,
-    /// The filter for Docker's default capabilities, compiled once.
-    pub(crate) default_filter: Filter,
+    pub(crate) default_filters: seccomp::DefaultFilters,
     pub(crate) users: userns::Namespaces,
 }
 

@@ -319,10 +319,7 @@ fn drop_privileges(
     }
     let filtered = match &plan.filter {
         FilterChoice::None => Ok(()),
-        FilterChoice::Default if plan.capabilities == capabilities::DEFAULT => {
-            seccomp::install(&host.default_filter)
-        }
-        FilterChoice::Default => seccomp::install(&seccomp::compile(plan.capabilities)),
+        FilterChoice::Default => seccomp::install(&host.default_filters.get(plan.capabilities)),
         FilterChoice::Custom(filter) => seccomp::install(filter),
     };
     filtered.context(|| "cannot install the seccomp filter")?;

@@ -105,6 +105,21 @@ mod tests {
     }
 
     #[test]
+    fn a_filter_is_reused_only_for_capabilities_that_compile_to_it() {
+        let filters = super::super::DefaultFilters::default();
+        let plain = |program: &[sock_filter]| {
+            Vec::from_iter(program.iter().map(|it| (it.code, it.jt, it.jf, it.k)))
+        };
+        let usual = filters.get(DEFAULT);
+        for bit in 0..64 {
+            let capabilities = CapabilitySet(DEFAULT.0 ^ (1 << bit));
+            let filter = filters.get(capabilities);
+            assert_eq!(plain(&filter.program), plain(&compile(capabilities)));
+        }
+        assert!(std::rc::Rc::ptr_eq(&usual, &filters.get(DEFAULT)));
+    }
+
+    #[test]
     fn calls_that_depend_on_their_arguments() {
         let newuser = libc::CLONE_NEWUSER as u64;
         let thread = (libc::CLONE_VM | libc::CLONE_THREAD) as u64;

@@ -11,7 +11,10 @@ mod profile;
 mod rules;
 mod syscall_tables;
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
+use std::rc::Rc;
 
 use libc::sock_filter;
 
@@ -31,11 +34,23 @@ pub(crate) struct Filter {
     flags: libc::c_ulong,
 }
 
-/// Docker's default profile for a container with these capabilities.
-pub(crate) fn compile(capabilities: CapabilitySet) -> Filter {
-    Filter {
-        program: default::compile(capabilities),
-        flags: SPEC_ALLOW,
+/// Docker's default profile, compiled once for each combination of the capabilities that it depends on.
+#[derive(Default)]
+pub(crate) struct DefaultFilters(RefCell<BTreeMap<Vec<bool>, Rc<Filter>>>);
+
+impl DefaultFilters {
+    /// The filter for a container with these capabilities.
+    pub(crate) fn get(&self, capabilities: CapabilitySet) -> Rc<Filter> {
+        let held = profile::BY_CAPABILITY.iter();
+        let held = held.map(|(capability, _)| capabilities.contains(*capability));
+        let mut filters = self.0.borrow_mut();
+        let filter = filters.entry(held.collect()).or_insert_with(|| {
+            Rc::new(Filter {
+                program: default::compile(capabilities),
+                flags: SPEC_ALLOW,
+            })
+        });
+        Rc::clone(filter)
     }
 }
 

@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags};
 
 use crate::cgroup::{self, Group};
 use crate::container::capabilities::CapabilitySet;
-use crate::container::{self, ChildStreams, ContainerPlan, Host, exec};
+use crate::container::{self, ChildStreams, ContainerPlan, FilterChoice, Host, exec};
 use crate::spec::{ContainerSpec, ExecSpec, Network, Rootfs};
 use crate::sys::{self, Cloned};
 
@@ -82,6 +82,10 @@ impl Launcher {
         let group = Group::new(&spec.cgroup_parent, &spec.id)?;
         let (capabilities, filter) = container::validate(&spec, self.available)?;
         self.host.users.provide(&spec)?;
+        if matches!(filter, FilterChoice::Default) {
+            // Compiled before the clone, so that this container's execs and later containers find it.
+            self.host.default_filters.get(capabilities);
+        }
         Ok(ContainerPlan {
             spec,
             group,

@@ -22,7 +22,6 @@ use crate::container::{Host, capabilities};
 use crate::orphans;
 use crate::protocol::SOCKET_NAME;
 use crate::record::Records;
-use crate::seccomp;
 use crate::sys::{self, MountAttributes, check};
 
 /// The name that `ps` shows; the kernel keeps 15 bytes.
@@ -235,7 +234,7 @@ fn launcher() -> Result<Launcher, StartupError> {
         layout,
         open_files: raise_open_files(),
         users: Default::default(),
-        default_filter: seccomp::compile(capabilities::DEFAULT),
+        default_filters: Default::default(),
     };
     Ok(Launcher::new(host, device_program, available))
 }

@@ -138,6 +138,33 @@ async fn a_container_sees_only_its_own_cgroups() {
 }
 
 #[tokio::test]
+async fn cgroup_mounts_are_read_only_and_start_at_the_containers_cgroup() {
+    let mut host = Host::new().await;
+    let spec = host.shell("grep -E ' - cgroup2? ' /proc/self/mountinfo | cut -d ' ' -f 4,6");
+    let output = host.output(&spec).await;
+    assert!(!output.is_empty());
+    for line in output.lines() {
+        assert!(line.starts_with("/ ro,nosuid,nodev,noexec"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn the_supervisor_does_not_stay_in_a_network_namespace_that_it_creates() {
+    let mut host = Host::new().await;
+    let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net")).unwrap();
+    // A terminal and the namespace are passed through one socket.
+    for tty in [false, true] {
+        let mut spec = host.shell("readlink /proc/self/ns/net");
+        spec.tty = tty;
+        let output = host.output(&spec).await;
+        let own = namespace("self");
+        assert!(output.contains("net:["), "{output}");
+        assert!(!output.contains(own.to_str().unwrap()), "{output}");
+        assert_eq!(namespace(&host.supervisor.pid().to_string()), own);
+    }
+}
+
+#[tokio::test]
 async fn networks() {
     let mut host = Host::new().await;
     let script = "ip -o link | wc -l; ip -o addr show lo | grep -c 'inet 127.0.0.1/8'; readlink /proc/self/ns/net; \

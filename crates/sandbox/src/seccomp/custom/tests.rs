@@ -122,7 +122,7 @@ fn rules_are_chosen_by_architecture_capabilities_and_kernel() {
 
 #[test]
 fn dockers_default_profile_as_json_makes_the_same_filter() {
-    let default = super::super::compile(DEFAULT).program;
+    let default = super::super::default::compile(DEFAULT);
     let lists = [profile::ALLOWED, profile::ALLOWED_NATIVE, "chroot"];
     let plain: Vec<&str> = lists.into_iter().flat_map(str::split_whitespace).collect();
     let (native, compat) = ABIS;
