@@ -39,11 +39,12 @@ fn mismatches(view: &Store) -> Vec<Mismatch> {
 /// Reconciles roles whenever this manager is the leader. Runs until the manager stops.
 pub(crate) async fn reconcile(here: LocalControl, me: NodeId) {
     let mut leadership = here.raft.leadership();
-    let mut events = here.machine.events();
     loop {
         if leadership.wait_for(|state| state.is_leader).await.is_err() {
             return;
         }
+        // A subscription that a follower does not read would keep the objects of a thousand entries in memory.
+        let mut events = here.machine.events();
         let open = settle_all(&here, &me).await;
         let again = tokio::time::sleep(RETRY_DELAY);
         tokio::pin!(again);
