@@ -6,6 +6,23 @@ use std::error::Error;
 use std::fmt::Write;
 use std::path::Path;
 
+/// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
+/// may have ten thousand small ones.
+const BOXED_CHANGES: [&str; 12] = [
+    "create_cluster",
+    "update_cluster",
+    "backup",
+    "recovery",
+    "create_service",
+    "update_service",
+    "create_node",
+    "set_node_description",
+    "set_trust",
+    "create_network",
+    "create_claim",
+    "volume_move",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     // Read the variable at run time, not compile time: the checkout may have been moved with its target directory.
     let root = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
@@ -21,7 +38,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(Path::new(&out).join("format.txt"), schema.list())?;
     let table = schema.table(&root.join("formats"))?;
     std::fs::write(Path::new(&out).join("formats.rs"), table)?;
-    tonic_prost_build::configure()
+    let mut builder = tonic_prost_build::configure();
+    for kind in BOXED_CHANGES {
+        builder = builder.boxed(format!(".starling.log.Change.change.{kind}"));
+    }
+    builder
         .bytes(".")
         // Ordered maps: equal values have equal bytes on every manager.
         .btree_map(".")

@@ -20,18 +20,18 @@ impl From<&Change> for pb::Change {
 /// Encodes a change. The match is exhaustive, so a new kind of change does not compile until it is added here.
 fn write(change: &Change) -> Kind {
     match change {
-        Change::CreateCluster(cluster) => Kind::CreateCluster(cluster.as_ref().into()),
+        Change::CreateCluster(cluster) => Kind::CreateCluster(Box::new(cluster.as_ref().into())),
         Change::UpdateCluster {
             if_version,
             spec,
             worker_token,
             manager_token,
-        } => Kind::UpdateCluster(pb::UpdateCluster {
+        } => Kind::UpdateCluster(Box::new(pb::UpdateCluster {
             if_version: *if_version,
             spec: Some(spec.into()),
             worker_token: worker_token.as_ref().map(|t| t.0.clone()),
             manager_token: manager_token.as_ref().map(|t| t.0.clone()),
-        }),
+        })),
         Change::SetTokens { if_version, tokens } => Kind::SetTokens(pb::SetTokens {
             if_version: *if_version,
             tokens: tokens.iter().map(Into::into).collect(),
@@ -40,25 +40,25 @@ fn write(change: &Change) -> Kind {
             if_version: *if_version,
             users: Some(users.as_ref().into()),
         }),
-        Change::Backup(change) => Kind::Backup(change.into()),
-        Change::Recovery(change) => Kind::Recovery(change.into()),
-        Change::CreateService { id, spec } => Kind::CreateService(pb::CreateService {
+        Change::Backup(change) => Kind::Backup(Box::new(change.into())),
+        Change::Recovery(change) => Kind::Recovery(Box::new(change.into())),
+        Change::CreateService { id, spec } => Kind::CreateService(Box::new(pb::CreateService {
             id: id.as_str().into(),
             spec: Some(spec.as_ref().into()),
-        }),
+        })),
         Change::UpdateService {
             id,
             if_version,
             spec,
             cause,
             status,
-        } => Kind::UpdateService(pb::UpdateService {
+        } => Kind::UpdateService(Box::new(pb::UpdateService {
             id: id.as_str().into(),
             if_version: *if_version,
             spec: Some(spec.as_ref().into()),
             cause: Some((*cause).into()),
             status: status.as_ref().map(Into::into),
-        }),
+        })),
         Change::SetUpdateStatus {
             id,
             if_spec_version,
@@ -135,7 +135,7 @@ fn write(change: &Change) -> Kind {
         }),
         Change::SetFailureCounted { id } => Kind::SetFailureCounted(id.as_str().into()),
         Change::RemoveTask { id } => Kind::RemoveTask(id.as_str().into()),
-        Change::CreateNode(node) => Kind::CreateNode(node.as_ref().into()),
+        Change::CreateNode(node) => Kind::CreateNode(Box::new(node.as_ref().into())),
         Change::UpdateNodeSpec {
             id,
             if_version,
@@ -146,20 +146,20 @@ fn write(change: &Change) -> Kind {
             spec: Some(spec.into()),
         }),
         Change::SetNodeDescription { id, description } => {
-            Kind::SetNodeDescription(pb::SetNodeDescription {
+            Kind::SetNodeDescription(Box::new(pb::SetNodeDescription {
                 id: id.as_str().into(),
                 description: Some(description.as_ref().into()),
-            })
+            }))
         }
         Change::SetNodeStatus { id, status } => Kind::SetNodeStatus(pb::SetNodeStatus {
             id: id.as_str().into(),
             status: Some(status.into()),
         }),
-        Change::SetTrust { trust, ca, secrets } => Kind::SetTrust(pb::SetTrust {
+        Change::SetTrust { trust, ca, secrets } => Kind::SetTrust(Box::new(pb::SetTrust {
             trust: Some(trust.as_ref().into()),
             ca: ca.as_ref().map(Into::into),
             secrets: secrets.as_deref().map(Into::into),
-        }),
+        })),
         Change::SetNodeCertificate { id, record } => {
             Kind::SetNodeCertificate(pb::SetNodeCertificate {
                 id: id.as_str().into(),
@@ -188,7 +188,7 @@ fn write(change: &Change) -> Kind {
             labels: labels.clone(),
         }),
         Change::RemoveSecretOrConfig { id } => Kind::RemoveSecretOrConfig(id.as_str().into()),
-        Change::CreateNetwork(network) => Kind::CreateNetwork(network.as_ref().into()),
+        Change::CreateNetwork(network) => Kind::CreateNetwork(Box::new(network.as_ref().into())),
         Change::SetNetworkHosts { id, hosts } => Kind::SetNetworkHosts(pb::SetNetworkHosts {
             id: id.as_str().into(),
             hosts: hosts.iter().map(Into::into).collect(),
@@ -215,14 +215,14 @@ fn write(change: &Change) -> Kind {
             id: id.as_str().into(),
             predecessor: predecessor.as_str().into(),
         }),
-        Change::CreateClaim(claim) => Kind::CreateClaim(claim.as_ref().into()),
+        Change::CreateClaim(claim) => Kind::CreateClaim(Box::new(claim.as_ref().into())),
         Change::Audit(record) => Kind::Audit(record.as_ref().into()),
         Change::MarkClaim { volume, task } => Kind::MarkClaim(pb::MarkClaim {
             volume: volume.clone(),
             task: task.as_str().into(),
         }),
         Change::RemoveClaim { volume } => Kind::RemoveClaim(volume.clone()),
-        Change::Move(change) => Kind::VolumeMove(change.into()),
+        Change::Move(change) => Kind::VolumeMove(Box::new(change.into())),
         Change::RaiseFormat { format } => Kind::RaiseFormat(*format),
     }
 }
@@ -232,7 +232,7 @@ impl TryFrom<pb::Change> for Change {
     fn try_from(change: pb::Change) -> Result<Self, DecodeError> {
         match need("a change (or it is unknown)", change.change)? {
             Kind::CreateCluster(cluster) => {
-                Ok(Change::CreateCluster(Box::new(cluster.try_into()?)))
+                Ok(Change::CreateCluster(Box::new((*cluster).try_into()?)))
             }
             Kind::UpdateCluster(update) => Ok(Change::UpdateCluster {
                 if_version: update.if_version,
@@ -248,8 +248,8 @@ impl TryFrom<pb::Change> for Change {
                 if_version: set.if_version,
                 users: Box::new(need("the users", set.users)?.try_into()?),
             }),
-            Kind::Backup(change) => Ok(Change::Backup(change.try_into()?)),
-            Kind::Recovery(change) => Ok(Change::Recovery(change.try_into()?)),
+            Kind::Backup(change) => Ok(Change::Backup((*change).try_into()?)),
+            Kind::Recovery(change) => Ok(Change::Recovery((*change).try_into()?)),
             Kind::CreateService(create) => Ok(Change::CreateService {
                 id: create.id.into(),
                 spec: Arc::new(need("the spec of a service", create.spec)?.try_into()?),
@@ -312,7 +312,7 @@ impl TryFrom<pb::Change> for Change {
             }),
             Kind::SetFailureCounted(id) => Ok(Change::SetFailureCounted { id: id.into() }),
             Kind::RemoveTask(id) => Ok(Change::RemoveTask { id: id.into() }),
-            Kind::CreateNode(node) => Ok(Change::CreateNode(Box::new(node.try_into()?))),
+            Kind::CreateNode(node) => Ok(Change::CreateNode(Box::new((*node).try_into()?))),
             Kind::UpdateNodeSpec(update) => Ok(Change::UpdateNodeSpec {
                 id: update.id.into(),
                 if_version: update.if_version,
@@ -356,7 +356,7 @@ impl TryFrom<pb::Change> for Change {
             }),
             Kind::RemoveSecretOrConfig(id) => Ok(Change::RemoveSecretOrConfig { id: id.into() }),
             Kind::CreateNetwork(network) => {
-                Ok(Change::CreateNetwork(Box::new(network.try_into()?)))
+                Ok(Change::CreateNetwork(Box::new((*network).try_into()?)))
             }
             Kind::SetNetworkHosts(set) => Ok(Change::SetNetworkHosts {
                 id: set.id.into(),
@@ -381,14 +381,14 @@ impl TryFrom<pb::Change> for Change {
                 id: set.id.into(),
                 predecessor: set.predecessor.into(),
             }),
-            Kind::CreateClaim(claim) => Ok(Change::CreateClaim(Box::new(claim.try_into()?))),
+            Kind::CreateClaim(claim) => Ok(Change::CreateClaim(Box::new((*claim).try_into()?))),
             Kind::Audit(record) => Ok(Change::Audit(Arc::new(record.into()))),
             Kind::MarkClaim(mark) => Ok(Change::MarkClaim {
                 volume: mark.volume,
                 task: mark.task.into(),
             }),
             Kind::RemoveClaim(volume) => Ok(Change::RemoveClaim { volume }),
-            Kind::VolumeMove(change) => Ok(Change::Move(change.try_into()?)),
+            Kind::VolumeMove(change) => Ok(Change::Move((*change).try_into()?)),
             Kind::RaiseFormat(format) => Ok(Change::RaiseFormat { format }),
         }
     }
