@@ -6,12 +6,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use store::Store;
 
-/// The slots of one pass over waiting services, which then takes some 20 ms.
-const SLOTS_PER_PASS: usize = 20_000;
+/// The slots of one pass over waiting services, which then takes some 30 ms.
+const SLOTS_PER_PASS: usize = 10_000;
 /// What a service costs without any slot, counted in slots.
 const SLOTS_PER_SERVICE: usize = 5;
-/// The time from one such pass to the next, which leaves the leader more than half of its time.
-const PERIOD: Duration = Duration::from_millis(50);
+/// The time from one such pass to the next, which leaves the leader half of its time.
+const PERIOD: Duration = Duration::from_millis(60);
 
 /// The services that wait for a pass, oldest first.
 #[derive(Default)]
