@@ -66,7 +66,7 @@ function pageOf([section = "", name, tab]: string[], cluster: Cluster): Componen
 
 function headline({ status, message }: ApiError): string {
   if (status === NO_SERVER) return "Disconnected from the dashboard's server.";
-  if (message.includes("does not have a leader")) return "The cluster has no leader.";
+  if (message.includes("does not have a leader")) return "No quorum.";
   if (status === TIMED_OUT) return "The cluster does not respond. It may have lost its quorum.";
   if (status === 403) return "The cluster refuses your user.";
   return status === 502 ? "Disconnected from the daemon." : "The cluster is not available.";
@@ -103,11 +103,11 @@ function Shell() {
         Skip to the content
       </button>
       <Sidebar />
-      <main ref={main} tabIndex={-1}>
+      <main ref={main} tabIndex={-1} class={problem && known ? "stale" : undefined}>
         {problem && (
           <div class="outage">
             <Notice tone="bad" title={headline(problem)}>
-              {problem.message} {known && "This is the last known state. "}The page reconnects by itself.
+              {problem.message.replace(/\.?$/, ".")} {known && "This is the last known state. "}The page reconnects by itself.
             </Notice>
           </div>
         )}
@@ -134,7 +134,8 @@ function SignIn() {
       <img src="/icon.svg" alt="" width={48} height={48} />
       <h1>This page needs a new address</h1>
       <p class="muted">
-        An address signs in once, and is valid only while its command runs. Run this, and open the address that it prints:
+        An address signs in once, and is valid only while its command runs. Press Enter in that command, or run it again, and open the
+        address that it prints.
       </p>
       <pre>starling ui</pre>
       {error && <Notice tone="warn">{error.message}</Notice>}

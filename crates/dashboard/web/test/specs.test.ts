@@ -21,7 +21,7 @@ test("a spec is sent back as it was read, with its 64-bit integers", () => {
 
 test("an action changes only its own fields", () => {
   assert.deepEqual(
-    edited((spec) => scale(spec, 3)),
+    edited((spec) => scale(spec, "3")),
     ["Mode.Replicated.Replicas: 0 3", "Starling.Stopped.Replicas: 2 null"],
   );
   assert.deepEqual(edited(force), ["TaskTemplate.ForceUpdate: 18446744073709551615 0"]);
@@ -37,6 +37,10 @@ test("an action changes only its own fields", () => {
       'TaskTemplate.Placement.Platforms: null [{"Architecture":"arm64","OS":"linux"}]',
     ],
   );
+});
+
+test("only digits are a number of replicas", () => {
+  for (const typed of ["", "-1", "1e3", "2.5"]) assert.throws(() => edited((spec) => scale(spec, typed)), /digits/);
 });
 
 test("a port is not a tag", () => {

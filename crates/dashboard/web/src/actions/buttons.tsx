@@ -36,7 +36,7 @@ const scaling = ({ id, name }: ShownService, replicas: number): Action => ({
       <input name="replicas" type="number" min={0} step={1} required defaultValue={`${replicas}`} />
     </Field>
   ),
-  preview: (field) => update(id, (spec) => scale(spec, Number(field("replicas")))),
+  preview: (field) => update(id, (spec) => scale(spec, field("replicas"))),
 });
 
 const imageChange = ({ id, name, image }: ShownService): Action => ({

@@ -72,7 +72,7 @@ function ActionDialog({ action }: { action: Action }) {
   const fails = preview && (preview.dryRun.Fails || preview.dryRun.Unplaced.length > 0);
   return (
     <Dialog title={action.title} onClose={close}>
-      {/* A held Enter key must not apply a dry run that nobody has read. */}
+      {/* Neither a held Enter key nor a double click may apply a dry run that nobody has read. */}
       <form
         ref={form}
         onSubmit={submitted}
@@ -81,7 +81,7 @@ function ActionDialog({ action }: { action: Action }) {
       >
         <div class="dialog-body">
           <p class="muted">{action.description}</p>
-          {action.fields && <fieldset disabled={busy === "applying"}>{action.fields}</fieldset>}
+          {action.fields && <fieldset inert={busy === "applying"}>{action.fields}</fieldset>}
           {error && <Notice tone="bad">{error}</Notice>}
           {busy === "previewing" && <Loading what="Running the dry run" />}
           {preview && <DryRunView dryRun={preview.dryRun} />}
@@ -90,7 +90,11 @@ function ActionDialog({ action }: { action: Action }) {
           <button type="button" class="button" onClick={close}>
             Cancel
           </button>
-          <button class={fails ? "button danger" : "button primary"} aria-disabled={Boolean(busy)}>
+          <button
+            class={fails ? "button danger" : "button primary"}
+            aria-disabled={Boolean(busy)}
+            onClick={(event) => event.detail > 1 && event.preventDefault()}
+          >
             {preview ? (fails ? "Apply anyway" : "Apply") : "Preview"}
           </button>
         </footer>

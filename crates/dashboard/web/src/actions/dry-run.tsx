@@ -21,7 +21,7 @@ export function DryRunView({ dryRun }: { dryRun: DryRun }) {
     ...dryRun.Replace.map(({ Old: old, NewNodeID: to }) =>
       old.NodeID === to
         ? row("Replace", "busy", old, host(to))
-        : row(to ? "Move" : "Replace", "busy", old, `${host(old.NodeID)} → ${host(to)}`),
+        : row(to ? "Move" : "Stop", to ? "busy" : "warn", old, `${host(old.NodeID)} → ${host(to)}`),
     ),
     ...dryRun.Start.map((task) => row("Start", "good", task, host(task.NodeID))),
     ...dryRun.Stop.map((task) => row("Stop", "warn", task, host(task.NodeID))),

@@ -60,7 +60,8 @@ export async function request<T>(method: string, path: string, options: Options 
 
 function messageOf(text: string): string {
   try {
-    return (JSON.parse(text) as { message?: string }).message ?? text;
+    // The prefix is there for programs that know Docker's messages.
+    return (JSON.parse(text) as { message?: string }).message?.replace(/^rpc error: code = \w+ desc = /, "") ?? text;
   } catch {
     return text.trim();
   }

@@ -1,7 +1,7 @@
 // The objects of the cluster, joined and ordered for the pages.
 import type { Labels, Node, Service } from "../api/types.ts";
 import { byName } from "./format.ts";
-import { type Health, type ShownTask, healthOf, isUpdating } from "./health.ts";
+import { type Health, type ShownTask, healthOf, isUpdating, replicasOf } from "./health.ts";
 import { hostname } from "./nodes.ts";
 import { type Task, hasEnded, phaseOf, templateOf } from "./tasks.ts";
 
@@ -54,6 +54,7 @@ const shownTasks = new WeakMap<Task, ShownTask>();
 
 function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownService {
   const { Name: name, Labels: labels, TaskTemplate: spec } = service.Spec;
+  const isGlobal = replicasOf(service) === undefined;
   const template = isUpdating(service) ? templateOf(spec) : undefined;
   // An image that was built again under its name leaves the template as it was. A rollback keeps tasks that are older than it.
   const begun = service.UpdateStatus?.State?.startsWith("rollback") ? 0 : Date.parse(service.UpdateStatus?.StartedAt ?? "");
@@ -61,13 +62,13 @@ function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownServ
     const node = nodes.get(task.node);
     const host = node ? hostname(node) : task.node;
     const isOutdated = template !== undefined && (task.template !== template || task.created < begun);
-    const [phase, known] = [phaseOf(task, node?.Status.State === "down", isOutdated), shownTasks.get(task)];
+    const [phase, known] = [phaseOf(task, node?.Status.State, isOutdated), shownTasks.get(task)];
     if (known?.phase === phase && known.host === host && known.serviceName === name) return known;
-    const shown = { ...task, host, phase, serviceName: name, name: `${name}.${task.slot || host}` };
+    const shown = { ...task, host, phase, serviceName: name, name: `${name}.${isGlobal ? host : task.slot}` };
     shownTasks.set(task, shown);
     return shown;
   });
-  tasks.sort((a, b) => a.slot - b.slot || (a.slot ? 0 : byName(a.host, b.host)) || b.created - a.created);
+  tasks.sort((a, b) => a.slot - b.slot || (isGlobal ? byName(a.host, b.host) : 0) || b.created - a.created);
   return {
     id: service.ID,
     name,

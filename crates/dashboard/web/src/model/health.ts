@@ -36,8 +36,8 @@ export function replicasOf({ Spec: { Mode } }: Service): number | undefined {
   return Mode.ReplicatedJob ? (Mode.ReplicatedJob.TotalCompletions ?? 1) : (Mode.Replicated?.Replicas ?? 1);
 }
 
-const slotOf = (task: Task) => task.slot || task.node;
-const slots = (tasks: Task[]) => new Set(tasks.map(slotOf));
+const slotOf = (task: ShownTask) => task.name;
+const slots = (tasks: ShownTask[]) => new Set(tasks.map(slotOf));
 const newest = (tasks: ShownTask[]) =>
   tasks.reduce<ShownTask | undefined>((best, task) => (best && best.created >= task.created ? best : task), undefined);
 
@@ -47,7 +47,7 @@ function endOf({ name, state, error }: ShownTask): string {
 }
 
 /** Why slots are not served: what a task waits for, else how the last attempt in such a slot ended. */
-function reasonOf(tasks: ShownTask[], served: Set<string | number>, desired: number | undefined): string {
+function reasonOf(tasks: ShownTask[], served: Set<string>, desired: number | undefined): string {
   const wanted = slots(tasks.filter(isWanted));
   const open = tasks.filter((task) => !served.has(slotOf(task)) && (wanted.has(slotOf(task)) || wanted.size < (desired ?? 0)));
   const waiting = open.find((task) => isWanted(task) && !hasEnded(task) && task.error);

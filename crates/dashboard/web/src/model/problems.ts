@@ -1,6 +1,6 @@
 // What is wrong with a cluster, and why.
 import type { Cluster, Host, ShownService } from "./cluster.ts";
-import { count, some } from "./format.ts";
+import { capital, count, some } from "./format.ts";
 import { isJob } from "./health.ts";
 import { nodeStatus, quorumOf } from "./nodes.ts";
 import { href } from "./route.ts";
@@ -34,7 +34,8 @@ function ofHost({ id, name, node, tasks }: Host): Problem[] {
   const { label, tone } = nodeStatus(node);
   if (!isTrouble({ tone })) return [];
   const reason = [
-    label === "Locked" ? "Run 'starling swarm unlock' on it" : node.Status.Message,
+    { Locked: "Run 'starling swarm unlock' on it", Unreachable: "The leader gets no response from it" }[label] ??
+      capital(node.Status.Message ?? ""),
     label === "Down" && tasks.length > 0 && `It ran ${some([...new Set(tasks.map((task) => task.name))])}`,
   ];
   return [

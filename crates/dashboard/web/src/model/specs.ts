@@ -1,7 +1,10 @@
 // The changes that actions make to a spec. They edit the spec as it was read, so fields that the dashboard does not know stay.
 import type { Distribution, ServiceSpec } from "../api/types.ts";
 
-export function scale(spec: ServiceSpec, replicas: number) {
+export function scale(spec: ServiceSpec, typed: string) {
+  // `Number` would read an empty text as 0, which stops the service.
+  if (!/^\d{1,9}$/.test(typed)) throw new Error("Enter the number of replicas in digits.");
+  const replicas = Number(typed);
   if (spec.Mode.ReplicatedJob) spec.Mode.ReplicatedJob.TotalCompletions = replicas;
   else if (spec.Mode.Replicated) spec.Mode.Replicated.Replicas = replicas;
   else throw new Error("A global service has one task on each node, and cannot be scaled.");

@@ -70,12 +70,13 @@ export const PHASES = {
 
 export type Phase = keyof typeof PHASES;
 
-export function phaseOf(task: Task, isNodeDown: boolean, isOutdated: boolean): Phase {
+export function phaseOf(task: Task, nodeState: string | undefined, isOutdated: boolean): Phase {
   if (hasFailed(task)) return "failed";
   if (hasEnded(task)) return task.state === "complete" ? "complete" : "stopped";
-  if (isNodeDown) return "lost";
+  if (nodeState === "down") return "lost";
   if (!isWanted(task)) return task.node ? "stopping" : "stopped";
   if (task.state !== "running") return task.error ? "waiting" : "starting";
-  if (task.error) return "unhealthy";
+  // While only the node's daemon is away, its tasks run on, and their error says so.
+  if (task.error && nodeState !== "disconnected") return "unhealthy";
   return isOutdated ? "outdated" : "running";
 }

@@ -190,7 +190,9 @@ function Activity() {
 }
 
 export function Overview({ cluster }: { cluster: Cluster }) {
-  const problems = problemsOf(cluster);
+  // During an outage, the last known number of reachable managers is probably what has changed.
+  const isCutOff = Boolean(outage.use());
+  const problems = problemsOf(cluster).filter(({ key }) => !isCutOff || key !== "quorum");
   const mayExamine = useRight("examine");
   const summary =
     problems.length > 0
