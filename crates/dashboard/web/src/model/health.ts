@@ -54,7 +54,7 @@ function reasonOf(tasks: ShownTask[], served: Set<string>, desired: number | und
   const last = newest(open.filter((task) => hasEnded(task) && (!waiting || slotOf(task) === slotOf(waiting))));
   // A task that waits for its restart does not say what went wrong before.
   if (waiting && last && waiting.error.startsWith("restart ")) return `${endOf(last)}; ${waiting.error}`;
-  if (waiting) return `${waiting.name}: ${waiting.error}`;
+  if (waiting) return `${waiting.name}${waiting.error.startsWith("waits ") ? "" : ":"} ${waiting.error}`;
   const lost = open.find((task) => isWanted(task) && task.phase === "lost");
   if (lost) return `${lost.name}: host ${lost.host} is down`;
   return last && (hasFailed(last) || last.state === "complete") ? endOf(last) : "";
