@@ -79,6 +79,8 @@ impl Doctor {
                     // Use a separate task, because the first caller may be canceled.
                     let work = tokio::spawn(Arc::clone(self).run());
                     let new = work.map(Result::ok).boxed().shared();
+                    // `peek` sees only a result that was awaited. A later caller would get one that nobody waited for.
+                    tokio::spawn(new.clone());
                     inner.running = Some(new.clone());
                     new
                 }
