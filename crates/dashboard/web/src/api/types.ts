@@ -167,7 +167,7 @@ export interface Diagnosis {
   Hosts: string[];
   Checked: string[];
   NotChecked: string[];
-  Findings: { Severity: string; Check: string; From: string[]; To: string[]; Problem: string; Remedy: string }[];
+  Findings: { Severity: string; Problem: string; Remedy: string }[];
 }
 
 export interface Backups {

@@ -92,6 +92,9 @@ export function Logs({ services }: { services: ShownService[] }) {
   const matches = matcher(q);
   const found = (lines ?? []).filter((line) => (!stderr || line.isError) && (!q || matches(`${nameOf(line)} ${line.text}`)));
 
+  const shown = found.slice(-length);
+  const nameWidth = shown.reduce((most, line) => Math.max(most, nameOf(line).length), 0);
+
   const resume = () => {
     setPaused(undefined);
     setLength(WINDOW);
@@ -134,6 +137,7 @@ export function Logs({ services }: { services: ShownService[] }) {
       )}
       <div
         class="logs"
+        style={{ "--name-width": `${nameWidth}ch` }}
         role="log"
         aria-label="Log lines"
         aria-live="off"
@@ -152,7 +156,7 @@ export function Logs({ services }: { services: ShownService[] }) {
             Show earlier lines
           </button>
         )}
-        {found.slice(-length).map((line) => (
+        {shown.map((line) => (
           <Line key={line.number} line={line} name={nameOf(line)} />
         ))}
         {!lines && !error && <Loading />}

@@ -34,7 +34,7 @@ export function Needs({ right, children }: Parent & { right: Right }) {
     <>{children}</>
   ) : (
     <Forbidden>
-      It needs the role {rolesWith(right).join(" or ")}. Yours is {role}.
+      It needs the role {new Intl.ListFormat("en", { type: "disjunction" }).format(rolesWith(right))}. Yours is {role}.
     </Forbidden>
   );
 }

@@ -53,10 +53,12 @@ export class Mirror implements Objects {
     if (type === "node" && attributes?.["state.new"]) this.stale.tasksOfNodes.add(id);
   }
 
-  /** Marks what changes without an event: the managers' reachability, and for how long a task waits for a host that is down. */
+  /** Marks what changes without an event: the managers' reachability, and how long a task still waits for its host or its restart. */
   markSilent({ services }: Cluster) {
     this.stale.managers = true;
-    const unsettled = services.flatMap((it) => it.tasks).filter((task) => task.phase === "lost" && isWanted(task));
+    const unsettled = services
+      .flatMap((it) => it.tasks)
+      .filter((task) => isWanted(task) && (task.phase === "lost" || task.error.startsWith("restart ")));
     for (const task of unsettled.slice(0, MOST_IDS)) this.stale.tasks.set(task.id, task.service);
   }
 

@@ -5,7 +5,7 @@ import { Card, Time } from "../components/basics.tsx";
 import { Icon } from "../components/icon.tsx";
 import { Await } from "../components/states.tsx";
 import type { Cluster } from "../model/cluster.ts";
-import { capital, count, some } from "../model/format.ts";
+import { capital, count } from "../model/format.ts";
 import { nodeStatus } from "../model/nodes.ts";
 import { isTrouble } from "../model/problems.ts";
 import type { Tone } from "../model/tasks.ts";
@@ -14,6 +14,8 @@ import { outage } from "../state/cluster.ts";
 
 /** Milliseconds. The doctor sends probes between all hosts, so its result is kept for later visits of the page. */
 const FRESH = 5 * 60_000;
+/** The least time between examinations that a change of hosts causes, so that an unstable host does not keep the doctor running. */
+const REST = 20_000;
 const PATIENCE = 120_000;
 
 /** `lost` names the hosts that were in trouble when it began. */
@@ -31,11 +33,11 @@ async function examine(lost: string) {
   examination.set({ ...(result instanceof Error ? { error: result } : { value: result }), isLoading: false, at: Date.now(), lost });
 }
 
-const Finding = ({ tone, title, hosts, remedy }: { tone: Tone; title: string; hosts?: string; remedy?: string }) => (
+const Finding = ({ tone, title, remedy }: { tone: Tone; title: string; remedy?: string }) => (
   <li class={tone}>
     <Icon name={tone} />
     <div>
-      <span class="name">{title}</span> {hosts && <span class="tag">{hosts}</span>}
+      <span class="name">{title}</span>
       {remedy && <p>{remedy}</p>}
     </div>
   </li>
@@ -45,7 +47,10 @@ export function Doctor({ cluster }: { cluster: Cluster }) {
   const [state, isCutOff] = [examination.use(), Boolean(outage.use())];
   const lost = cluster.hosts.flatMap((host) => (isTrouble(nodeStatus(host.node)) ? host.id : [])).join();
   useEffect(() => {
-    if (!isCutOff && !state.isLoading && (Date.now() - state.at > FRESH || state.lost !== lost)) void examine(lost);
+    const age = Date.now() - state.at;
+    if (isCutOff || state.isLoading || (age < FRESH && state.lost === lost)) return;
+    const timer = setTimeout(() => void examine(lost), Math.max(0, REST - age));
+    return () => clearTimeout(timer);
   }, [lost, isCutOff, state.isLoading]);
   // A failure during an outage is tried again once, when the outage ends.
   useEffect(() => void (!isCutOff && state.error && !examination.get().isLoading && examine(lost)), [isCutOff]);
@@ -64,11 +69,11 @@ export function Doctor({ cluster }: { cluster: Cluster }) {
           <>
             <ul class="findings">
               {Findings.length === 0 && <Finding tone="good" title="The doctor found nothing" />}
-              {Findings.map(({ Severity, Problem, Remedy, From, To }) => (
+              {Findings.map(({ Severity, Problem, Remedy }) => (
                 <Finding
                   tone={Severity === "error" ? "bad" : "warn"}
                   title={Problem}
-                  hosts={[From, To].flatMap((hosts) => some(hosts) || []).join(" → ")}
+
                   remedy={capital(Remedy)}
                 />
               ))}

@@ -25,8 +25,8 @@ export async function readSession(signal: AbortSignal) {
 }
 
 export function useRight(right: Right): boolean {
-  // Without a known role, the page offers what a viewer may do.
-  return rolesWith(right).includes(session.use()?.Role ?? "viewer");
+  // A daemon that names no role is older than users, and treats every client as root.
+  return rolesWith(right).includes(session.use()?.Role ?? "admin");
 }
 
 function signIn() {
