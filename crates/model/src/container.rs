@@ -12,7 +12,7 @@ use std::time::Duration;
 pub const MONITOR_SOCKET_LABEL: &str = "starling.monitor-socket";
 
 /// The configuration of a service's containers. Written by the API.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ContainerSpec {
     /// Image reference as the client pinned it, such as `nginx:1@sha256:…`.
     pub image: String,
@@ -84,7 +84,7 @@ pub struct ContainerSpec {
 }
 
 /// A mount of a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mount {
     /// What is mounted.
     pub kind: MountKind,
@@ -99,7 +99,7 @@ pub struct Mount {
 }
 
 /// Kinds of mount with their options.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MountKind {
     /// A path of the host.
     Bind(Option<BindOptions>),
@@ -110,7 +110,7 @@ pub enum MountKind {
 }
 
 /// Options of a bind mount.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct BindOptions {
     /// Mount propagation: `rprivate` when empty.
     pub propagation: String,
@@ -125,7 +125,7 @@ pub struct BindOptions {
 }
 
 /// Options of a volume.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct VolumeOptions {
     /// Do not copy the image's content at the target into an empty volume.
     pub no_copy: bool,
@@ -138,7 +138,7 @@ pub struct VolumeOptions {
 }
 
 /// Options of a tmpfs mount.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TmpfsOptions {
     /// Largest size in bytes; 0 is the kernel's default.
     pub size_bytes: i64,
@@ -149,7 +149,7 @@ pub struct TmpfsOptions {
 }
 
 /// A container's health check. Zero durations and retries mean the image's value or the default.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Healthcheck {
     /// `["NONE"]`, `["CMD", …]`, `["CMD-SHELL", "…"]`; empty inherits the image's.
     pub test: Vec<String>,
@@ -179,7 +179,7 @@ impl Healthcheck {
 }
 
 /// A device of the host in a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Device {
     /// Path on the host.
     pub host_path: String,
@@ -190,7 +190,7 @@ pub struct Device {
 }
 
 /// Resolver settings of a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct DnsConfig {
     /// Addresses of name servers.
     pub nameservers: Vec<String>,
@@ -201,7 +201,7 @@ pub struct DnsConfig {
 }
 
 /// One resource limit.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ulimit {
     /// Name without the prefix: `nofile`.
     pub name: String,
@@ -212,7 +212,7 @@ pub struct Ulimit {
 }
 
 /// The security options that services support. Absent ones use the engine's defaults.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Privileges {
     /// The process and its children can gain no privileges by exec.
     pub no_new_privileges: bool,
@@ -225,7 +225,7 @@ pub struct Privileges {
 }
 
 /// An SELinux context; empty parts are the engine's defaults.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SelinuxContext {
     /// Disables SELinux separation.
     pub disable: bool,
@@ -240,7 +240,7 @@ pub struct SelinuxContext {
 }
 
 /// The seccomp profile to use.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SeccompOption {
     /// The engine's default profile.
     Default,
@@ -251,7 +251,7 @@ pub enum SeccompOption {
 }
 
 /// The AppArmor profile to use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AppArmorMode {
     /// The engine's default profile.
     Default,

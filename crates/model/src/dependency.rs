@@ -5,7 +5,7 @@ use crate::service::{RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
 
 /// A dependency on another service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Dependency {
     /// The other service's name; it need not exist yet.
     pub service: String,
@@ -14,7 +14,7 @@ pub struct Dependency {
 }
 
 /// The condition that the tasks of a [`Dependency`] must meet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Condition {
     /// Their containers are started.
     Started,

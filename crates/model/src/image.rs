@@ -9,7 +9,7 @@ pub const FORMAT_WITH_PINS: u32 = 4;
 pub const SHARE_LABEL: &str = "starling.image.share";
 
 /// The exact image that a name meant on the manager where it was built or loaded.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ImagePin {
     /// `sha256:` and 64 digits.
     pub id: String,

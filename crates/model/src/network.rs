@@ -143,7 +143,7 @@ pub struct Subnet {
 }
 
 /// A port of a service that can be reached from outside.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Port {
     /// The name under which the resolver reports the target port; may be empty. Docker stores it but does not use it.
     pub name: String,
@@ -194,7 +194,7 @@ impl Protocol {
 }
 
 /// On which hosts a port is published.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum PublishMode {
     /// On all hosts, each of which forwards to any task.
     #[default]

@@ -8,7 +8,7 @@ use std::time::Duration;
 pub const DEFAULT_WINDOW: Duration = Duration::from_secs(3600);
 
 /// When a job runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct JobSchedule {
     /// Five fields as in a crontab, six with the seconds first, or a name such as `@daily`.
     pub cron: String,
@@ -23,7 +23,7 @@ pub struct JobSchedule {
 }
 
 /// What happens if a run is due while the last one is in progress.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Overlap {
     /// The new run waits, within its window.
     #[default]

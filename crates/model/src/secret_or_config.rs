@@ -80,7 +80,7 @@ impl fmt::Debug for SecretOrConfigData {
 }
 
 /// The file that a secret or a config becomes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FileTarget {
     /// Path; relative ones are below `/run/secrets` for a secret and `/` for a config.
     pub name: String,
@@ -93,7 +93,7 @@ pub struct FileTarget {
 }
 
 /// A secret in a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SecretRef {
     /// The secret's ID.
     pub id: SecretOrConfigId,
@@ -104,7 +104,7 @@ pub struct SecretRef {
 }
 
 /// A config in a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConfigRef {
     /// The config's ID.
     pub id: SecretOrConfigId,
@@ -115,7 +115,7 @@ pub struct ConfigRef {
 }
 
 /// A secret as an environment variable.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SecretEnv {
     /// The secret's ID.
     pub id: SecretOrConfigId,

@@ -89,7 +89,7 @@ pub struct JobStatus {
 }
 
 /// The service that the user requested.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServiceSpec {
     /// A DNS name component that is unique in the cluster; case-insensitive.
     pub name: String,
@@ -129,7 +129,7 @@ pub struct ServiceSpec {
 pub const STOP_DELAY_LABEL: &str = "starling.stop-delay";
 
 /// How long tasks wait for a node that is down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum HostWait {
     /// For this long after the node is declared down.
     For(Duration),
@@ -138,7 +138,7 @@ pub enum HostWait {
 }
 
 /// The value of Docker's `X-Registry-Auth` header: base64 of JSON. Never printed.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct RegistryAuth(pub String);
 
 impl fmt::Debug for RegistryAuth {
@@ -148,7 +148,7 @@ impl fmt::Debug for RegistryAuth {
 }
 
 /// How many tasks a service has.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
     /// A number of equal tasks, in slots from 1.
     Replicated {
@@ -279,6 +279,21 @@ pub struct UpdateConfig {
 /// Validation rejects a NaN ratio. With `Eq`, shared values are compared by pointer first.
 impl Eq for UpdateConfig {}
 
+/// Omits the ratio, because a float has no hash.
+impl std::hash::Hash for UpdateConfig {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        let UpdateConfig {
+            parallelism,
+            delay,
+            failure_action,
+            monitor,
+            max_failure_ratio: _,
+            order,
+        } = self;
+        (parallelism, delay, failure_action, monitor, order).hash(state);
+    }
+}
+
 impl UpdateConfig {
     /// swarmkit's default monitoring time.
     pub const DEFAULT_MONITOR: Duration = Duration::from_secs(5);
@@ -303,7 +318,7 @@ impl Default for UpdateConfig {
 }
 
 /// The action to take when an update fails.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum FailureAction {
     /// Stop replacing, keep what runs, wait for the operator.
     #[default]
@@ -315,7 +330,7 @@ pub enum FailureAction {
 }
 
 /// Order within one slot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum UpdateOrder {
     /// The old task stops before the new one starts.
     #[default]
@@ -325,7 +340,7 @@ pub enum UpdateOrder {
 }
 
 /// How a service is to be reached.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct EndpointSpec {
     /// Virtual address or DNS round robin.
     pub mode: Option<EndpointMode>,
@@ -342,7 +357,7 @@ impl EndpointSpec {
 }
 
 /// How names of services resolve.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum EndpointMode {
     /// One virtual address.
     #[default]

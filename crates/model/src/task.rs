@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The template of a task. Shared by all tasks of one spec version.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TaskSpec {
     /// The container.
     pub container: ContainerSpec,
@@ -35,7 +35,7 @@ pub struct TaskSpec {
 }
 
 /// A network that tasks are attached to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NetworkAttachment {
     /// Id or name, as the client sent it.
     pub target: String,
@@ -73,7 +73,7 @@ pub fn is_host_network(target: &str) -> bool {
 }
 
 /// Limits, which the node's kernel enforces, and reservations, which the scheduler accounts for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ResourceRequirements {
     /// As sent.
     pub limits: Option<Limits>,
@@ -86,7 +86,7 @@ pub struct ResourceRequirements {
 }
 
 /// How a container may use swap. Nodes up to 0.2.0 would ignore it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Swap {
     /// Bytes in addition to the memory limit; -1 is unlimited. The default is as much as the memory limit.
     pub bytes: Option<i64>,
@@ -95,7 +95,7 @@ pub struct Swap {
 }
 
 /// A user-defined resource, such as a GPU. A node advertises it, and a task requests it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GenericResource {
     /// Its kind, such as `gpu`.
     pub kind: String,
@@ -104,7 +104,7 @@ pub struct GenericResource {
 }
 
 /// How many of a kind, or which one of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GenericValue {
     /// A count of interchangeable units.
     Discrete(i64),
@@ -113,7 +113,7 @@ pub enum GenericValue {
 }
 
 /// What a container may use at most; 0 is unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Limits {
     /// Billionths of a CPU.
     pub nano_cpus: i64,
@@ -124,7 +124,7 @@ pub struct Limits {
 }
 
 /// An amount of CPU and memory, available or requested.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Resources {
     /// Billionths of a CPU.
     pub nano_cpus: i64,
@@ -133,7 +133,7 @@ pub struct Resources {
 }
 
 /// When a task that ended is replaced.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RestartPolicy {
     /// Which exits cause a restart.
     pub condition: RestartCondition,
@@ -166,7 +166,7 @@ impl Default for RestartPolicy {
 }
 
 /// Which exits of a task cause a restart.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum RestartCondition {
     /// Never.
     None,
@@ -178,7 +178,7 @@ pub enum RestartCondition {
 }
 
 /// Where tasks may run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Placement {
     /// Expressions as sent, such as `node.labels.disk==ssd`; all must hold.
     pub constraints: Vec<String>,
@@ -191,7 +191,7 @@ pub struct Placement {
 }
 
 /// A machine type, in Docker's or uname's naming.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Platform {
     /// `amd64`, `x86_64`, `arm64`, `aarch64`, …; empty is any.
     pub architecture: String,

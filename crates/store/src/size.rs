@@ -1,12 +1,13 @@
 //! A running estimate of the state's size, so that growth can be refused long before a snapshot is too large for
 //! managers to hold and send.
 //!
-//! The sum is an upper estimate of a snapshot's size. A spec is measured by the length of its `Debug` output, which
-//! includes every current and future field, with its name.
+//! The sum is an upper estimate of a snapshot's size. A service's spec is measured by the bytes that it feeds to a
+//! hasher, and other objects by the length of their `Debug` output. Both include every current and future field.
 
 use crate::{Changed, Event, Store};
 use model::{Change, Claim, Network, Node, SecretOrConfig, Service, ServiceSpec, Task};
 use std::fmt::{self, Write};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The maximum size of the state. A new manager receives this much within seconds on a typical network, and needs
@@ -18,6 +19,8 @@ pub const MAX_STATE_BYTES: u64 = 512 << 20;
 const OBJECT: u64 = 256;
 /// The size of a task without its status strings. Its spec is counted with its service.
 const TASK: u64 = 600;
+/// The tag and the length of an encoded field.
+const FIELD: u64 = 4;
 
 struct Length(u64);
 
@@ -25,6 +28,16 @@ impl Write for Length {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0 += text.len() as u64;
         Ok(())
+    }
+}
+
+impl Hasher for Length {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 += bytes.len() as u64 + FIELD;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
     }
 }
 
@@ -36,7 +49,10 @@ fn length(value: &impl fmt::Debug) -> u64 {
 }
 
 fn spec(spec: &ServiceSpec) -> u64 {
-    length(spec)
+    // Every manager does this for every write, and `Debug` takes ten times as long.
+    let mut length = Length(0);
+    spec.hash(&mut length);
+    length.finish()
 }
 
 /// The specs that a snapshot stores for a service, some of them more than once.
