@@ -324,26 +324,26 @@ const NULL_CLEARS: &[&str] = &["StarlingServiceSpec", "StarlingNodeSpec"];
 /// Keeps the keys that match the struct's fields, spelled as in the struct. An exact match wins over a case-insensitive
 /// one. Drops `null` values unless `nulls` is set.
 fn known_fields(
-    map: Map<String, Value>,
+    mut map: Map<String, Value>,
     fields: &'static [&'static str],
     nulls: bool,
 ) -> Map<String, Value> {
-    let mut known = Map::new();
     let mut folded = Vec::new();
-    for (key, value) in map
-        .into_iter()
-        .filter(|(_, value)| nulls || !value.is_null())
-    {
-        if fields.contains(&key.as_str()) {
-            known.insert(key, value);
-        } else if let Some(field) = fields.iter().find(|field| field.eq_ignore_ascii_case(&key)) {
-            folded.push((*field, value));
+    map.retain(|key, value| {
+        if !nulls && value.is_null() {
+            return false;
         }
-    }
+        if fields.contains(&key.as_str()) {
+            return true;
+        }
+        let field = fields.iter().find(|field| field.eq_ignore_ascii_case(key));
+        folded.extend(field.map(|field| (*field, value.take())));
+        false
+    });
     for (field, value) in folded {
-        known.entry(field).or_insert(value);
+        map.entry(field).or_insert(value);
     }
-    known
+    map
 }
 
 struct GoList(std::vec::IntoIter<Value>);

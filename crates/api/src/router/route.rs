@@ -73,6 +73,11 @@ impl Route {
         if self.method != method && self.method != "ANY" {
             return None;
         }
+        // Most routes differ in the first segment, and splitting their paths would cost more.
+        let is_fixed = !self.path.starts_with("/{");
+        if is_fixed && !self.path.get(1..)?.starts_with(segments.first()?.as_str()) {
+            return None;
+        }
         let (mut parts, mut parameter) = (self.path.split('/').skip(1), &segments[..0]);
         while let Some(part) = parts.next() {
             let count = match part.ends_with("..}") {
