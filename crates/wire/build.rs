@@ -46,6 +46,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         // Ordered maps: equal values have equal bytes on every manager.
         .btree_map(".")
+        // Otherwise every change and request is 2 KiB, which is copied at each move.
+        .boxed(".starling.objects.ServiceSpec.task")
         // Secrets are never printed. `src/redacted.rs` implements `Debug` for these.
         .skip_debug([
             ".starling.ca.IssueRequest",

@@ -227,7 +227,7 @@ impl LeaderChannel {
         {
             return Ok(channel.clone());
         }
-        let channel = self.connector.forwarding_channel(&leader.addr).await?;
+        let channel = Box::pin(self.connector.forwarding_channel(&leader.addr)).await?;
         *open = Some((leader.clone(), channel.clone()));
         Ok(channel)
     }

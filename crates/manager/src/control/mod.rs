@@ -22,6 +22,7 @@ use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::{Change, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
 use std::time::Duration;
+use tonic::transport::Channel;
 
 /// The timeout of one attempt. A slow disk sometimes exceeds it; the request is then retried and applied only once.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -45,7 +46,9 @@ impl LocalControl {
             Err(error) if !matches!(error, ControlError::Unavailable(_)) => error,
             answer => return answer,
         };
-        self.raft.read_barrier().await.map_err(unavailable)?;
+        Box::pin(self.raft.read_barrier())
+            .await
+            .map_err(unavailable)?;
         // If the term changed, another leader may have changed the state. The refused request had no effect.
         if term() != decided_in {
             return Err(ControlError::Unavailable(forward::NOT_LEADING.into()));
@@ -57,9 +60,11 @@ impl LocalControl {
         // The leader's state machine checks the rights too, but the steps below come before it.
         access::admit_kind(&request.actor, &request.write)?;
         if let Write::RemoveNode { id, force: true } = &request.write {
-            self.remove_down_manager(id).await?;
+            Box::pin(self.remove_down_manager(id)).await?;
         }
-        roles::may_change(self, &request.write).await?;
+        if let Write::UpdateNode { .. } = &request.write {
+            Box::pin(roles::may_change(self, &request.write)).await?;
+        }
         self.driver.write(request).await
     }
 
@@ -177,6 +182,8 @@ fn again<T>(answer: Result<T, ControlError>) -> Result<T, Failed> {
 }
 
 /// Sends a write to the leader. A request that is sent more than once is applied only once.
+///
+/// The futures of rare steps are boxed. Otherwise each request would allocate and copy their 17 KiB.
 pub(crate) async fn write(
     here: &LocalControl,
     leader: &LeaderChannel,
@@ -186,20 +193,27 @@ pub(crate) async fn write(
         match route {
             Route::Local => again(here.write(request.clone()).await),
             Route::Remote(channel) if older::are_all_newest(here) => {
-                let reply = leader.outbox.send(channel, request.into()).await?;
+                let reply = leader.outbox.send(channel, request).await?;
                 again(decoded(reply.try_into())?)
             }
-            Route::Remote(channel) => {
-                older::admit(here, &channel, &request.write).await?;
-                let mut message = tonic::Request::new(request.into());
-                message.set_timeout(ATTEMPT_TIMEOUT);
-                let reply = forward::control(channel).write(message).await;
-                let reply = reply.map_err(|status| forward::classify_status(&status))?;
-                again(decoded(reply.into_inner().try_into())?)
-            }
+            Route::Remote(channel) => Box::pin(forward_alone(here, channel, request)).await,
         }
     };
     leader.ask(LEADER_WAIT, attempt).await
+}
+
+/// One attempt at a write, on a leader that may be older.
+async fn forward_alone(
+    here: &LocalControl,
+    leader: Channel,
+    request: &WriteRequest,
+) -> Result<Written, Failed> {
+    older::admit(here, &leader, &request.write).await?;
+    let mut message = tonic::Request::new(request.into());
+    message.set_timeout(ATTEMPT_TIMEOUT);
+    let reply = forward::control(leader).write(message).await;
+    let reply = reply.map_err(|status| forward::classify_status(&status))?;
+    again(decoded(reply.into_inner().try_into())?)
 }
 
 /// Sends a query to the leader.

@@ -2,6 +2,7 @@
 
 use super::ATTEMPT_TIMEOUT;
 use super::forward::{self, Failed, classify_status};
+use model::control::WriteRequest;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -30,10 +31,11 @@ impl Outbox {
     pub(super) async fn send(
         &self,
         leader: Channel,
-        write: pb::WriteRequest,
+        write: &WriteRequest,
     ) -> Result<pb::WriteReply, Failed> {
         let (reply, answer) = oneshot::channel();
         let is_first = {
+            let write = pb::WriteRequest::from(write);
             let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             waiting.writes.push((write, reply));
             waiting.leader.replace(leader).is_none()

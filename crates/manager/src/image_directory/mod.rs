@@ -134,7 +134,12 @@ impl ImageDirectory {
 
 fn concerns_images(event: &Event) -> bool {
     match event {
-        Event::Service(_) | Event::Node(_) => true,
+        Event::Node(_) => true,
+        Event::Service(service) => {
+            let versions = service.old.iter().chain(&service.new);
+            let mut specs = versions.flat_map(|it| it.specs_with_history());
+            specs.any(|spec| spec.task.exact_image().is_some())
+        }
         Event::Task(task) => task.new.as_ref().is_some_and(|task| {
             task.status.state >= model::TaskState::Running && task.spec.exact_image().is_some()
         }),

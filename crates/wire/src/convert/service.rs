@@ -192,7 +192,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
         pb::ServiceSpec {
             name: spec.name.clone(),
             labels: spec.labels.clone(),
-            task: Some(spec.task.as_ref().into()),
+            task: Some(Box::new(spec.task.as_ref().into())),
             mode: Some((&spec.mode).into()),
             schedule: spec.schedule.as_ref().map(Into::into),
             update: spec.update.as_ref().map(Into::into),
@@ -216,7 +216,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
         Ok(ServiceSpec {
             name: spec.name,
             labels: spec.labels,
-            task: Arc::new(need("the task template of a service", spec.task)?.try_into()?),
+            task: Arc::new((*need("the task template of a service", spec.task)?).try_into()?),
             mode: need("the mode of a service (or it is unknown)", spec.mode)?.into(),
             schedule: maybe(spec.schedule)?,
             update: maybe(spec.update)?,
