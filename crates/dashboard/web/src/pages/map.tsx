@@ -61,7 +61,7 @@ function Box({ host, tasks, isDense }: BoxProps) {
     () => (
       <section class={`host ${status.tone}`} aria-label={name}>
         <header>
-          <h2>{host ? <a href={href(["nodes", host.id])}>{name}</a> : name}</h2>
+          <h2 title={name}>{host ? <a href={href(["nodes", host.id])}>{name}</a> : name}</h2>
           <Badge status={status} />
           <p class="faint">{detail}</p>
         </header>
