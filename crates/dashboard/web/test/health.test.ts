@@ -67,11 +67,6 @@ test("the problems are ordered by severity, causes first", () => {
   );
   assert.deepEqual(
     problemsOf(cluster).map(({ tone, title }) => `${tone}: ${title}`),
-    [
-      "bad: 2 of 3 managers are reachable",
-      "bad: Host m3 is down",
-      "bad: A slot of db waits for a volume",
-      "warn: The update of api is paused",
-    ],
+    ["bad: 2 of 3 managers are reachable", "bad: Host m3 is down", "bad: db.1 waits for a volume", "warn: The update of api is paused"],
   );
 });

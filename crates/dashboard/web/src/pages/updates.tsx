@@ -22,21 +22,23 @@ export function UpdateProgress({ service: { name, health } }: { service: ShownSe
 const inUpdate = (services: ShownService[]) => services.filter(({ service }) => isUpdating(service) && !isJob(service));
 
 /** The first updates, low enough for a page's heading, so that the page does not move when one begins. */
-export const UpdateStrip = ({ services }: { services: ShownService[] }) => (
-  <>
-    {inUpdate(services)
-      .slice(0, MOST_IN_STRIP)
-      .map((service) => (
+export function UpdateStrip({ services }: { services: ShownService[] }) {
+  const updating = inUpdate(services).slice(0, MOST_IN_STRIP);
+  if (updating.length === 0) return null;
+  return (
+    <section class="controls" aria-label="Updates">
+      {updating.map((service) => (
         <div key={service.id} class="update">
           <a class="name" href={href(["services", service.name])}>
             {service.name}
           </a>{" "}
-          <span class="muted">{service.health.label.toLowerCase()}</span>
+          <Badge status={service.health} />
           <UpdateProgress service={service} />
         </div>
       ))}
-  </>
-);
+    </section>
+  );
+}
 
 export function Updates({ services }: { services: ShownService[] }) {
   const updating = inUpdate(services);
