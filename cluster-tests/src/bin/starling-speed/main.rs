@@ -99,7 +99,7 @@ impl Build {
 
 fn measure(options: &Options) -> Result<()> {
     let mut figures = Figures::default();
-    let mut failed = Vec::new();
+    let (mut failed, mut printed) = (Vec::new(), 0);
     for (name, rounds, round) in ROWS {
         if options.only.is_empty() || options.only.iter().any(|only| only == name) {
             eprintln!("measuring: {name}");
@@ -109,12 +109,15 @@ fn measure(options: &Options) -> Result<()> {
                 eprintln!("{name}: {error:#}");
                 failed.push(name);
             }
+            // A run that is interrupted keeps its finished rows.
+            let table = figures.table();
+            print!("{}", &table[printed..]);
+            printed = table.len();
+            if let Some(file) = &options.json {
+                std::fs::write(file, format!("{:#}\n", figures.json()))
+                    .with_context(|| format!("cannot write {}", file.display()))?;
+            }
         }
-    }
-    print!("{}", figures.table());
-    if let Some(file) = &options.json {
-        std::fs::write(file, format!("{:#}\n", figures.json()))
-            .with_context(|| format!("cannot write {}", file.display()))?;
     }
     ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
     Ok(())
