@@ -30,7 +30,7 @@ struct Options {
     #[arg(long)]
     networks: bool,
     /// The longest wait for one phase.
-    #[arg(long, value_name = "SECONDS", default_value = "180", value_parser = seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds)]
     limit: Duration,
     /// How long the CPU time of the steady swarm is counted.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]

@@ -5,12 +5,12 @@ use cluster_tests::hosts::{Api, eventually};
 use hyper::Method;
 use model::image::SHARE_LABEL;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The replicas of ten services in turn: most services are small, and most tasks belong to large ones.
 const REPLICAS: [usize; 10] = [200, 2, 3, 5, 10, 10, 20, 50, 200, 500];
 /// The clients that create services at the same time.
-const CLIENTS: usize = 32;
+const CLIENTS: usize = 100;
 /// Docker's status for a name that is in use.
 const CONFLICT: u16 = 409;
 
@@ -65,9 +65,14 @@ pub(crate) fn create(api: &Api, kind: &str, spec: &Value, limit: Duration) -> Re
 
 /// Creates all services, as fast as the swarm accepts them.
 pub(crate) fn deploy(api: &Api, replicas: &[usize], networks: bool, limit: Duration) -> Result<()> {
+    let began = Instant::now();
     let client = |first: usize| -> Result<()> {
         for (number, replicas) in replicas.iter().enumerate().skip(first).step_by(CLIENTS) {
             let name = name(number);
+            ensure!(
+                began.elapsed() < limit,
+                "waited {limit:?} for: all services are accepted; {name} is next"
+            );
             let mut service = spec(&name, *replicas);
             if networks {
                 create(api, "networks", &network(&name, number), limit)?;

@@ -129,9 +129,7 @@ impl Leader {
                 if !events.is_empty() {
                     self.leaving.seen = index;
                 }
-                for event in &events {
-                    self.dirty.note(event);
-                }
+                self.mark_dirty(step, &events);
                 self.rebalance
                     .note(step.now, self.limits.rebalance_quiet, &events);
                 for (token, outcome) in outcomes {

@@ -3,14 +3,21 @@
 use super::agenda::Agenda;
 use super::backlog::Backlog;
 use super::{Leader, Limits, Step};
-use model::{Change, IdSource, Proposal, ServiceId, Timestamp};
+use model::{Change, DesiredState, IdSource, Proposal, ServiceId, TaskState, Timestamp};
 use scheduler::Scheduler;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::{Dirty, Store};
+use store::{Changed, Dirty, Event, Store};
 
 /// The smallest step of the wall clock that counts. Two clocks are never read at exactly the same time.
 const MIN_CLOCK_STEP: Duration = Duration::from_millis(500);
+
+/// In a swarm with this many tasks, an entry with this many events is part of a mass start. The tasks of each service
+/// then start a few at a time, and a pass over the whole service for each few would take most of the leader's time.
+const MANY_TASKS: usize = 10_000;
+const MANY_EVENTS: usize = 100;
+/// How long such progress accumulates before a pass, which is how late a service that depends on it may start.
+const PROGRESS_DELAY: Duration = Duration::from_secs(5);
 
 /// The state that the loops keep between runs. It is reset when leadership changes.
 #[derive(Default)]
@@ -91,7 +98,39 @@ pub(crate) fn mark_due(due: &mut Agenda<ServiceId, Timestamp>, now: Timestamp, d
     }
 }
 
+/// The service of a task that has only come closer to running, if it replaces no other and no update waits for it.
+fn plain_progress<'a>(view: &Store, event: &'a Event) -> Option<&'a ServiceId> {
+    let Event::Task(Changed {
+        old: Some(old),
+        new: Some(new),
+        ..
+    }) = event
+    else {
+        return None;
+    };
+    let update = view.service(&new.service)?.update_status.as_ref();
+    let is_plain = (old.desired, new.desired) == (DesiredState::Running, DesiredState::Running)
+        && old.status.state < new.status.state
+        && (TaskState::Assigned..=TaskState::Running).contains(&new.status.state)
+        && !update.is_some_and(|status| status.state.is_under_way())
+        && view.tasks_in_slot(&new.service, &new.slot_key()).len() == 1;
+    is_plain.then_some(&new.service)
+}
+
 impl Leader {
+    /// Marks what the events of an entry have touched, for the next run of the loops or a later one.
+    pub(super) fn mark_dirty(&mut self, step: &Step<'_>, events: &[Event]) {
+        let is_mass = events.len() >= MANY_EVENTS && step.view.tasks().len() >= MANY_TASKS;
+        let later = step.now + PROGRESS_DELAY;
+        for event in events {
+            match is_mass.then(|| plain_progress(step.view, event)).flatten() {
+                Some(service) if self.due.get(service).is_some_and(|at| *at <= later) => {}
+                Some(service) => self.due.insert(service.clone(), later),
+                None => self.dirty.note(event),
+            }
+        }
+    }
+
     /// Notes the wall-clock time at the leader's time `now`. Only schedules follow its steps, from the next input on.
     pub fn follow_wall_clock(&mut self, now: Timestamp, wall: Timestamp, view: &Store) {
         let ahead = wall.0.saturating_sub(now.0);

@@ -69,3 +69,14 @@ fn workers_are_told_of_all_images_only_while_that_is_cheap() {
     }
     assert!(!reports_all(&harness));
 }
+
+#[test]
+fn a_mass_start_causes_no_pass_for_each_report_but_one_later() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let web = harness.create(replicated("web", 10_000));
+    harness.settle();
+    assert_eq!(harness.running(&web).len(), 10_000);
+    assert!(harness.leader.due.get(&web).is_some());
+    harness.advance(Duration::from_secs(6));
+    assert_eq!(harness.leader.due.get(&web), None);
+}

@@ -5,8 +5,8 @@ use model::assignment::{AssignmentChange, Assignments};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The time that one message uses up: 1,000 a second in the long run, which is a fraction of a core.
-const TIME_PER_MESSAGE: Duration = Duration::from_millis(1);
+/// The time that one message uses up: 500 a second in the long run, as for facts.
+const TIME_PER_MESSAGE: Duration = Duration::from_millis(2);
 /// The messages that may be sent at once after a quiet time, besides two for each session. So a single change never
 /// waits, even one that concerns all nodes.
 const BURST: usize = 1000;
