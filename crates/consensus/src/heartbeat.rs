@@ -2,6 +2,7 @@
 //! log: entries and the commit index are openraft's to send. They are all that an idle group does, so each is one small
 //! message on an open stream, and passes through openraft on neither side.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -9,18 +10,18 @@ use std::time::{Duration, Instant};
 use openraft::ServerState;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
-use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 use wire::raft as pb;
 
-use crate::Member;
 use crate::codec;
 use crate::inner::Inner;
 use crate::leader::is_leader;
+use crate::ticker::Ticker;
 use crate::transport::network;
 use crate::transport::peer::{Lane, Peer};
 use crate::types::{Vote, members_of};
+use crate::{Halt, Member};
 
 /// While a member does not report what it has applied, the leader triggers openraft's heartbeat once per this many of
 /// its own, so that a member that missed the last commit index receives it within a second.
@@ -38,7 +39,15 @@ pub(crate) enum Route {
 }
 
 /// Sends heartbeats while this member leads others. Runs until the node stops.
-pub(crate) async fn serve(inner: Arc<Inner>) {
+pub(crate) async fn serve(inner: Arc<Inner>, mut ticker: Ticker) {
+    if let Err(error) = follow_role(&inner, &mut ticker).await {
+        inner.halt(Halt::Failed(format!(
+            "the timer of heartbeats failed: {error}"
+        )));
+    }
+}
+
+async fn follow_role(inner: &Inner, ticker: &mut Ticker) -> io::Result<()> {
     let mut server = inner.raft.server_metrics();
     loop {
         let (leads, vote, mut others) = {
@@ -47,22 +56,25 @@ pub(crate) async fn serve(inner: Arc<Inner>) {
             (now.state == ServerState::Leader, now.vote, members)
         };
         others.retain(|member| member.raft_id != inner.me());
+        let beats = leads && !others.is_empty();
+        ticker.set_running(beats)?;
         tokio::select! {
-            () = beat(&inner, vote, &others), if leads && !others.is_empty() => return,
-            changed = server.changed() => if changed.is_err() { return },
+            ended = beat(inner, ticker, vote, &others), if beats => return ended,
+            changed = server.changed() => if changed.is_err() { return Ok(()) },
         }
     }
 }
 
 /// Returns when openraft has stopped.
-async fn beat(inner: &Inner, vote: Vote, others: &[Member]) {
-    let mut ticks = tokio::time::interval(inner.config.heartbeat);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+async fn beat(inner: &Inner, ticker: &mut Ticker, vote: Vote, others: &[Member]) -> io::Result<()> {
     let metrics = inner.raft.metrics();
     let (mut blind, mut is_even_turn) = (0, false);
+    let mut is_first = true;
     loop {
-        let late = ticks.tick().await.elapsed();
-        inner.timeout_scale.note_stall(Instant::now(), late);
+        if !std::mem::take(&mut is_first) {
+            let late = ticker.tick().await?;
+            inner.timeout_scale.note_stall(Instant::now(), late);
+        }
         let (leads, applied, mut lags) = {
             let now = metrics.borrow();
             let mut matched = now.replication.iter().flatten();
@@ -105,7 +117,7 @@ async fn beat(inner: &Inner, vote: Vote, others: &[Member]) {
         if lags || blind >= BLIND_BEATS {
             blind = 0;
             if inner.raft.trigger().heartbeat().await.is_err() {
-                return;
+                return Ok(());
             }
         }
     }

@@ -35,6 +35,7 @@ mod seed;
 mod snapshot;
 mod start;
 mod state_machine;
+mod ticker;
 mod timeout_scale;
 mod transport;
 mod types;

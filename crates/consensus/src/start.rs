@@ -16,6 +16,7 @@ use crate::leader_contact::LeaderContact;
 use crate::log_store::LogStore;
 use crate::open::{self, Opened};
 use crate::state_machine::Machine;
+use crate::ticker::Ticker;
 use crate::timeout_scale::TimeoutScale;
 use crate::transport::network::Network;
 use crate::transport::peer::Peers;
@@ -37,6 +38,8 @@ pub(crate) async fn start(
 ) -> Result<Arc<Inner>, StartError> {
     check(&config)?;
     let engine = engine_config(&config)?;
+    let ticker = Ticker::new(config.heartbeat)
+        .map_err(|error| StartError::Engine(format!("cannot create a timer: {error}")))?;
     let opening = config.clone();
     let opened = tokio::task::spawn_blocking(move || open::member(&opening, sync)).await;
     let opened = opened.map_err(|error| StartError::Engine(error.to_string()))??;
@@ -105,7 +108,7 @@ pub(crate) async fn start(
     });
     let tasks = vec![
         tokio::spawn(leader::observe(Arc::clone(&inner))),
-        tokio::spawn(crate::heartbeat::serve(Arc::clone(&inner))),
+        tokio::spawn(crate::heartbeat::serve(Arc::clone(&inner), ticker)),
         tokio::spawn(election::campaign(Arc::clone(&inner))),
         tokio::spawn(election::watch_leader(Arc::clone(&inner))),
         tokio::spawn(compaction::serve(Arc::clone(&inner))),
