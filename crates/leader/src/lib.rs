@@ -41,6 +41,8 @@ use store::{Dirty, Store};
 /// The leader's non-replicated state. A follower has one too, which stays idle.
 pub struct Leader {
     limits: Limits,
+    /// The node that this manager runs on.
+    own: Option<NodeId>,
     leading: bool,
     next_token: u64,
     /// The objects that the loops must reconcile.
@@ -73,6 +75,7 @@ impl Leader {
     pub fn new(limits: Limits) -> Leader {
         Leader {
             limits,
+            own: None,
             leading: false,
             next_token: 0,
             dirty: Dirty::default(),
@@ -87,6 +90,13 @@ impl Leader {
             liveness: liveness::Liveness::default(),
             leaving: leaving::Leaving::default(),
         }
+    }
+
+    /// Names the node that this manager runs on, whose agent need not prove that its host is alive.
+    #[must_use]
+    pub fn on_node(mut self, own: NodeId) -> Leader {
+        self.own = Some(own);
+        self
     }
 
     /// Handles one input. `view` includes the last applied entry, and thus the entry of an [`Input::Committed`]. The

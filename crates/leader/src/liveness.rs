@@ -474,7 +474,9 @@ impl Leader {
             .map(|deadline| deadline.since);
         let within = self.liveness.verdicts.heard(node, last, step.now, silence);
         self.expect(step, node, within, Cause::Silence);
-        if let Some(known) = step.view.node(node) {
+        if self.own.as_ref() == Some(node) {
+            self.liveness.expect_own(node);
+        } else if let Some(known) = step.view.node(node) {
             self.liveness.probe_when_overdue(known, silence);
         }
         if self.liveness.quiet.remove(node) {

@@ -77,13 +77,14 @@ impl Driver {
         sessions: Arc<Sessions>,
         limits: Limits,
         max_entry: usize,
+        own: NodeId,
     ) -> (DriverHandle, tokio::task::JoinHandle<()>) {
         let (commands, inbox) = mpsc::channel(COMMAND_QUEUE);
         let (finished, failures) = mpsc::channel(1);
         let (answers, answering) = mpsc::channel(COMMAND_QUEUE);
         let (refused_later, refusals) = mpsc::unbounded_channel();
         let driver = Driver {
-            leader: Leader::new(limits),
+            leader: Leader::new(limits).on_node(own),
             clock: Clock::start(),
             ids: OsIds,
             leading: None,

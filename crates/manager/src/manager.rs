@@ -122,6 +122,7 @@ impl Manager {
             Arc::clone(&sessions),
             limits,
             max_entry,
+            identity.node().clone(),
         );
         let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector.clone());
         let leader = Arc::new(leader);

@@ -73,6 +73,15 @@ impl Liveness {
         });
     }
 
+    /// The leader's own host is alive without a probe, so only a hung agent is left to detect. That agent may therefore
+    /// send heartbeats rarely.
+    pub(super) fn expect_own(&mut self, node: &NodeId) {
+        self.deadlines.change(node, |deadline| {
+            deadline.at = deadline.at.max(deadline.since + LONGEST_SILENCE);
+            deadline.quiet_at = None;
+        });
+    }
+
     /// Extends the deadlines of nodes whose hosts respond, so that they keep their tasks and connections.
     pub(super) fn extend_slow_deadlines(&mut self, now: Timestamp, silence: Duration) {
         for id in &Vec::from_iter(self.deadlines.due_by(now)) {

@@ -47,6 +47,19 @@ fn a_silent_node_keeps_its_tasks_while_its_host_answers_but_not_for_ever() {
 }
 
 #[test]
+fn the_leaders_own_node_needs_no_probe_and_few_heartbeats() {
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.leader.own = Some("a".into());
+    harness.advance(seconds(1));
+    set_silent(&mut harness, "a", true);
+    harness.advance(seconds(25));
+    assert_eq!(harness.state("a"), NodeState::Ready);
+    assert!(harness.leader.liveness.quiet().is_empty());
+    harness.advance(seconds(6));
+    assert_eq!(harness.state("a"), NodeState::Down);
+}
+
+#[test]
 fn an_unresponsive_host_is_down_after_the_normal_timeout() {
     for slow_for in [0, 10] {
         let mut harness = supervised();

@@ -29,6 +29,9 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// the leader considers a node silent.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 const HEARTBEATS: u32 = 4;
+/// The interval for the leader's own agent, whose silence the leader tolerates for much longer. These heartbeats are most
+/// of what an idle lone manager does.
+const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(2500);
 
 /// Serves sessions on the leader. Followers redirect agents to the leader.
 #[derive(Clone)]
@@ -64,6 +67,7 @@ impl Dispatcher for DispatcherService {
         }
         // The leader's own agent may connect over loopback, an address that other nodes cannot use.
         let own = leadership.leader.filter(|me| me.node_id == node.as_str());
+        let is_own = own.is_some();
         let own = own.and_then(|me| me.addr.parse::<std::net::SocketAddr>().ok());
         let addr = own.map_or(addr, |own| own.ip().to_string());
         let known_role = || self.machine.view().node(&node).map(|known| known.role);
@@ -100,6 +104,10 @@ impl Dispatcher for DispatcherService {
             return Err(unknown_node(&self.machine.view(), &node));
         };
         let silence = silence(&self.machine.view(), &self.driver.limits());
+        let period = match is_own {
+            true => OWN_HEARTBEAT_PERIOD,
+            false => HEARTBEAT_PERIOD.min(silence / HEARTBEATS),
+        };
         let capabilities = Capabilities {
             examines,
             tunnels,
@@ -111,7 +119,7 @@ impl Dispatcher for DispatcherService {
                 node: node.to_string(),
                 epoch,
                 managers: managers.to_vec(),
-                heartbeat_period: Some(HEARTBEAT_PERIOD.min(silence / HEARTBEATS).into()),
+                heartbeat_period: Some(period.into()),
                 role: wire::dispatcher::role(role),
                 hears_leave: true,
                 reconnect_delay: Some(reconnect_delay.into()),
