@@ -58,6 +58,35 @@ async fn any_manager_serves_requests_and_writes_survive_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn writes_that_are_forwarded_together_get_their_own_answers() {
+    let nodes = three_managers().await;
+    let follower = &nodes[(leader(&nodes).await + 1) % nodes.len()];
+    // A refusal waits for the read barrier, so the answers are not in the order of the writes.
+    let write = |at: usize| async move {
+        let name = format!("s{at}");
+        if at.is_multiple_of(3) {
+            let remove = Write::RemoveService(name.as_str().into());
+            let missing = ControlError::NotFound(format!("service {name} not found"));
+            assert_eq!(follower.swarm.write(remove).await, Err(missing));
+            return None;
+        }
+        let create = Write::CreateService(Arc::new(service(&name, 0)));
+        Some((name, follower.swarm.write(create).await.unwrap()))
+    };
+    let written = futures_util::future::join_all((0..60).map(write)).await;
+    let found = follower.swarm.query(Query::Services(Selector::All)).await;
+    let services = found.unwrap().services;
+    assert_eq!(services.len(), 40);
+    for (name, written) in written.into_iter().flatten() {
+        let service = services.iter().find(|it| it.spec.name == name).unwrap();
+        assert_eq!(written, Written::Service(service.id.clone()));
+    }
+    for node in nodes {
+        node.swarm.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn writes_in_flight_when_the_leader_fails_are_applied_once() {
     let mut nodes = three_managers().await;
     let dead = nodes.remove(leader(&nodes).await);
