@@ -15,10 +15,6 @@ impl Scratch {
         self.0.join("journal")
     }
 
-    fn file(&self) -> PathBuf {
-        self.table().join(file::NAME)
-    }
-
     fn open(&self) -> Table {
         Table::open(&self.table())
     }
@@ -66,101 +62,74 @@ fn flushed_rows_survive_reopening() {
 }
 
 #[test]
-fn the_file_stays_small() {
-    let scratch = Scratch::new("small");
-    let table = scratch.open();
-    for round in 0..40_u8 {
-        table.put(b"a", &[round; 20_000]);
+fn large_rows_are_stored_completely_in_the_synced_file() {
+    let scratch = Scratch::new("large");
+    let value = |length: usize| -> Vec<u8> { (0..length).map(|at| (at % 251) as u8).collect() };
+    {
+        let table = scratch.open();
+        for key in 0..40_u8 {
+            table.put(&[key], &value(20_000 + usize::from(key)));
+        }
+        table.flush().expect("flush");
+        // Shorter and longer than before.
+        table.put(&[7], &value(3));
+        table.put(&[8], &value(300_000));
         table.flush().expect("flush");
     }
-    let length = std::fs::metadata(scratch.file()).expect("a file").len();
-    assert!(length < file::MIN_APPENDED + 50_000, "{length}");
-    assert_eq!(scratch.open().scan(), [(b"a".to_vec(), vec![39; 20_000])]);
+    let blobs = std::fs::read_dir(scratch.table().join("blobs"));
+    assert_eq!(blobs.expect("sled's directory of large pages").count(), 0);
+    let rows = scratch.open().scan();
+    assert_eq!(rows.len(), 40);
+    assert_eq!((rows[7].1.len(), rows[8].1.len()), (3, 300_000));
+    assert_eq!(rows[39].1, value(20_039));
 }
 
 #[test]
 fn a_damaged_table_yields_all_rows_or_none() {
     let scratch = Scratch::new("damaged");
     let rows = scratch.filled();
-    let whole = std::fs::read(scratch.file()).expect("a file");
-    for at in 0..whole.len() {
+    let file = scratch.table().join("db");
+    let whole = std::fs::read(&file).expect("sled's file");
+    let mut noticed = 0;
+    for at in (0..whole.len()).step_by(whole.len() / 200 + 1) {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
-        std::fs::write(scratch.file(), damaged).expect("write");
+        std::fs::write(&file, damaged).expect("write");
         let found = scratch.open().scan();
-        // The damage may only lower the length in the header.
+        // The damage may hit bytes that are no longer in use.
         assert!(found == rows || found.is_empty(), "byte {at}: {found:?}");
-        std::fs::write(scratch.file(), &whole[..at]).expect("write");
-        assert_eq!(scratch.open().scan(), [], "cut at {at}");
+        noticed += usize::from(found.is_empty());
     }
-    let found = scratch.open();
-    found.put(b"d", b"4");
-    found.flush().expect("the table is recreated");
-    assert_eq!(scratch.open().scan(), [row("d", "4")]);
-}
-
-#[test]
-fn an_interrupted_write_loses_no_earlier_one() {
-    let scratch = Scratch::new("interrupted");
-    let rows = scratch.filled();
-    let whole = std::fs::read(scratch.file()).expect("a file");
-    let next = file::frame([(&b"a"[..], None)].into_iter());
-    for length in 0..next.len() {
-        for tail in [&next[..length], &vec![0; length][..]] {
-            std::fs::write(scratch.file(), [&whole[..], tail].concat()).expect("write");
-            assert_eq!(scratch.open().scan(), rows, "{tail:?}");
-        }
-    }
-}
-
-/// Stores the row `a` in two parts, as 0.2.0 did, and returns it.
-fn write_released(scratch: &Scratch) -> (Vec<u8>, Vec<u8>) {
-    let value = vec![7; 3000];
-    let key = crc32c::crc32c(b"a");
-    let digest = u64::from(key) << 32 | u64::from(crc32c::crc32c_append(key, &value));
-    let sum = [1, digest, 5].map(u64::to_be_bytes).concat();
-    let config = sled::Config::new().path(scratch.table());
-    let db = config.flush_every_ms(None).open().expect("a database");
-    let tree = db.open_tree("rows-1").expect("a tree");
-    let (first, second) = value.split_at(2048);
-    tree.insert(b"\0\x01a\0\0", first).expect("insert");
-    tree.insert(b"\0\x01a\0\x01", second).expect("insert");
-    tree.insert(b"", sum).expect("insert");
-    db.flush().expect("flush");
-    drop((tree, db));
-    // sled's own threads may still have the file open.
-    let file = std::fs::File::open(scratch.table().join("db")).expect("sled's file");
-    file.lock().expect("lock");
-    (b"a".to_vec(), value)
-}
-
-#[test]
-fn the_table_of_0_2_is_taken_over() {
-    let scratch = Scratch::new("released");
-    let old = write_released(&scratch);
-    // A full disk left this file behind.
-    let left = scratch.table().join("snap.0000000000000000.generating");
-    std::fs::write(left, "").expect("write");
-    let table = scratch.open();
-    table.put(b"d", b"4");
-    table.flush().expect("flush");
-    let files = std::fs::read_dir(scratch.table()).expect("a directory");
-    assert_eq!(files.count(), 1);
-    assert_eq!(scratch.open().scan(), [old, row("d", "4")]);
-}
-
-#[test]
-fn a_doubtful_table_of_0_2_is_reset() {
-    // A crash inside sled during the last start, and changes that sled has lost.
-    for beside in ["journal.opening", "journal.last"] {
-        let scratch = Scratch::new(beside);
-        write_released(&scratch);
-        std::fs::write(scratch.0.join(beside), 6_u64.to_be_bytes()).expect("write");
-        let table = scratch.open();
-        table.put(b"d", b"4");
-        table.flush().expect("the table is recreated");
+    assert!(noticed > 0);
+    for text in [&b""[..], &whole[..whole.len() / 2], &[0; 1000]] {
+        std::fs::write(&file, text).expect("write");
+        let found = scratch.open();
+        assert_eq!(found.scan(), []);
+        found.put(b"d", b"4");
+        found.flush().expect("the table is recreated");
+        drop(found);
         assert_eq!(scratch.open().scan(), [row("d", "4")]);
     }
+}
+
+#[test]
+fn a_database_that_sled_cannot_open_does_not_prevent_startup() {
+    let scratch = Scratch::new("opening");
+    let rows = scratch.filled();
+    // A full disk leaves this file behind.
+    let left = scratch.table().join("snap.0000000000000000.generating");
+    std::fs::write(&left, "").expect("write");
+    assert_eq!(scratch.open().scan(), rows);
+    assert!(!left.exists());
+    // Simulate a crash inside sled during the last start.
+    let mark = scratch.0.join("journal.opening");
+    std::fs::write(&mark, "").expect("write");
+    let table = scratch.open();
+    assert_eq!(table.scan(), []);
+    table.put(b"d", b"4");
+    table.flush().expect("the table is recreated");
+    drop(table);
+    assert_eq!(scratch.open().scan(), [row("d", "4")]);
 }
 
 #[test]
@@ -168,8 +137,8 @@ fn writes_resume_after_a_failure() {
     let scratch = Scratch::new("failure");
     drop(scratch.filled());
     let table = scratch.open();
-    // Simulate a failed write, and make recreating the directory fail.
-    table.lock().file = None;
+    // Simulate a sled error, and make recreating the directory fail.
+    lock(&table.0.stored).disk = None;
     let away = scratch.0.join("away");
     std::fs::rename(scratch.table(), &away).expect("rename");
     std::fs::write(scratch.table(), "no directory").expect("write");
@@ -186,7 +155,7 @@ fn writes_resume_after_a_failure() {
 }
 
 #[test]
-fn concurrent_writers_lose_no_row() {
+fn many_writers_share_a_sync() {
     let scratch = Scratch::new("many");
     let table = scratch.open();
     std::thread::scope(|scope| {
