@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { useEffect, useErrorBoundary, useRef } from "preact/hooks";
+import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { Actions, openAction } from "./actions/dialog.tsx";
 import { type ApiError, NO_SERVER, TIMED_OUT, signedOut } from "./api/http.ts";
 import { Notice, type Parent } from "./components/basics.tsx";
@@ -90,7 +90,8 @@ function Shell() {
   const subject = JSON.stringify(path.slice(0, 2));
   const shown = useRef(subject);
   useAbortable(followCluster, [signIns.use()]);
-  useEffect(() => {
+  // A later effect could take the focus from a field of the new page, or close its dialog.
+  useLayoutEffect(() => {
     if (shown.current === subject) return;
     shown.current = subject;
     openAction.set(undefined);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ApiTask, Labels } from "../src/api/types.ts";
+import { join } from "../src/model/cluster.ts";
 import { type List, Mirror } from "../src/model/mirror.ts";
 import { node, service, task } from "./objects.ts";
 
@@ -72,6 +73,23 @@ test("a removed service takes its tasks along", async () => {
     [...mirror.tasks.values()].map((it) => it.service),
     ["web"],
   );
+});
+
+test("a schedule is read again without an event of its service", async () => {
+  const { daemon, mirror, mark, read } = await mirrored();
+  const job = service("job", 1, {}, { Mode: { ReplicatedJob: {} }, Starling: { Schedule: { Cron: "@hourly" } } });
+  daemon["/services"].push(job);
+  mark("service", "job");
+  await read();
+  const health = async (State: string) => {
+    job.Starling = { Revision: 1, Schedule: { LastRun: { StartedAt: "", State } } };
+    await read();
+    return join(mirror).services.find(({ id }) => id === "job")?.health.label;
+  };
+  mark("task", "any", { "service.id": "job" });
+  assert.equal(await health("succeeded"), "Succeeded");
+  mirror.markSilent(join(mirror));
+  assert.equal(await health("failed"), "Failed");
 });
 
 test("an event during a read is not lost, and a failure makes everything stale", async () => {

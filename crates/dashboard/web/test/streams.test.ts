@@ -41,6 +41,14 @@ test("the buffer merges by time, and a new connection repeats nothing", () => {
   );
 });
 
+test("a new connection that does not reach back to the last line marks the gap once", () => {
+  const buffer = new LogBuffer();
+  buffer.connect()(line("a", 1));
+  [line("a", 5), line("a", 6), line("b", 7)].forEach(buffer.connect());
+  const texts = buffer.read().map(({ text }) => (text.includes("missing") ? "gap" : text));
+  assert.deepEqual(texts, ["a1", "gap", "a5", "a6", "b7"]);
+});
+
 test("the buffer keeps only the newest lines", () => {
   const buffer = new LogBuffer();
   const add = buffer.connect();

@@ -13,9 +13,11 @@ const changed = () => new ApiError(409, "Someone has changed it since the dry ru
 
 async function preview(path: string, query: Record<string, string>, body: unknown, version: number): Promise<Preview> {
   const send = <T>(more = {}) =>
-    post<T>(`${path}?${new URLSearchParams({ ...query, version: `${version}`, ...more }).toString()}`, body).catch((error: unknown) => {
-      throw asApiError(error).message.includes("out of sequence") ? changed() : error;
-    });
+    post<T>(`${path}?${new URLSearchParams({ ...query, version: `${version}`, ...more }).toString()}`, body, true).catch(
+      (error: unknown) => {
+        throw asApiError(error).message.includes("out of sequence") ? changed() : error;
+      },
+    );
   return {
     dryRun: await send<DryRun>({ dryRun: "1" }),
     apply: async () => (await send<{ Warnings?: string[] | null } | null>())?.Warnings ?? [],

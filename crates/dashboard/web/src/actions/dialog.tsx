@@ -22,7 +22,7 @@ export interface Action {
 const MESSAGE_TIME = 6000;
 
 export const openAction = cell<Action | undefined>(undefined);
-const applied = cell<{ title: string; warnings: string[] } | undefined>(undefined);
+const applied = cell<{ title: string; warnings: string[]; hasFailed?: boolean } | undefined>(undefined);
 
 function ActionDialog({ action }: { action: Action }) {
   const form = useRef<HTMLFormElement>(null);
@@ -50,8 +50,11 @@ function ActionDialog({ action }: { action: Action }) {
   }
   async function failed({ status, message }: ApiError) {
     const isUnknown = status === NO_SERVER || status > 501;
+    const text = isUnknown ? `${message} The change may have been applied; a new dry run shows whether it was.` : message;
+    // Closing the dialog does not withdraw the request.
+    if (openAction.get() !== action) return applied.set({ title: action.title, warnings: [text], hasFailed: true });
     discard();
-    setError(isUnknown ? `${message} The change may have been applied; a new dry run shows whether it was.` : message);
+    setError(text);
     if (status === 409) await dryRun();
   }
   async function apply({ apply: send, dryRun: { Notes: read } }: Preview) {
@@ -114,7 +117,10 @@ export function Actions() {
       {action && <ActionDialog action={action} />}
       {message && (
         <div class="toast">
-          <Notice tone={message.warnings.length > 0 ? "warn" : "good"} title={`Applied: ${message.title}`}>
+          <Notice
+            tone={message.hasFailed ? "bad" : message.warnings.length > 0 ? "warn" : "good"}
+            title={`${message.hasFailed ? "Failed" : "Applied"}: ${message.title}`}
+          >
             {message.warnings.map((warning) => (
               <p>{warning}</p>
             ))}

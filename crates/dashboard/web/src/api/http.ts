@@ -32,7 +32,7 @@ interface Options {
   body?: unknown;
   signal?: AbortSignal;
   timeout?: number;
-  /** Keeps integers beyond 2^53, for a spec that is sent back. */
+  /** Keeps integers beyond 2^53, for a spec that is shown or sent back. */
   exact?: boolean;
 }
 
@@ -52,7 +52,7 @@ export async function request<T>(method: string, path: string, options: Options 
   } catch {
     throw timeout.aborted ? new ApiError(TIMED_OUT, "The daemon did not respond in time.") : noServer();
   }
-  if (response.ok) return (options.exact ? parseExact(text) : JSON.parse(text || "null")) as T;
+  if (response.ok) return (options.exact ? parseExact : JSON.parse)(text || "null") as T;
   // A 401 of the daemon arrives as 403. A refused code leaves an earlier token valid.
   if (response.status === 401 && !(path === "/session" && method === "POST")) signedOut.set(true);
   throw new ApiError(response.status, messageOf(text) || `The request failed with status ${response.status}.`);
@@ -68,7 +68,7 @@ function messageOf(text: string): string {
 }
 
 export const get = <T>(path: string, options?: Options) => request<T>("GET", `/api${VERSION}${path}`, options);
-export const post = <T>(path: string, body?: unknown) => request<T>("POST", `/api${VERSION}${path}`, { body });
+export const post = <T>(path: string, body?: unknown, exact = false) => request<T>("POST", `/api${VERSION}${path}`, { body, exact });
 
 export const filtered = (path: string, filters: Record<string, string[]>) =>
   `${path}?filters=${encodeURIComponent(JSON.stringify(filters))}`;

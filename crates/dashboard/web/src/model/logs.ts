@@ -5,6 +5,8 @@ import { lineSplitter } from "./lines.ts";
 export const MOST_LINES = 10_000;
 const LONGEST_LINE = 4000;
 
+const GAP = "[Lines of this task may be missing here, because the stream was interrupted.]";
+
 const HEADER = 8;
 const PREFIX = /^(\d{4}-\S+Z) \S*task\.id=([^\s,]+)\S* /;
 /** Colours and cursor movements, which would show as noise. */
@@ -56,10 +58,14 @@ export class LogBuffer {
   /** The time of each task's newest line. */
   private newest = new Map<string, string>();
 
-  /** Returns the function that adds the lines of a new stream. It drops those that an earlier stream has brought. */
+  /** Returns the function that adds the lines of a new stream. It drops those that an earlier stream has brought, and marks a gap. */
   connect(): (line: LogLine) => void {
     const seen = new Map(this.newest);
+    const awaited = new Set(seen.keys());
     return (line) => {
+      // A stream begins with a limited number of past lines. If the first is new, there may have been more.
+      if (awaited.delete(line.task) && line.time > (seen.get(line.task) ?? ""))
+        this.lines.push({ ...line, text: GAP, isError: true, number: this.added++ });
       if (line.task && line.time <= (seen.get(line.task) ?? "")) return;
       if (line.task) this.newest.set(line.task, line.time);
       this.lines.push({ ...line, time: line.time || (this.lines.at(-1)?.time ?? ""), number: this.added++ });

@@ -1,6 +1,7 @@
 // A copy of the cluster's nodes, services and tasks. Events mark objects as stale, and `refresh` reads only those.
 import type { ApiTask, ClusterEvent, Node, Service } from "../api/types.ts";
 import type { Cluster, Objects } from "./cluster.ts";
+import { isUpdating } from "./health.ts";
 import { type Task, WANTED, isWanted, slim } from "./tasks.ts";
 
 /** The most IDs in one request, so that its address stays under 8 KB. */
@@ -13,6 +14,8 @@ function take<T>(set: Set<T>): T[] {
   set.clear();
   return items;
 }
+
+const isScheduled = (service?: Service) => Boolean(service?.Spec.Starling?.Schedule);
 
 export class Mirror implements Objects {
   nodes = new Map<string, Node>();
@@ -46,26 +49,35 @@ export class Mirror implements Objects {
   }
 
   mark({ Type: type, Actor: { ID: id, Attributes: attributes } }: ClusterEvent) {
-    if (type === "task") this.stale.tasks.set(id, attributes?.["service.id"] ?? "");
+    const service = attributes?.["service.id"] ?? "";
+    if (type === "task") this.stale.tasks.set(id, service);
+    // A run of a schedule begins without an event of the service.
+    if (type === "task" && isScheduled(this.services.get(service))) this.stale.services.add(service);
     if (type === "service") this.stale.services.add(id);
     if (type === "node") this.stale.nodes.add(id);
     // What a task on a down node waits for is not stored, so it changes without an event of the task.
     if (type === "node" && attributes?.["state.new"]) this.stale.tasksOfNodes.add(id);
   }
 
-  /** Marks what changes without an event: the managers' reachability, and how long a task still waits for its host or its restart. */
+  /**
+   * Marks what changes without an event: the managers' reachability, the state of a schedule, the message of an update, and how long a
+   * task still waits for its host or its restart.
+   */
   markSilent({ services }: Cluster) {
     this.stale.managers = true;
+    for (const { id, service } of services) if (isScheduled(service) || isUpdating(service)) this.stale.services.add(id);
     const unsettled = services
       .flatMap((it) => it.tasks)
       .filter((task) => isWanted(task) && (task.phase === "lost" || task.error.startsWith("restart ")));
     for (const task of unsettled.slice(0, MOST_IDS)) this.stale.tasks.set(task.id, task.service);
   }
 
-  needHistory(service: string) {
-    if (this.withHistory.has(service)) return;
+  /** Returns whether the service's ended tasks have yet to be read. */
+  needHistory(service: string): boolean {
+    if (this.withHistory.has(service)) return false;
     this.withHistory.add(service);
     this.stale.tasksOfServices.add(service);
+    return true;
   }
 
   /** Reads what is stale. After a failure, everything is. */

@@ -14,6 +14,8 @@ const COALESCE = 200;
 const SILENT_CHANGES = 5000;
 /** Milliseconds after which a list of nodes has failed. An election takes less. */
 const LEADER_WAIT = 8000;
+/** Milliseconds without those reads, in a hidden tab or on a sleeping computer, after which events may have been lost unnoticed. */
+const LONGEST_GAP = 60_000;
 
 export const cluster = cell<Cluster | undefined>(undefined);
 /** Why the cluster that is shown may be out of date. */
@@ -30,16 +32,21 @@ export function needHistory(service: string) {
   if (mirror?.isStale) wake();
 }
 
-async function refreshForever(own: Mirror, changedTypes: Set<string>, signal: AbortSignal) {
-  let silentAt = performance.now();
-  while (!signal.aborted) {
-    const begun = performance.now();
+/** Returns after a gap, when the stream and the mirror have to be replaced. */
+async function refreshUntilGap(own: Mirror, changedTypes: Set<string>, signal: AbortSignal) {
+  async function read() {
     // A service or a node that was removed since the last read makes a list of tasks fail.
     await own.refresh().catch((error: unknown) => (asApiError(error).status === 404 ? own.refresh() : Promise.reject(asApiError(error))));
     signal.throwIfAborted();
-    const joined = join(own);
-    // The reason why a service lacks tasks is in those that have ended.
-    for (const { id, health } of joined.services) if (health.ready < health.desired) own.needHistory(id);
+    return join(own);
+  }
+  // Unlike `performance.now`, this clock runs while the computer sleeps.
+  let silentAt = Date.now();
+  for (;;) {
+    const begun = performance.now();
+    let joined = await read();
+    // The reason why a service lacks tasks is in those that have ended. Without them, one that has failed would show as starting.
+    if (joined.services.filter(({ id, health }) => health.ready < health.desired && own.needHistory(id)).length > 0) joined = await read();
     cluster.set(joined);
     outage.set(undefined);
     const known = generations.get();
@@ -49,20 +56,22 @@ async function refreshForever(own: Mirror, changedTypes: Set<string>, signal: Ab
 
     await pause(Math.max(COALESCE, performance.now() - begun), signal);
     for (;;) {
-      if (!document.hidden && performance.now() - silentAt >= SILENT_CHANGES) {
-        silentAt = performance.now();
+      signal.throwIfAborted();
+      const gap = Math.abs(Date.now() - silentAt);
+      if (!document.hidden && gap >= SILENT_CHANGES) {
+        if (gap > LONGEST_GAP) return;
+        silentAt = Date.now();
         own.markSilent(joined);
       }
       if (own.isStale || changedTypes.size > 0) break;
       const woken = new AbortController();
       wake = () => woken.abort();
       await pause(SILENT_CHANGES, woken.signal);
-      signal.throwIfAborted();
     }
   }
 }
 
-/** Follows the cluster until the stream of events ends or a read fails. */
+/** Follows the cluster until a gap. Fails if the stream of events ends or a read fails. */
 async function follow(outer: AbortSignal) {
   const attempt = new AbortController();
   const signal = AbortSignal.any([outer, attempt.signal]);
@@ -74,14 +83,15 @@ async function follow(outer: AbortSignal) {
       // The lists are read after the stream has opened, so that no change falls between them.
       const opened = () => {
         const own = (mirror = new Mirror(list));
-        refreshForever(own, changedTypes, signal).catch(reject);
+        refreshUntilGap(own, changedTypes, signal).then(resolve, reject);
         return documents((event: ClusterEvent) => {
           own.mark(event);
           if (event.Type !== "task") changedTypes.add(event.Type);
           wake();
         });
       };
-      stream(filtered("/events", { type: EVENT_TYPES }), signal, opened).then(resolve, reject);
+      const ended = () => reject(new ApiError(502, "The stream of events has ended."));
+      stream(filtered("/events", { type: EVENT_TYPES }), signal, opened).then(ended, reject);
     });
   } finally {
     attempt.abort();
@@ -89,6 +99,6 @@ async function follow(outer: AbortSignal) {
 }
 
 export function followCluster(signal: AbortSignal) {
-  const ended = (error?: ApiError) => outage.set(error ?? new ApiError(502, "The stream of events has ended."));
+  const ended = (error?: ApiError) => error && outage.set(error);
   void persist(signal, () => follow(signal), ended);
 }

@@ -1,4 +1,4 @@
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, asApiError, filtered, get } from "../api/http.ts";
 import { documents, pause, persist, stream } from "../api/socket.ts";
 import type { ClusterEvent } from "../api/types.ts";
@@ -7,6 +7,8 @@ import { generations } from "./cluster.ts";
 
 /** Milliseconds until a failed read is tried again. */
 const RETRY = 5000;
+/** Milliseconds between two reads of a path, during which changes accumulate. */
+const REST = 500;
 /** Milliseconds between two renderings of a stream. */
 const RENDER_INTERVAL = 150;
 /** The events that a page keeps. */
@@ -43,6 +45,15 @@ export interface Loaded<T> {
 /** Reads `path`, and again when `version` changes. The last value stays meanwhile, and after a failure. */
 export function useGet<T>(path: string | undefined, version?: unknown, exact = false): Loaded<T> {
   const [state, setState] = useState<Loaded<T>>({ isLoading: true });
+  // A change does not cancel the read in progress: in a busy cluster, none would ever complete.
+  const [asked, ask] = useState(version);
+  const newest = useRef(version);
+  newest.current = version;
+  const isDue = version !== asked && !state.isLoading;
+  useEffect(() => {
+    const timer = isDue ? setTimeout(() => ask(newest.current), REST) : undefined;
+    return () => clearTimeout(timer);
+  }, [isDue, asked]);
   useAbortable(
     async (signal) => {
       const isAborted = () => signal.aborted;
@@ -59,7 +70,7 @@ export function useGet<T>(path: string | undefined, version?: unknown, exact = f
         }
       }
     },
-    [path, version],
+    [path, asked],
   );
   return state;
 }

@@ -1,5 +1,5 @@
 // Trades the code in the address for a token, and learns who the user is.
-import { type ApiError, TOKEN_KEY, asApiError, request, signedOut } from "../api/http.ts";
+import { type ApiError, TOKEN_KEY, asApiError, get, request, signedOut } from "../api/http.ts";
 import { type Right, rolesWith } from "../model/roles.ts";
 import { href, parseRoute } from "../model/route.ts";
 import { cell } from "./cell.ts";
@@ -8,7 +8,7 @@ import { replaceAddress, route } from "./route.ts";
 interface Session {
   Context: string;
   Endpoint: string;
-  /** Null if the daemon cannot be reached, or is too old to know users. */
+  /** Null if the daemon has not responded. */
   User: string | null;
   Role: string | null;
 }
@@ -21,12 +21,20 @@ export const signInError = cell<ApiError | undefined>(undefined);
 export async function readSession(signal: AbortSignal) {
   const read = await request<Session>("GET", "/session", { signal });
   const known = session.get();
-  session.set({ ...read, User: read.User ?? known?.User ?? null, Role: read.Role ?? known?.Role ?? null });
+  // Another context now has this port. Nothing that the page holds, such as the doctor's findings, may appear under its name.
+  if (known && (known.Context !== read.Context || known.Endpoint !== read.Endpoint)) {
+    location.reload();
+    throw new Error("The context has changed.");
+  }
+  if (read.Role) return session.set(read);
+  if (!known) session.set(read);
+  // The page does not continue without a role. This request gets it, or the daemon's reason.
+  const { Name, Spec } = await get<{ Name: string; Spec: { Role: string } }>("/whoami", { signal });
+  session.set({ ...read, User: Name, Role: Spec.Role });
 }
 
 export function useRight(right: Right): boolean {
-  // A daemon that names no role is older than users, and treats every client as root.
-  return rolesWith(right).includes(session.use()?.Role ?? "admin");
+  return rolesWith(right).includes(session.use()?.Role ?? "");
 }
 
 function signIn() {
