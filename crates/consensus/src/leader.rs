@@ -24,7 +24,14 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
     let mut member_at: Option<LogId> = None;
     let (mut term, mut quorum) = (metrics.borrow().current_term, None);
     loop {
-        let now = metrics.borrow_and_update().clone();
+        let (now, is_new) = {
+            let now = metrics.borrow_and_update();
+            (now.clone(), now.has_changed())
+        };
+        // Other news may have ended the wait first, and this may be the answer to a probe.
+        if is_new {
+            inner.note_progress();
+        }
         if now.current_term != term {
             inner
                 .timeout_scale
