@@ -58,14 +58,13 @@ struct LeaderRequests {
 /// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
-/// In a large swarm, nodes take turns at a new leader. The last leader may be asked at once, because then only this
-/// node's session has ended.
-#[derive(Default)]
+/// In a large swarm, nodes take turns at a new leader. Meanwhile a node keeps asking its last leader, because only its own
+/// session may have ended.
 struct Turn {
     last_leader: String,
     delay: Duration,
-    /// When other managers may be asked; `None` if at once.
-    at: Option<tokio::time::Instant>,
+    /// When the last session ended.
+    lost_at: Instant,
 }
 
 /// A stopped agent must not leave its connection open.
@@ -81,7 +80,11 @@ impl Link {
         let mut pause = BACKOFF_MIN;
         let mut hint: Hint = None;
         let mut refused_since = None;
-        let mut turn = Turn::default();
+        let mut turn = Turn {
+            last_leader: String::new(),
+            delay: Duration::ZERO,
+            lost_at: Instant::now(),
+        };
         // Facts change only in a session, so one summary serves all attempts to open the next.
         let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
         let mut known = summary();
@@ -98,12 +101,11 @@ impl Link {
                     turn.delay = duration(session.welcome.reconnect_delay).min(MAX_RECONNECT_DELAY);
                     self.connector.note_reconnect_delay(turn.delay);
                     hint = self.keep(session, known).await;
-                    turn.at =
-                        (!turn.delay.is_zero()).then(|| tokio::time::Instant::now() + turn.delay);
+                    turn.lost_at = Instant::now();
                     known = summary();
                 }
                 None => {
-                    tokio::time::sleep(pause.max(turn.delay)).await;
+                    tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(BACKOFF_MAX);
                 }
             }
@@ -118,13 +120,14 @@ impl Link {
         turn: &Turn,
         refused_since: &mut Option<Instant>,
     ) -> Option<Session> {
+        let others_at = Instant::now() + turn.delay;
         let mut asked = BTreeSet::new();
         let mut attempts = FuturesUnordered::new();
         let known = self.status.borrow().managers.clone();
         let mut heard = self.connector.hint();
         let announced = heard.borrow_and_update().clone();
         for addr in hint.into_iter().chain(announced).chain(known) {
-            self.ask(&mut asked, &mut attempts, facts, turn, addr);
+            self.ask(&mut asked, &mut attempts, facts, (turn, others_at), addr);
         }
         let mut why = String::from("no manager is known");
         let mut refused = None;
@@ -134,7 +137,7 @@ impl Link {
                 // Attempts at addresses that are gone take seconds to fail.
                 Ok(()) = heard.changed() => {
                     if let Some(addr) = heard.borrow_and_update().clone() {
-                        self.ask(&mut asked, &mut attempts, facts, turn, addr);
+                        self.ask(&mut asked, &mut attempts, facts, (turn, others_at), addr);
                     }
                     continue;
                 }
@@ -149,7 +152,13 @@ impl Link {
                 SessionError::NotLeader { leader, .. } => {
                     refused = Some(false);
                     if !leader.is_empty() {
-                        self.ask(&mut asked, &mut attempts, facts, turn, leader.clone());
+                        self.ask(
+                            &mut asked,
+                            &mut attempts,
+                            facts,
+                            (turn, others_at),
+                            leader.clone(),
+                        );
                     }
                 }
                 SessionError::Refused { .. } => refused = refused.or(Some(true)),
@@ -177,7 +186,7 @@ impl Link {
         asked: &mut BTreeSet<String>,
         attempts: &mut FuturesUnordered<BoxFuture<'a, Result<Session, SessionError>>>,
         facts: Option<&Summary>,
-        turn: &Turn,
+        (turn, others_at): (&Turn, Instant),
         addr: String,
     ) {
         if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
@@ -186,13 +195,32 @@ impl Link {
         let mut resume = self.resume.borrow().clone();
         resume.epoch = self.status.borrow().epoch;
         let facts = facts.map(Summary::message);
-        let not_before = turn.at.filter(|_| addr != turn.last_leader);
-        let attempt = session::open(&*self.connector, &*self.executor, resume, facts, addr);
+        let (is_last_leader, lost_at) = (addr == turn.last_leader, turn.lost_at);
+        let until_turn = move || others_at.saturating_duration_since(Instant::now());
         attempts.push(Box::pin(async move {
-            if let Some(at) = not_before {
-                tokio::time::sleep_until(at).await;
+            if !is_last_leader && !until_turn().is_zero() {
+                tokio::time::sleep(until_turn()).await;
             }
-            attempt.await
+            loop {
+                let (connector, executor) = (&*self.connector, &*self.executor);
+                let attempt = session::open(
+                    connector,
+                    executor,
+                    resume.clone(),
+                    facts.clone(),
+                    addr.clone(),
+                );
+                // Each pause is as long as the loss so far, so the attempts of all nodes thin out.
+                match attempt.await {
+                    Err(
+                        SessionError::Connect { .. }
+                        | SessionError::Timeout { .. }
+                        | SessionError::Broken { .. },
+                    ) if lost_at.elapsed().max(BACKOFF_MIN) < until_turn() => {}
+                    result => return result,
+                }
+                tokio::time::sleep(lost_at.elapsed().max(BACKOFF_MIN)).await;
+            }
         }));
     }
 

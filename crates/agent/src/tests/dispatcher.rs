@@ -144,6 +144,19 @@ impl Manager {
         }
     }
 
+    /// Accepts the next session, and does not answer.
+    pub(super) async fn hello(&self) -> (Session, wire::pb::dispatcher::Hello) {
+        let mut sessions = self.sessions.lock().await;
+        let mut session = in_time("a session", sessions.recv())
+            .await
+            .expect("a server");
+        let hello = match session.next().await {
+            ToManagerKind::Hello(hello) => hello,
+            other => panic!("not a hello: {other:?}"),
+        };
+        (session, hello)
+    }
+
     /// Accepts the next session, sends Welcome, and returns the session with the agent's Hello.
     pub(super) async fn session(&self) -> (Session, wire::pb::dispatcher::Hello) {
         self.session_in(0).await
@@ -160,14 +173,7 @@ impl Manager {
         epoch: u64,
         delay: Duration,
     ) -> (Session, wire::pb::dispatcher::Hello) {
-        let mut sessions = self.sessions.lock().await;
-        let mut session = in_time("a session", sessions.recv())
-            .await
-            .expect("a server");
-        let hello = match session.next().await {
-            ToManagerKind::Hello(hello) => hello,
-            other => panic!("not a hello: {other:?}"),
-        };
+        let (session, hello) = self.hello().await;
         session
             .send(ToAgentKind::Welcome(Welcome {
                 epoch,

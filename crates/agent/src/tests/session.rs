@@ -49,6 +49,8 @@ async fn the_agent_waits_for_its_turn_at_another_manager_but_not_at_the_same() {
     let (mut session, _) = first.session_with(0, Duration::from_secs(3600)).await;
     session.heartbeat().await;
     drop(session);
+    // The first attempt to return fails.
+    drop(first.hello().await);
     let delay = Duration::from_millis(300);
     let (mut session, _) = first.session_with(0, delay).await;
     session.heartbeat().await;
