@@ -4,8 +4,8 @@ use model::change::RequestId;
 use model::snapshot::AppliedRequest;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The number of applied requests that are kept. A manager retries as soon as there is a new leader. This covers a
-/// quarter of a minute at 2,000 writes per second and three seconds at 10,000, and takes about 2 MiB.
+/// The number of applied requests that are kept, in about 2 MiB. Up to 1,600 writes per second, this covers the 20 s
+/// for which a manager retries. Beyond that, a late retry of a write whose answer was lost is decided again.
 pub const MAX_REQUESTS: usize = 32_768;
 
 /// The last [`MAX_REQUESTS`] applied requests. Refused ones are not kept: they had no effect, and may be tried again.
