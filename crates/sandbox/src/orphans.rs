@@ -99,10 +99,6 @@ pub(crate) fn settle(records: &Records, layout: &Layout) -> io::Result<Vec<Conta
     let deadline = Instant::now() + END_TIMEOUT;
     for (state, this_boot) in &mut states {
         if !unfinished(state) {
-            if *this_boot {
-                // An exit is recorded before its cgroup is removed. If this fails, the next run replaces the cgroup.
-                let _ = Group::from_name(&state.cgroup).remove(layout);
-            }
             continue;
         }
         let mut oom_killed = false;

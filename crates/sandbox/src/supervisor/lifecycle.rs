@@ -193,7 +193,6 @@ impl Server {
         let live = self.containers.values().filter(|c| c.live.is_some());
         let live = live.count();
         if live == 0 && self.queue.is_empty() && !self.absence.has_watched_containers() {
-            self.retry_removals();
             std::process::exit(0);
         }
         eprintln!(
@@ -249,14 +248,10 @@ impl Server {
         {
             eprintln!("processes of {} may be left: {error}", group.name());
         }
+        self.remove_group(group);
         match live.start.take() {
-            None => {
-                // The event loop removes it once the exit has been reported and the streams have been closed.
-                self.removals.push((group, 0));
-                self.exited(number, status, oom_killed, &live);
-            }
+            None => self.exited(number, status, oom_killed, &live),
             Some(start) => {
-                self.remove_group(group);
                 self.start_turns.release(number);
                 let refusal = match start.outcome() {
                     Outcome::Failed(refusal) => refusal,

@@ -67,7 +67,7 @@ pub(super) struct Server {
     pub(super) exec_turns: SetupSlots,
     pub(super) sessions: Sessions,
     pub(super) streams: AllStreams,
-    /// The cgroups that are still to be removed, with the number of attempts.
+    /// The cgroups that could not be removed yet, with the number of attempts.
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
     idle: Idle,
@@ -514,7 +514,6 @@ impl Server {
             let text = format!("{live} containers are running: stop them first");
             return Err(Refusal::new(RefusalKind::Conflict, text));
         }
-        self.retry_removals();
         self.reply(requester, Ok(Reply::Done));
         std::process::exit(0)
     }
