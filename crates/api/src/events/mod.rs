@@ -14,6 +14,7 @@ use api_types::events::{Actor, Event};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::broadcast;
+use tokio_util::sync::CancellationToken;
 
 /// The number of local events that are kept, the same as in Docker.
 const KEPT: usize = 256;
@@ -37,6 +38,8 @@ struct RetainedEvents {
     swarm: Ring,
     /// Kept separately, because task events far outnumber the others.
     tasks: Ring,
+    /// Canceled and replaced when cluster events were missed.
+    gap: CancellationToken,
 }
 
 /// Events by index. Contains every event after `floor`, which is `None` while no index is known.
@@ -121,8 +124,17 @@ impl EventHub {
     /// this when the host becomes a manager, after it installs a snapshot, and when events were missed.
     pub fn begin_after(&self, index: u64) {
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        if kept.swarm.floor.is_some() {
+            std::mem::take(&mut kept.gap).cancel();
+        }
         kept.swarm.begin(index);
         kept.tasks.begin(index);
+    }
+
+    /// Returns a token that is canceled when this manager next misses cluster events.
+    pub(crate) fn next_gap(&self) -> CancellationToken {
+        let kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.gap.clone()
     }
 
     /// Declares that no more indexed events follow, because this host is no longer a manager. Clients cannot resume by
@@ -234,6 +246,16 @@ mod tests {
             .iter()
             .map(|e| e.starling.as_ref().map_or(0, |of| of.index))
             .collect())
+    }
+
+    #[test]
+    fn missed_events_are_a_gap_but_becoming_a_manager_is_not() {
+        let hub = EventHub::default();
+        let gap = hub.next_gap();
+        hub.begin_after(9);
+        assert!(!gap.is_cancelled());
+        hub.begin_after(20);
+        assert!(gap.is_cancelled() && !hub.next_gap().is_cancelled());
     }
 
     #[test]

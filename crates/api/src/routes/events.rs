@@ -15,6 +15,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_stream::wrappers::BroadcastStream;
+use tokio_util::sync::CancellationToken;
 
 const FILTERS: [&str; 15] = [
     "config",
@@ -65,11 +66,17 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     let wants_tasks = filters.values("type").any(|kind| kind == TASK);
     let is_admin = call.api.actor.grant.role == model::actor::UserRole::Admin;
     let wants_audit = is_admin && filters.values("type").any(|kind| kind == AUDIT);
+    // These readers keep a copy of the state, which a gap would leave wrong. Docker's clients expect an endless stream.
+    let gap = match wants_tasks || index.is_some() {
+        true => call.api.events.next_gap(),
+        false => CancellationToken::new(),
+    };
     let (past, receiver) = call.api.events.subscribe(past, wants_tasks).map_err(gone)?;
     // A reader that is too slow would miss events, so its stream ends and it can reconnect.
     let coming = BroadcastStream::new(receiver)
         .take_while(|event| future::ready(event.is_ok()))
-        .filter_map(|event| future::ready(event.ok()));
+        .filter_map(|event| future::ready(event.ok()))
+        .take_until(gap.cancelled_owned());
     let wait = until.map(|until| until - call.api.host.now());
     // The deadline applies only to new events. Past events are always sent, even if it has already passed.
     let events = stream::iter(past).chain(end_at(coming, wait));
