@@ -3,6 +3,7 @@
 use super::ssh::Ssh;
 use super::tls::Tls;
 use crate::error::{Error, Result};
+use socket2::{SockRef, TcpKeepalive};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,8 @@ const DEFAULT_SOCKET: &str = "/run/starling.sock";
 const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 /// The connect timeout, as in Docker's client. The kernel alone would retry for minutes.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The idle time before a TCP keep-alive probe, as in Docker's client. A stream has no other way to detect a lost host.
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
 /// The relevant environment variables, so that tests need not change those of the process.
 #[derive(Debug, Clone, Default)]
@@ -171,6 +174,10 @@ impl Host {
                 let connecting = async {
                     let tcp = TcpStream::connect((name, *port)).await.map_err(failed)?;
                     tcp.set_nodelay(true).map_err(failed)?;
+                    let probes = TcpKeepalive::new().with_time(KEEP_ALIVE);
+                    SockRef::from(&tcp)
+                        .set_tcp_keepalive(&probes)
+                        .map_err(failed)?;
                     Ok::<Box<dyn Connection>, _>(match tls {
                         Some(tls) => Box::new(tls.secure(tcp, name).await?),
                         None => Box::new(tcp),
