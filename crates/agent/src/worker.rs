@@ -155,7 +155,7 @@ impl Worker {
             Input::SessionDown => self.session_down(),
             Input::Assignments(assignments) => self.assign(now, assignments),
             Input::Reported { sequence } => {
-                let done = self.outbox.acknowledge(sequence);
+                let done = self.outbox.acknowledge(now, sequence);
                 self.mark_reported(done, ReportState::Acknowledged);
             }
             Input::Did(id, outcome) => self.apply_outcome(now, id, outcome),

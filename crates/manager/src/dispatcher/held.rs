@@ -1,4 +1,4 @@
-//! Merges the messages to each agent while the leader sends more than it should. A message costs the leader and the
+//! Merges the assignments to each agent while the leader sends more than it should. A message costs the leader and the
 //! agent several times as much as one more task in it, and each causes a report, which causes another message.
 
 use model::assignment::{AssignmentChange, Assignments};
@@ -35,31 +35,18 @@ impl Budget {
     }
 }
 
-/// What waits to be sent to one agent.
-#[derive(Default)]
-pub(super) struct Held {
-    pub(super) assignments: Option<Assignments>,
-    /// The newest report that is committed.
-    pub(super) reported: Option<u64>,
+/// Appends changes, which must not be a complete set. The agent applies them in order, and then checks the digest.
+pub(super) fn append(held: &mut Assignments, later: Assignments) {
+    held.changes.extend(later.changes);
+    held.index = held.index.max(later.index);
+    held.digest = later.digest;
 }
 
-impl Held {
-    /// Appends changes, which must not be a complete set. The agent applies them in order, and then checks the digest.
-    pub(super) fn add(&mut self, mut later: Assignments) {
-        if let Some(mut earlier) = self.assignments.take() {
-            earlier.changes.append(&mut later.changes);
-            later.changes = earlier.changes;
-            later.index = later.index.max(earlier.index);
-        }
-        self.assignments = Some(later);
-    }
-
-    pub(super) fn is_full(&self) -> bool {
-        let changes = self.assignments.as_ref().map_or(&[][..], |it| &it.changes);
-        let bytes = changes.iter().map(|change| match change {
-            AssignmentChange::PutSecretOrConfig(it) => it.spec.data.0.len(),
-            _ => 0,
-        });
-        changes.len() > MAX_CHANGES || bytes.sum::<usize>() > MAX_SECRET_OR_CONFIG_BYTES
-    }
+/// Whether these changes must be sent now, whatever the budget is.
+pub(super) fn is_full(held: &Assignments) -> bool {
+    let bytes = held.changes.iter().map(|change| match change {
+        AssignmentChange::PutSecretOrConfig(it) => it.spec.data.0.len(),
+        _ => 0,
+    });
+    held.changes.len() > MAX_CHANGES || bytes.sum::<usize>() > MAX_SECRET_OR_CONFIG_BYTES
 }

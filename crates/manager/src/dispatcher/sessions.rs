@@ -1,6 +1,6 @@
 //! The sessions that are open on this manager.
 
-use super::held::{Budget, Held};
+use super::held::{self, Budget};
 use super::unsent::UnsentFacts;
 use leader::{PROMPT_SESSIONS, SessionId, TIME_PER_SESSION};
 use model::assignment::Assignments;
@@ -73,7 +73,7 @@ struct Open {
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
     unsent: Option<UnsentFacts>,
-    held: Option<Held>,
+    held: Option<Assignments>,
     /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
     known: Option<FactsSummary>,
 }
@@ -158,7 +158,7 @@ impl Sessions {
             inner.release(session);
             inner.assign(session, &assignments);
         } else {
-            inner.hold(session, |held| held.add(assignments));
+            inner.hold(session, assignments);
         }
     }
 
@@ -199,9 +199,9 @@ impl Sessions {
         inner.next_round.filter(|_| inner.has_unsent)
     }
 
+    /// This is never held back, because an agent repeats a report that is not acknowledged.
     pub(crate) fn reported(&self, session: SessionId, sequence: u64) {
-        self.lock()
-            .hold(session, |held| held.reported = Some(sequence));
+        self.send(session, Message::Reported(Reported { sequence }));
     }
 
     /// Sends the last message of a session and closes it.
@@ -278,30 +278,26 @@ impl Inner {
     }
 
     /// Adds to what the next [`Sessions::send_held`] sends.
-    fn hold(&mut self, session: SessionId, add: impl FnOnce(&mut Held)) {
+    fn hold(&mut self, session: SessionId, assignments: Assignments) {
         let Some(open) = self.open.get_mut(&session) else {
             return;
         };
-        if open.held.is_none() {
-            self.holding.push_back(session);
+        match &mut open.held {
+            Some(earlier) => held::append(earlier, assignments),
+            None => {
+                open.held = Some(assignments);
+                self.holding.push_back(session);
+            }
         }
-        let held = open.held.get_or_insert_default();
-        add(held);
-        if held.is_full() {
+        if open.held.as_ref().is_some_and(held::is_full) {
             self.release(session);
         }
     }
 
     fn release(&mut self, session: SessionId) {
         let open = self.open.get_mut(&session);
-        let Some(held) = open.and_then(|open| open.held.take()) else {
-            return;
-        };
-        if let Some(sequence) = held.reported {
-            self.send(session, Message::Reported(Reported { sequence }));
-        }
-        if let Some(assignments) = &held.assignments {
-            self.assign(session, assignments);
+        if let Some(assignments) = open.and_then(|open| open.held.take()) {
+            self.assign(session, &assignments);
         }
     }
 

@@ -132,7 +132,7 @@ fn reports_are_sent_again_until_the_manager_has_them() {
     let mut fixture = Fixture::new();
     fixture.complete(5, "+a");
     let again = fixture.wait(Duration::from_secs(2));
-    assert_eq!(again, "report a:preparing; wake +2000ms");
+    assert_eq!(again, "report a:preparing; wake +8000ms");
     fixture.input(Input::Reported { sequence: 2 });
     assert_eq!(fixture.wait(Duration::from_secs(9)), "");
 }
@@ -146,7 +146,7 @@ fn an_acknowledgement_of_an_older_status_does_not_hide_a_newer_one() {
     fixture.input(Input::Reported { sequence: 2 });
     assert_eq!(
         fixture.wait(Duration::from_secs(2)),
-        "report a:running; wake +2000ms"
+        "report a:running; wake +8000ms"
     );
 }
 
