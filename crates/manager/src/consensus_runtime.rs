@@ -33,6 +33,18 @@ pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
+/// Runs seconds of work on one of the runtime's blocking threads without their priority, with which it would keep the
+/// daemon from answering its agents.
+pub(crate) fn without_priority<T>(work: impl FnOnce() -> T) -> T {
+    use rustix::process::{getpriority_process, setpriority_process};
+    let is_lowered = getpriority_process(None) == Ok(NICE) && setpriority_process(None, 0).is_ok();
+    let result = work();
+    if is_lowered {
+        raise_priority();
+    }
+    result
+}
+
 fn raise_priority() {
     use rustix::process::{getpriority_process, setpriority_process};
     // On Linux these calls affect only the calling thread.

@@ -207,7 +207,9 @@ impl consensus::StateMachine for Machine {
         let broken = self.broken();
         Box::new(move || match broken {
             Some(why) => Err(io::Error::other(why.as_ref())),
-            None => Ok(wire::log::encode_snapshot(&snapshot)),
+            None => Ok(consensus_runtime::without_priority(|| {
+                wire::log::encode_snapshot(&snapshot)
+            })),
         })
     }
 
