@@ -125,8 +125,8 @@ fn measure(options: &Options) -> Result<()> {
 
 fn draw(json: &Path, svg: &Path) -> Result<()> {
     let text = std::fs::read(json).with_context(|| format!("cannot read {}", json.display()))?;
-    let picture = plot::svg(&serde_json::from_slice(&text)?)?;
-    std::fs::write(svg, picture).with_context(|| format!("cannot write {}", svg.display()))
+    let image = plot::svg(&serde_json::from_slice(&text)?)?;
+    std::fs::write(svg, image).with_context(|| format!("cannot write {}", svg.display()))
 }
 
 fn main() {

@@ -71,7 +71,7 @@ pub(crate) fn svg(report: &Value) -> Result<String> {
         top += (bars.unwrap_or(0) + 2) as f64 * LINE_HEIGHT;
     }
     let (width, height) = (2.0 * (PANEL_WIDTH + MARGIN), top + LINE_HEIGHT);
-    // The background is part of the picture, so that it is legible on a dark page too.
+    // The background is part of the image, so that it is legible on a dark page too.
     Ok(format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' \
          font-family='Helvetica, Arial, sans-serif' font-size='13' fill='{TEXT}'>\n\
