@@ -100,10 +100,10 @@ async fn until_news(
                 let last = std::mem::replace(quorum, last_quorum_ack(inner, &now));
                 let is_alone = now.membership_config.voter_ids().eq([inner.me()]);
                 if is_alone {
-                    // Nothing is measured, so the time until a second voter joins is no gap.
+                    // Nothing is measured, so the time until a second voter joins is not a gap.
                     *quorum = None;
                 } else if let Some((last, heard)) = last.zip(*quorum) {
-                    // While followers reply in turns, the loss of one makes a gap of two heartbeats, which is no delay.
+                    // While followers reply in turns, the loss of one makes a gap of two heartbeats without any delay.
                     let gap = (heard - last).saturating_sub(poll);
                     inner.timeout_scale.note_gap(Instant::now(), gap);
                 }
