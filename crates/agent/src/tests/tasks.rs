@@ -90,25 +90,16 @@ async fn tasks_start_concurrently_and_share_journal_writes() {
         .collect();
     session.assign(1, true, &tasks).await;
     eventually("all to run", || node.host.running().len() == tasks.len()).await;
-    let mut running = std::collections::BTreeSet::new();
-    while running.len() < tasks.len() {
-        let known = running.clone();
-        let fresh = std::cell::RefCell::new(None);
-        session
-            .report(|id, status| {
-                let new = status.state == TaskState::Running && !known.contains(id);
-                if new {
-                    fresh.replace(Some(id.clone()));
-                }
-                new
-            })
-            .await;
-        // One report carries many statuses; collect the others too.
-        running.extend(fresh.into_inner());
-        if running.len() > 1 {
-            break;
-        }
-    }
+    // One report may carry any number of the statuses.
+    let running = std::cell::RefCell::new(std::collections::BTreeSet::new());
+    session
+        .report(|id, status| {
+            if status.state == TaskState::Running {
+                running.borrow_mut().insert(id.clone());
+            }
+            running.borrow().len() == tasks.len()
+        })
+        .await;
     let most = node.host.most_starting.load(Ordering::SeqCst);
     let cores = std::thread::available_parallelism().unwrap().get();
     assert!(
