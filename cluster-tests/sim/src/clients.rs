@@ -80,6 +80,7 @@ impl World {
             id,
             actor: model::Actor::root().into(),
             write,
+            retry_after: None,
         };
         self.clients.requests.push(Request {
             write,

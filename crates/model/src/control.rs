@@ -23,6 +23,9 @@ pub struct WriteRequest {
     pub actor: Arc<Actor>,
     /// The requested change.
     pub write: Write,
+    /// Set if an earlier attempt may have been applied: a request that was applied before the first attempt. While the
+    /// leader remembers that one, it would remember this one too.
+    pub retry_after: Option<RequestId>,
 }
 
 /// The changes that a client can request. Objects are referenced by ID; names are resolved beforehand.
@@ -334,4 +337,6 @@ pub enum ControlError {
 impl ControlError {
     /// Docker's message when the managers have no quorum.
     pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
+    /// The answer to a retry that comes after the leader may have forgotten the request. It is not retried.
+    pub const FORGOTTEN: &str = "The leader's answer was lost, and too many writes have followed to tell whether the request was applied. Look before you try again.";
 }

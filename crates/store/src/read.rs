@@ -241,4 +241,14 @@ impl Store {
     pub fn applied_request(&self, id: RequestId) -> Option<&AppliedRequest> {
         self.requests.get(id)
     }
+
+    /// The client request that was applied last.
+    pub fn last_request(&self) -> Option<RequestId> {
+        self.requests.last()
+    }
+
+    /// Whether this request, and therefore later ones, may have been applied and then forgotten.
+    pub fn may_have_forgotten(&self, id: RequestId) -> bool {
+        self.requests.may_have_forgotten(id)
+    }
 }

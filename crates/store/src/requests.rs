@@ -5,7 +5,7 @@ use model::snapshot::AppliedRequest;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The number of applied requests that are kept, in about 2 MiB. Up to 1,600 writes per second, this covers the 20 s
-/// for which a manager retries. Beyond that, a late retry of a write whose answer was lost is decided again.
+/// for which a manager retries. Beyond that, a late retry of a write whose answer was lost is refused.
 pub const MAX_REQUESTS: usize = 32_768;
 
 /// The last [`MAX_REQUESTS`] applied requests. Refused ones are not kept: they had no effect, and may be tried again.
@@ -31,6 +31,14 @@ impl Requests {
         {
             self.by_id.remove(&oldest);
         }
+    }
+
+    pub(crate) fn last(&self) -> Option<RequestId> {
+        self.order.back().copied()
+    }
+
+    pub(crate) fn may_have_forgotten(&self, id: RequestId) -> bool {
+        self.order.len() >= MAX_REQUESTS && !self.by_id.contains_key(&id)
     }
 
     /// Oldest first.

@@ -17,6 +17,7 @@ impl From<&WriteRequest> for pb::WriteRequest {
             id: Some(request.id.into()),
             actor: Some(request.actor.as_ref().into()),
             write: Some(write_write(&request.write)),
+            retry_after: request.retry_after.map(Into::into),
         }
     }
 }
@@ -28,6 +29,7 @@ impl TryFrom<pb::WriteRequest> for WriteRequest {
             write: read_write(request.write)?,
             actor: Arc::new(maybe(request.actor)?.unwrap_or_else(model::Actor::root)),
             id: need("the id of a request", request.id)?.into(),
+            retry_after: request.retry_after.map(Into::into),
         })
     }
 }

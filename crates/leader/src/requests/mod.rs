@@ -133,6 +133,10 @@ impl Leader {
         let mut request = request;
         // A retry gets its original result, even if the request would no longer be allowed.
         if applied_result(step.view, request.id).is_none() {
+            if (request.retry_after).is_some_and(|it| step.view.may_have_forgotten(it)) {
+                let text = ControlError::FORGOTTEN.to_owned();
+                return reply(step, token, Err(ControlError::Unavailable(text)));
+            }
             match access::admit(step.view, &request.actor, request.write) {
                 Ok(write) => request.write = write,
                 Err(error) => return reply(step, token, Err(error)),

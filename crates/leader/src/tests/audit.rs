@@ -19,6 +19,7 @@ fn send_as(harness: &mut Harness, user: &str, id: u128, write: Write) {
         id: RequestId(id),
         actor: actor.into(),
         write,
+        retry_after: None,
     };
     let token = RequestToken(harness.last_request);
     harness.step(Input::Request { token, request });

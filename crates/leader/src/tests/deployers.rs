@@ -26,6 +26,7 @@ fn deploy(
             grant,
         }),
         write: Write::CreateService(Arc::new(spec)),
+        retry_after: None,
     };
     harness.step(Input::Request { token, request });
     harness.settle();

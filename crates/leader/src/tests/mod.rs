@@ -525,6 +525,7 @@ impl Harness {
             id: RequestId(number.into()),
             actor: model::Actor::root().into(),
             write,
+            retry_after: None,
         };
         self.step(Input::Request { token, request });
         token

@@ -176,6 +176,7 @@ fn a_request_retried_on_a_new_leader_is_applied_once() {
                 id: RequestId(99_999),
                 actor: model::Actor::root().into(),
                 write,
+                retry_after: None,
             };
             let (first, second) = (RequestToken(10_000), RequestToken(10_001));
             harness.step(Input::Request {
@@ -222,4 +223,38 @@ fn a_request_retried_on_a_new_leader_is_applied_once() {
             }
         }
     }
+}
+
+#[test]
+fn a_retry_that_may_have_been_forgotten_is_not_applied_again() {
+    let mut harness = Harness::new(&["a"]);
+    harness.create(replicated("first", 0));
+    let first = harness.store.last_request();
+    let retry = |harness: &mut Harness, id, retry_after| {
+        let token = RequestToken(10_000);
+        let request = WriteRequest {
+            id: RequestId(id),
+            actor: model::Actor::root().into(),
+            write: Write::CreateService(replicated(&format!("s{id}"), 0).into()),
+            retry_after,
+        };
+        harness.step(Input::Request { token, request });
+        harness.settle();
+        harness.replies.remove(&token).unwrap()
+    };
+    let created = retry(&mut harness, 100, first).unwrap();
+
+    let others = (1..store::MAX_REQUESTS as u128).map(|id| Proposal {
+        request: Some(RequestId(1_000 + id)),
+        at: Timestamp(0),
+        changes: vec![],
+    });
+    let index = harness.store.index() + 1;
+    harness.store.apply(index, &Vec::from_iter(others));
+    assert_eq!(retry(&mut harness, 100, first), Ok(created));
+
+    let recent = harness.store.last_request();
+    retry(&mut harness, 101, recent).unwrap();
+    let forgotten = ControlError::Unavailable(ControlError::FORGOTTEN.into());
+    assert_eq!(retry(&mut harness, 100, first), Err(forgotten));
 }

@@ -290,6 +290,8 @@ pub(crate) fn no_answer(text: String) -> Failed {
         || text.starts_with("this manager is not the leader");
     if refused {
         Failed::Again(text)
+    } else if text == ControlError::FORGOTTEN {
+        Failed::Final(ControlError::Unavailable(text))
     } else {
         Failed::Unknown(text)
     }
@@ -356,6 +358,8 @@ mod tests {
         assert!(open(Status::unavailable("the manager lost its leadership")));
         assert!(open(Status::deadline_exceeded("Timeout expired")));
         assert!(open(Status::unknown("h2 protocol error: broken pipe")));
+        let forgotten = classify_status(&Status::unavailable(ControlError::FORGOTTEN));
+        assert!(matches!(forgotten, Failed::Final(_)));
         let unsent = tonic::ConnectError("connection refused".into());
         assert!(!open(Status::from_error(Box::new(unsent))));
     }

@@ -21,6 +21,7 @@ use leader::plan;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::{Change, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tonic::transport::Channel;
 
@@ -189,17 +190,39 @@ pub(crate) async fn write(
     leader: &LeaderChannel,
     request: &WriteRequest,
 ) -> Result<Written, ControlError> {
+    // Without an earlier request, the leader must not have forgotten any.
+    let earlier = here.machine.view().last_request().unwrap_or(request.id);
+    let may_be_applied = &AtomicBool::new(false);
     let attempt = |route| async move {
-        match route {
-            Route::Local => again(here.write(request.clone()).await),
-            Route::Remote(channel) if older::are_all_newest(here) => {
-                let reply = leader.outbox.send(channel, request).await?;
-                again(decoded(reply.try_into())?)
-            }
-            Route::Remote(channel) => Box::pin(forward_alone(here, channel, request)).await,
+        // It is set beforehand, because an attempt can be canceled.
+        let is_retry = may_be_applied.swap(true, Ordering::Relaxed);
+        let request = WriteRequest {
+            retry_after: is_retry.then_some(earlier),
+            ..request.clone()
+        };
+        let outcome = write_once(here, leader, route, request).await;
+        if let Err(Failed::Again(_)) = outcome {
+            may_be_applied.store(is_retry, Ordering::Relaxed);
         }
+        outcome
     };
     leader.ask(LEADER_WAIT, attempt).await
+}
+
+async fn write_once(
+    here: &LocalControl,
+    leader: &LeaderChannel,
+    route: Route,
+    request: WriteRequest,
+) -> Result<Written, Failed> {
+    match route {
+        Route::Local => again(here.write(request).await),
+        Route::Remote(channel) if older::are_all_newest(here) => {
+            let reply = leader.outbox.send(channel, &request).await?;
+            again(decoded(reply.try_into())?)
+        }
+        Route::Remote(channel) => Box::pin(forward_alone(here, channel, &request)).await,
+    }
 }
 
 /// One attempt at a write, on a leader that may be older.

@@ -196,6 +196,7 @@ async fn record(manager: &Manager, run: Run) {
         id: RequestId(u128::from_ne_bytes(random::bytes())),
         actor: Arc::new(Actor::root()),
         write: Write::Backup(BackupChange::Ran(run)),
+        retry_after: None,
     };
     while manager.local(|view| view.cluster().map(|it| it.backups.due)) == due {
         if let Err(error) = manager.write(request.clone()).await {

@@ -46,11 +46,13 @@ impl Swarm {
     /// # Errors
     /// [`ControlError::NotManager`], with Docker's text, if this node is not a manager.
     pub async fn write_as(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError> {
-        let id = RequestId(u128::from_ne_bytes(random::bytes()));
-        let written = self
-            .control()?
-            .write(WriteRequest { id, actor, write })
-            .await;
+        let request = WriteRequest {
+            id: RequestId(u128::from_ne_bytes(random::bytes())),
+            actor,
+            write,
+            retry_after: None,
+        };
+        let written = self.control()?.write(request).await;
         written.map_err(with_recovery_hint)
     }
 

@@ -32,6 +32,7 @@ impl From<&Query> for pb::QueryRequest {
                 id: None,
                 actor: Some(actor.as_ref().into()),
                 write: Some(write_write(write)),
+                retry_after: None,
             }),
         };
         pb::QueryRequest {

@@ -49,8 +49,8 @@ proptest! {
     }
 
     #[test]
-    fn write_requests(id in request_id(), write in write()) {
-        let request = WriteRequest { id, actor: model::Actor::root().into(), write };
+    fn write_requests(id in request_id(), write in write(), retry_after in proptest::option::of(request_id())) {
+        let request = WriteRequest { id, actor: model::Actor::root().into(), write, retry_after };
         let message = over_the_wire(&pb::control::WriteRequest::from(&request));
         prop_assert_eq!(WriteRequest::try_from(message).unwrap(), request);
     }
