@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role};
 
@@ -25,6 +26,8 @@ use tokio_tungstenite::tungstenite::protocol::{Message, Role};
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The bytes of a terminal's output in one message.
 const CHUNK_BYTES: usize = 32 << 10;
+/// The key presses and pastes that may wait for a process. A held key fills this in two minutes.
+const MAX_UNREAD_INPUTS: usize = 4096;
 /// The size of an error message of the daemon that is read.
 const MAX_ERROR_BYTES: usize = 64 << 10;
 /// How long the browser has to confirm the end. Closing sooner could discard the last output.
@@ -133,13 +136,23 @@ async fn terminal(
     let process = hyper::upgrade::on(response).await;
     let process = TokioIo::new(process.map_err(|err| daemon.lost(err))?);
     let (mut from_process, mut to_process) = tokio::io::split(process);
+    // The browser is read even while the process is not reading, because its end comes after its input.
+    let (queue, mut queued) = mpsc::channel(MAX_UNREAD_INPUTS);
     let typing = async {
         while let Some(Ok(message)) = input.next().await {
             if let Message::Binary(bytes) = message {
-                // If the process has exited, the rest of its output is still to be shown.
-                let _ = to_process.write_all(&bytes).await;
-                let _ = to_process.flush().await;
+                let unread = "the process does not read its input: open another terminal";
+                let sent = queue.try_send(bytes);
+                sent.map_err(|_| Refusal::new(StatusCode::CONFLICT, unread))?;
             }
+        }
+        Ok(())
+    };
+    let writing = async {
+        while let Some(bytes) = queued.recv().await {
+            // If the process has exited, the rest of its output is still to be shown.
+            let _ = to_process.write_all(&bytes).await;
+            let _ = to_process.flush().await;
         }
         Ok(())
     };
@@ -155,6 +168,7 @@ async fn terminal(
     };
     tokio::select! {
         ended = typing => ended,
+        ended = writing => ended,
         ended = showing => ended,
     }
 }

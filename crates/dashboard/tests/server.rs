@@ -261,3 +261,19 @@ async fn a_terminal_carries_bytes_both_ways() {
     drop(daemon);
     assert!(next(&mut socket).await.is_close());
 }
+
+#[tokio::test]
+async fn a_terminal_whose_process_does_not_read_ends_with_its_browser() {
+    let setup = Setup::new().await;
+    let line = setup.ticket("terminal", "/exec/e/start").await;
+    let mut socket = setup.websocket(&line).await;
+    let (mut daemon, _) = in_time("a request", setup.daemon.accept()).await.unwrap();
+    read_until(&mut daemon, r#"{"Tty":true}"#).await;
+    let upgraded = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n";
+    daemon.write_all(upgraded).await.unwrap();
+    // More than the socket's buffers hold.
+    let paste = Message::binary(vec![b'x'; 4 << 20]);
+    socket.send(paste).await.unwrap();
+    socket.close(None).await.unwrap();
+    assert!(next(&mut socket).await.is_close());
+}
