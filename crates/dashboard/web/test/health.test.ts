@@ -33,6 +33,9 @@ test("a slot counts once, and a global service wants the nodes that it has tasks
   assert.equal(health(service("web", 2), task("web", 1, "w1"), task("web", 1, "w1")), "Starting 1/2");
   const agent = service("agent", 0, {}, { Mode: { Global: {} } });
   assert.equal(health(agent, task("agent", 0, "w1"), task("agent", 0, "w2", "running/shutdown")), "Healthy 1/1");
+  const failed = (host: string) => task("agent", 0, host, "failed/shutdown", "exit 1");
+  assert.equal(health(agent, failed("w1"), failed("w2")), "Down 0/1 agent.w1 failed: exit 1");
+  assert.equal(health(agent, failed("w1"), task("agent", 0, "w1", "shutdown/shutdown")), "No tasks 0/0");
 });
 
 test("an update shows which tasks it has yet to replace", () => {

@@ -18,10 +18,14 @@ async function preview(path: string, query: Record<string, string>, body: unknow
         throw asApiError(error).message.includes("out of sequence") ? changed() : error;
       },
     );
-  return {
-    dryRun: await send<DryRun>({ dryRun: "1" }),
-    apply: async () => (await send<{ Warnings?: string[] | null } | null>())?.Warnings ?? [],
-  };
+  const plan = () => send<DryRun>({ dryRun: "1" });
+  const dryRun = await plan();
+  async function apply() {
+    // The version does not change when an image is built again under its name.
+    if (JSON.stringify((await plan()).Diff) !== JSON.stringify(dryRun.Diff)) throw changed();
+    return (await send<{ Warnings?: string[] | null } | null>())?.Warnings ?? [];
+  }
+  return { dryRun, apply };
 }
 
 const readService = (id: string) => get<Service>(`/services/${id}`, { exact: true });

@@ -50,7 +50,9 @@ function ActionDialog({ action }: { action: Action }) {
   }
   async function failed({ status, message }: ApiError) {
     const isUnknown = status === NO_SERVER || status > 501;
-    const text = isUnknown ? `${message} The change may have been applied; a new dry run shows whether it was.` : message;
+    const text = isUnknown
+      ? `${message} The change may have been applied; look at the history and the tasks before you repeat it.`
+      : message;
     // Closing the dialog does not withdraw the request.
     if (openAction.get() !== action) return applied.set({ title: action.title, warnings: [text], hasFailed: true });
     discard();

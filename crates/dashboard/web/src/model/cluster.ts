@@ -52,6 +52,8 @@ export function groupBy<T>(items: Iterable<T>, key: (item: T) => string): Map<st
 /** A change touches few tasks. The others keep their object, which spares the garbage collector and lets pages skip them. */
 const shownTasks = new WeakMap<Task, ShownTask>();
 
+const takesTasks = (node?: Node) => node?.Status.State === "ready" && node.Spec.Availability === "active";
+
 function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownService {
   const { Name: name, Labels: labels, TaskTemplate: spec } = service.Spec;
   const isGlobal = replicasOf(service) === undefined;
@@ -76,7 +78,7 @@ function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownServ
     image: spec.ContainerSpec?.Image ?? "",
     service,
     tasks,
-    health: healthOf(service, tasks),
+    health: healthOf(service, tasks, (task) => takesTasks(nodes.get(task.node)) && task.template === templateOf(spec)),
   };
 }
 

@@ -78,12 +78,20 @@ function jobHealth(service: Service, all: ShownTask[]): Health {
   return reason ? health(tasks.some(hasFailed) ? "Retrying" : "Waiting", "warn", reason) : health("Running", "busy");
 }
 
-export function healthOf(service: Service, tasks: ShownTask[]): Health {
+/** The slots of a global service: those with a task, and those whose last task failed although it could run there. */
+function globalSlots(tasks: ShownTask[], couldRun: (task: Task) => boolean): number {
+  const last = new Map(tasks.toSorted((a, b) => a.created - b.created).map((task) => [slotOf(task), task]));
+  return slots([...tasks.filter(isWanted), ...[...last.values()].filter((task) => hasFailed(task) && couldRun(task))]).size;
+}
+
+export function healthOf(service: Service, tasks: ShownTask[], couldRun: (task: Task) => boolean): Health {
   if (isJob(service)) return jobHealth(service, tasks);
   const served = slots(tasks.filter((task) => task.phase === "running" || task.phase === "outdated"));
-  const desired = replicasOf(service) ?? slots(tasks.filter(isWanted)).size;
+  const desired = replicasOf(service) ?? globalSlots(tasks, couldRun);
   const [ready, outdated] = [served.size, slots(tasks.filter((task) => task.phase === "outdated")).size];
-  const reason = ready < desired ? reasonOf(tasks, served, replicasOf(service)) : "";
+  const candidates =
+    replicasOf(service) === undefined ? tasks.filter((task) => isWanted(task) || !hasFailed(task) || couldRun(task)) : tasks;
+  const reason = ready < desired ? reasonOf(candidates, served, desired) : "";
   const health = (label: string, tone: Status["tone"], why = reason) => ({ label, tone, ready, desired, outdated, reason: why });
   const { State: state, Message: message = "" } = service.UpdateStatus ?? {};
   if (service.Spec.Starling?.Stopped) return health("Stopped", "idle");

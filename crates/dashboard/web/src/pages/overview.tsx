@@ -45,7 +45,7 @@ function Tiles({ cluster: { hosts, services: all } }: { cluster: Cluster }) {
   const states = hosts.map((host) => nodeStatus(host.node));
   const [lost, resting] = [states.filter(isTrouble).length, states.filter(({ tone }) => tone === "idle").length];
   const services = all.filter(({ service }) => !isJob(service));
-  const short = services.filter(({ health }) => isTrouble(health) && health.ready < health.desired).length;
+  const short = services.filter(({ health }) => health.tone !== "idle" && health.ready < health.desired);
   const tasks = all.reduce((sum, service) => sum + service.tasks.filter(isServing).length, 0);
   return (
     <>
@@ -69,8 +69,8 @@ function Tiles({ cluster: { hosts, services: all } }: { cluster: Cluster }) {
       <Tile
         title="Services"
         link="#/services"
-        tone={short > 0 ? "warn" : "good"}
-        value={<Share part={services.length - short} of={services.length} />}
+        tone={short.some(({ health }) => isTrouble(health)) ? "warn" : short.length > 0 ? "busy" : "good"}
+        value={<Share part={services.length - short.length} of={services.length} />}
       >
         at full replicas, {count(tasks, "task")}
       </Tile>
@@ -131,7 +131,7 @@ function Problems({ problems }: { problems: Problem[] }) {
       {problems.length === 0 && !isUnknown && (
         <div class="good">
           <Empty icon="good" title={findings > 0 ? "Nothing is wrong with hosts and tasks" : "Nothing is wrong"}>
-            All hosts are up, no service lacks tasks, and no update is paused.
+            All hosts are up, every task runs or is starting, and no update is paused.
             {findings > 0 && ` The doctor has ${count(findings, "finding")}, below.`}
           </Empty>
         </div>

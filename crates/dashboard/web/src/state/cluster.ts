@@ -4,6 +4,7 @@ import { documents, pause, persist, stream } from "../api/socket.ts";
 import type { ClusterEvent } from "../api/types.ts";
 import { type Cluster, join } from "../model/cluster.ts";
 import { EVENT_TYPES } from "../model/events.ts";
+import { replicasOf } from "../model/health.ts";
 import { type List, Mirror } from "../model/mirror.ts";
 import { cell } from "./cell.ts";
 import { readSession } from "./session.ts";
@@ -46,7 +47,9 @@ async function refreshUntilGap(own: Mirror, changedTypes: Set<string>, signal: A
     const begun = performance.now();
     let joined = await read();
     // The reason why a service lacks tasks is in those that have ended. Without them, one that has failed would show as starting.
-    if (joined.services.filter(({ id, health }) => health.ready < health.desired && own.needHistory(id)).length > 0) joined = await read();
+    // Only they show that a global service lacks any.
+    const unclear = joined.services.filter(({ service, health }) => health.ready < health.desired || replicasOf(service) === undefined);
+    if (unclear.filter(({ id }) => own.needHistory(id)).length > 0) joined = await read();
     cluster.set(joined);
     outage.set(undefined);
     const known = generations.get();
