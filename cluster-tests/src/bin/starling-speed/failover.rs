@@ -51,8 +51,11 @@ fn lose_leader(cluster: &Cluster, fault: Fault) -> Result<f64> {
     let others = cluster.managers();
     let others: Vec<&Host> = others.filter(|it| it.name() != leader.name()).collect();
     sleep(SETTLE);
+    // The election begins while the fault is still being confirmed.
+    let began = Instant::now();
     fault(leader)?;
-    Ok(service::next_write(&others, SERVICE, "after", LIMIT)?.as_secs_f64() * 1e3)
+    service::next_write(&others, SERVICE, "after", LIMIT)?;
+    Ok(began.elapsed().as_secs_f64() * 1e3)
 }
 
 fn lose_worker(cluster: &Cluster) -> Result<f64> {
