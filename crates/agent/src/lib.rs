@@ -13,6 +13,7 @@ mod actions;
 mod driver;
 mod examining;
 mod executor;
+mod heartbeats;
 mod journal;
 mod link;
 mod logs;

@@ -3,6 +3,7 @@
 use crate::driver::Event;
 use crate::examining::Examining;
 use crate::executor::Executor;
+use crate::heartbeats::Heartbeats;
 use crate::logs::Subscriptions;
 use crate::session::{self, Connector, Resume, Session, SessionError, message};
 use crate::status::{AgentStatus, Leave};
@@ -53,6 +54,8 @@ struct LeaderRequests {
     examining: Examining,
     /// The summary of network facts that was sent to the leader, kept until the leader responds.
     known: Option<Summary>,
+    period: watch::Sender<Duration>,
+    reconnect_delay: Duration,
 }
 
 /// The leader's address, if a manager that is not the leader supplied it.
@@ -98,9 +101,7 @@ impl Link {
                     refused_since = None;
                     pause = BACKOFF_MIN;
                     turn.last_leader.clone_from(&session.addr);
-                    turn.delay = duration(session.welcome.reconnect_delay).min(MAX_RECONNECT_DELAY);
-                    self.connector.note_reconnect_delay(turn.delay);
-                    hint = self.keep(session, known).await;
+                    (hint, turn.delay) = self.keep(session, known).await;
                     turn.lost_at = Instant::now();
                     known = summary();
                 }
@@ -224,16 +225,18 @@ impl Link {
         }));
     }
 
-    /// Runs a session until it closes.
-    async fn keep(&self, session: Session, known: Option<Summary>) -> Hint {
+    /// Runs a session until it closes. Also returns the last reconnect delay that the leader has set.
+    async fn keep(&self, session: Session, known: Option<Summary>) -> (Hint, Duration) {
         let Session {
             addr,
             channel,
             welcome,
             outbound,
             mut inbound,
+            heard,
         } = session;
         tracing::info!(leader = %addr, "session with the leader");
+        let older_leader = (!welcome.answers_heartbeats).then(|| channel.clone());
         self.connector.note_session(Some((addr.clone(), channel)));
         let uplink = Uplink::new(Arc::clone(&self.connector), &addr);
         self.status.send_modify(|status| {
@@ -254,6 +257,8 @@ impl Link {
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
             known,
+            period: watch::Sender::new(period(welcome.heartbeat_period)),
+            reconnect_delay: self.learn_delay(welcome.reconnect_delay),
         };
         let announce_shutdown = announce_shutdown(self.leave.clone(), outbound.clone());
         let mut followed = self.executor.follows();
@@ -262,7 +267,12 @@ impl Link {
             .iter_mut()
             .for_each(watch::Receiver::mark_unchanged);
         let follows = follows(followed, outbound.clone());
-        let beats = heartbeats(outbound, period(welcome.heartbeat_period));
+        let beats = Heartbeats {
+            outbound,
+            period: asked.period.subscribe(),
+            heard,
+            older_leader,
+        };
         let listen = async {
             if self.events.send(up).await.is_err() {
                 return (None, String::from("the agent is stopping"));
@@ -281,7 +291,7 @@ impl Link {
         };
         let (hint, why) = tokio::select! {
             end = listen => end,
-            () = beats => (None, "the leader stopped reading".into()),
+            why = beats.run() => (None, why.into()),
             () = announce_shutdown => (None, "the agent is stopping".into()),
             () = follows => (None, "the agent is stopping".into()),
         };
@@ -293,7 +303,8 @@ impl Link {
         });
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(Event::Down).await;
-        hint.filter(|leader| !leader.is_empty())
+        let hint = hint.filter(|leader| !leader.is_empty());
+        (hint, asked.reconnect_delay)
     }
 
     /// Handles a message. Returns the new leader's address (possibly empty) if this manager is no longer the leader.
@@ -306,6 +317,11 @@ impl Link {
             }
             ToAgent::RoleChanged(pb::RoleChanged { role }) => {
                 self.learn_role(role);
+                return None;
+            }
+            ToAgent::Pace(pace) => {
+                asked.period.send_replace(period(pace.heartbeat_period));
+                asked.reconnect_delay = self.learn_delay(pace.reconnect_delay);
                 return None;
             }
             ToAgent::LogsStart(start) => {
@@ -334,7 +350,7 @@ impl Link {
                 self.status.send_modify(|status| status.left = true);
                 return Some(String::new());
             }
-            ToAgent::Welcome(_) | ToAgent::NeedInventory(_) => return None,
+            ToAgent::Welcome(_) | ToAgent::NeedInventory(_) | ToAgent::Alive(_) => return None,
         };
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(event).await;
@@ -367,6 +383,12 @@ impl Link {
         }
     }
 
+    fn learn_delay(&self, sent: Option<wire::pb::objects::Duration>) -> Duration {
+        let delay = duration(sent).min(MAX_RECONNECT_DELAY);
+        self.connector.note_reconnect_delay(delay);
+        delay
+    }
+
     fn learn(&self, managers: Vec<String>) {
         if !managers.is_empty() {
             self.status.send_if_modified(|status| {
@@ -386,19 +408,6 @@ fn duration(sent: Option<wire::pb::objects::Duration>) -> Duration {
 fn period(asked: Option<wire::pb::objects::Duration>) -> Duration {
     let asked = Some(duration(asked)).filter(|period| !period.is_zero());
     asked.unwrap_or(HEARTBEAT_PERIOD).max(HEARTBEAT_FLOOR)
-}
-
-/// Sends heartbeats. Returns when the queue is full or closed, which means that the leader has stopped reading.
-async fn heartbeats(outbound: mpsc::Sender<pb::ToManager>, period: Duration) {
-    let mut ticks = tokio::time::interval(period);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let beat = message(ToManager::Heartbeat(pb::Heartbeat::default()));
-        if outbound.try_send(beat).is_err() {
-            return;
-        }
-    }
 }
 
 /// Reports to the leader which facts the host's networks have applied. Returns only when the sender is dropped.
@@ -426,7 +435,10 @@ async fn announce_shutdown(
             Leave::Daemon => pb::Leave::Daemon,
             Leave::Host => pb::Leave::Host,
         };
-        let beat = pb::Heartbeat { leave: what.into() };
+        let beat = pb::Heartbeat {
+            leave: what.into(),
+            wants_answer: false,
+        };
         // When the queue is full or closed the session ends anyway.
         let _ = outbound.try_send(message(ToManager::Heartbeat(beat)));
     }

@@ -3,13 +3,18 @@
 use crate::executor::Executor;
 use crate::worker::Worker;
 use async_trait::async_trait;
+use http_body_util::BodyExt;
 use model::assignment::{HeldAssignments, Inventory};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::body::Body;
+use tonic::codegen::http::Response;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
+use tower::ServiceExt;
 use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
@@ -101,6 +106,28 @@ impl Resume {
     }
 }
 
+/// Whether data has arrived in a session. Part of a message counts, because a large one takes long on a slow link.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Heard(Arc<AtomicBool>);
+
+impl Heard {
+    pub(crate) fn note(&self) {
+        self.0.store(true, Relaxed);
+    }
+
+    /// Whether data has arrived since the last call.
+    pub(crate) fn take(&self) -> bool {
+        self.0.swap(false, Relaxed)
+    }
+
+    fn watch(self, body: Body) -> Body {
+        Body::new(body.map_frame(move |frame| {
+            self.note();
+            frame
+        }))
+    }
+}
+
 /// An open session.
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -109,6 +136,7 @@ pub(crate) struct Session {
     pub(crate) welcome: Welcome,
     pub(crate) outbound: mpsc::Sender<pb::ToManager>,
     pub(crate) inbound: Streaming<pb::ToAgent>,
+    pub(crate) heard: Heard,
 }
 
 /// Why there is no session.
@@ -194,12 +222,19 @@ async fn handshake(
         presence_port: executor.presence_port().map_or(0, u32::from),
         examines: true,
         tunnels: true,
+        follows_pace: true,
         facts,
     }));
     outbound
         .try_send(hello)
         .expect("an empty queue takes one message");
-    let mut client = client(channel.clone());
+    let heard = Heard::default();
+    let watcher = heard.clone();
+    let watched = ServiceExt::<tonic::codegen::http::Request<Body>>::map_response(
+        channel.clone(),
+        move |response: Response<Body>| response.map(|body| watcher.watch(body)),
+    );
+    let mut client = DispatcherClient::new(watched).max_decoding_message_size(MAX_MESSAGE);
     let response = client.session(ReceiverStream::new(requests)).await;
     let mut inbound = response.map_err(broken)?.into_inner();
     let first = inbound.message().await.map_err(broken)?;
@@ -214,6 +249,7 @@ async fn handshake(
             welcome,
             outbound,
             inbound,
+            heard,
         }),
         Some(ToAgent::NotLeader(pb::NotLeader { leader })) => Err(SessionError::NotLeader {
             addr: addr.into(),

@@ -29,7 +29,7 @@ mod rotation;
 mod tests;
 
 pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
-pub use liveness::{PROMPT_SESSIONS, TIME_PER_SESSION, silence};
+pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 pub use plan::{MAX_ROUNDS, plan};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
 

@@ -17,21 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 use store::{Changed, Event, Store};
+use timing::{NEARLY_QUIET, QUIET, quiet, silence, stretch};
 
 mod hosts;
 mod slow;
+mod timing;
 
-/// The heartbeat period that Docker's CLI sends by default. It is taken to mean Starling's own default.
-const DOCKER_DEFAULT_PERIOD: Duration = Duration::from_secs(5);
-/// The number of missed heartbeats that makes a node silent, as in Docker.
-const MISSED_HEARTBEATS: u32 = 3;
-/// The minimum silence timeout, regardless of settings. A shorter one would expire on busy hosts.
-const LEAST_SILENCE: Duration = Duration::from_secs(1);
-/// A node that is silent for this long, or for half its silence timeout, is quiet and gets no new connections. Two
-/// heartbeats are missing by then. Its tasks stay, so a false positive only causes uneven load.
-const QUIET: Duration = Duration::from_secs(1);
-/// Heartbeats arrive at least every half second, so a node this close to being quiet has missed one.
-const NEARLY_QUIET: Duration = Duration::from_millis(400);
+pub use timing::{HEARTBEAT_PERIOD, heartbeat_period};
+
 /// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
 /// The nodes that come to a new leader at once. The others take turns.
@@ -125,20 +118,6 @@ const SHUT_DOWN: &str = "the node has stopped its tasks and gone";
 /// The status message of a node during a mass loss.
 const MASS_LOSS: &str = "silent with most of the nodes: its tasks stay for now, since the fault may lie between them and this manager";
 
-/// How long a node may be silent: three times the cluster's heartbeat period, as in Docker.
-pub fn silence(view: &Store, limits: &Limits) -> Duration {
-    let period = view.cluster().map(|cluster| cluster.spec.heartbeat_period);
-    match period {
-        None | Some(DOCKER_DEFAULT_PERIOD) => limits.node_silence,
-        Some(period) => period.saturating_mul(MISSED_HEARTBEATS).max(LEAST_SILENCE),
-    }
-}
-
-/// How long a node may be silent before new connections go elsewhere.
-fn quiet(silence: Duration) -> Duration {
-    QUIET.min(silence / 2)
-}
-
 /// The tasks of a node that are running or may still start.
 fn live_tasks<'a>(view: &'a Store, node: &'a NodeId) -> impl Iterator<Item = &'a Task> {
     let tasks = view.tasks_on_node(node).map(AsRef::as_ref);
@@ -169,7 +148,7 @@ impl Liveness {
     /// away keeps its remaining time.
     pub(super) fn start(&mut self, now: Timestamp, view: &Store, limits: &Limits) {
         let silence = silence(view, limits);
-        let grace = limits.new_leader_grace.max(silence);
+        let grace = (limits.new_leader_grace * stretch(view)).max(silence);
         // A node is not late while it waits for its turn.
         let queue = view.nodes().len().saturating_sub(PROMPT_SESSIONS);
         let now = now + TIME_PER_SESSION * u32::try_from(queue).unwrap_or(u32::MAX);
@@ -196,7 +175,7 @@ impl Liveness {
             }
             let deadline = Deadline {
                 at,
-                quiet_at: (cause == Cause::NewLeader).then(|| now + quiet(silence)),
+                quiet_at: (cause == Cause::NewLeader).then(|| now + quiet(view, silence)),
                 cause,
                 since: now,
                 asked_from: None,
@@ -204,7 +183,7 @@ impl Liveness {
             };
             self.deadlines.insert(node.id.clone(), deadline);
             if cause == Cause::NewLeader {
-                self.probe_when_overdue(node, silence);
+                self.probe_when_overdue(node, quiet(view, silence));
             }
         }
     }
@@ -224,7 +203,7 @@ impl Liveness {
 
     /// Returns the nodes that have just become quiet. If most nodes do so together, a network fault is more likely, and
     /// they are checked again later.
-    fn fallen_quiet(&mut self, now: Timestamp, limits: &Limits) -> Vec<NodeId> {
+    fn fallen_quiet(&mut self, now: Timestamp, view: &Store, limits: &Limits) -> Vec<NodeId> {
         let due = |deadline: &Deadline, at: Timestamp| deadline.quiet_at.is_some_and(|q| q <= at);
         let candidates = self.deadlines.due_by(now);
         let is_due = |id: &NodeId| self.deadlines.get(id).is_some_and(|it| due(it, now));
@@ -236,7 +215,7 @@ impl Liveness {
         let missing = self
             .deadlines
             .values()
-            .filter(|d| due(d, now + NEARLY_QUIET));
+            .filter(|d| due(d, now + NEARLY_QUIET * stretch(view)));
         let missing = missing.count() + self.quiet.len();
         let all = self.deadlines.values().len().max(missing);
         let is_mass = missing >= limits.mass_loss_nodes && missing * 2 > all;
@@ -477,7 +456,8 @@ impl Leader {
         if self.own.as_ref() == Some(node) {
             self.liveness.expect_own(node);
         } else if let Some(known) = step.view.node(node) {
-            self.liveness.probe_when_overdue(known, silence);
+            self.liveness
+                .probe_when_overdue(known, quiet(step.view, silence));
         }
         if self.liveness.quiet.remove(node) {
             self.send_node_facts(step, node);
@@ -487,7 +467,7 @@ impl Leader {
     fn expect(&mut self, step: &Step<'_>, node: &NodeId, within: Duration, cause: Cause) {
         let deadline = Deadline {
             at: step.now + within,
-            quiet_at: (cause == Cause::Silence).then(|| step.now + quiet(within)),
+            quiet_at: (cause == Cause::Silence).then(|| step.now + quiet(step.view, within)),
             cause,
             since: step.now,
             asked_from: None,
@@ -582,7 +562,10 @@ impl Leader {
         // Counting all nodes is worthwhile only before a verdict.
         let mass_loss = (!late.is_empty() || self.liveness.hosts.may_be_silent(step.now))
             && self.liveness.is_mass_loss(step.now, silence, &self.limits);
-        for id in self.liveness.fallen_quiet(step.now, &self.limits) {
+        for id in self
+            .liveness
+            .fallen_quiet(step.now, step.view, &self.limits)
+        {
             self.send_node_facts(step, &id);
         }
         let mut changes = Vec::new();

@@ -46,19 +46,16 @@ const CALL: KeepAlive = KeepAlive {
     buffer: None,
     unacknowledged: None,
 };
-/// Detects a dead host as fast as [`CALL`], by a heartbeat that its kernel does not acknowledge. Pings detect only a hung
-/// leader, which agents leave before its successor's grace period of 4 s ends. They wait nearly that long, because
-/// otherwise all agents would reconnect to an overloaded leader just when it is slowest.
+/// Detects a dead host as fast as [`CALL`], by a heartbeat that its kernel does not acknowledge. The agent itself detects
+/// a hung leader, whose answers to heartbeats make pings unnecessary.
 const SESSION: KeepAlive = KeepAlive {
-    interval: Duration::from_secs(1),
-    timeout: Duration::from_millis(2750),
-    while_idle: true,
-    buffer: None,
     unacknowledged: Some(CALL.timeout),
+    ..IDLE
 };
-/// For a session with the manager in the same process, which cannot freeze without its agent.
-const OWN_SESSION: KeepAlive = KeepAlive {
-    interval: IDLE.interval,
+/// For calls to the leader while there is no session. It leaves an overloaded leader as much time as a session does.
+const BESIDE_SESSION: KeepAlive = KeepAlive {
+    interval: Duration::from_secs(1),
+    timeout: Duration::from_millis(2500),
     ..SESSION
 };
 /// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. These limits only clean up
@@ -169,9 +166,7 @@ impl Connector {
     /// # Errors
     /// As [`Connector::channel`].
     pub async fn session_channel(&self, addr: &str) -> io::Result<Channel> {
-        let is_own = self.own.is_some_and(|(own, _)| addr.parse() == Ok(own));
-        let alive = if is_own { OWN_SESSION } else { SESSION };
-        self.open(addr, MANAGER_UNIT, alive).await
+        self.open(addr, MANAGER_UNIT, SESSION).await
     }
 
     /// Connects without a client certificate, which may expire meanwhile, for a call that is idle for a long time.
@@ -207,7 +202,7 @@ impl Connector {
             .clone();
         match session {
             Some((addr, channel)) if addr == leader => Ok(channel),
-            _ => self.session_channel(leader).await,
+            _ => self.open(leader, MANAGER_UNIT, BESIDE_SESSION).await,
         }
     }
 

@@ -12,7 +12,7 @@ use handle::Command;
 pub(crate) use handle::{DriverHandle, ProposalError};
 
 use crate::clock::Clock;
-use crate::dispatcher::{Sessions, probe_host};
+use crate::dispatcher::{Sessions, Swarm, probe_host};
 use crate::machine::{AppliedEntry, Machine};
 use admission::Admission;
 use batch::{Batch, InFlight, Origin};
@@ -46,6 +46,7 @@ pub(crate) struct Driver {
     raft: Raft,
     sessions: Arc<Sessions>,
     leader: Leader,
+    limits: Limits,
     clock: Clock,
     ids: OsIds,
     /// The term in which this manager is the leader.
@@ -85,6 +86,7 @@ impl Driver {
         let (refused_later, refusals) = mpsc::unbounded_channel();
         let driver = Driver {
             leader: Leader::new(limits).on_node(own),
+            limits,
             clock: Clock::start(),
             ids: OsIds,
             leading: None,
@@ -413,6 +415,7 @@ impl Driver {
         let outcomes = outcomes.filter_map(|(origin, outcome)| origin.settle(outcome));
         let outcomes = outcomes.collect();
         self.send_role_changes(&events.events);
+        self.send_pace();
         record_start_delays(&events.events);
         let began = Instant::now();
         self.step(Input::Committed {
@@ -421,6 +424,11 @@ impl Driver {
             events: events.events.clone(),
         });
         self.reports_pause.begin(began, Instant::now());
+    }
+
+    fn send_pace(&self) {
+        let view = self.machine.view();
+        self.sessions.follow(Swarm::of(&view, &self.limits));
     }
 
     /// Notifies nodes whose role changed, so that they renew their certificates.

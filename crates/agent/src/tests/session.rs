@@ -61,6 +61,20 @@ async fn the_agent_waits_for_its_turn_at_another_manager_but_not_at_the_same() {
 }
 
 #[tokio::test]
+async fn the_leader_can_shorten_the_wait_for_a_turn() {
+    let first = Manager::start(SessionResponse::Lead).await;
+    let second = Manager::start(SessionResponse::Lead).await;
+    let _agent = Node::default().start(&[&first.addr]).await;
+    let (session, hello) = first.session_with(0, Duration::from_secs(3600)).await;
+    assert!(hello.follows_pace);
+    session.send(ToAgent::Pace(pb::Pace::default())).await;
+    let (leader, began) = (second.addr.clone(), Instant::now());
+    session.send(ToAgent::NotLeader(NotLeader { leader })).await;
+    second.session().await;
+    assert!(began.elapsed() < Duration::from_secs(60));
+}
+
+#[tokio::test]
 async fn a_follower_redirects_the_agent() {
     let leader = Manager::start(SessionResponse::Lead).await;
     let follower = Manager::start(SessionResponse::Redirect(leader.addr.clone())).await;

@@ -5,7 +5,7 @@
 //! overdue. If the port is unreachable, a node that was repeatedly declared down gets more time. A leader that is
 //! running late reads pending messages before it declares any node down.
 
-use super::{Cause, Liveness, QUIET, quiet};
+use super::{Cause, Liveness, QUIET};
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -62,12 +62,12 @@ impl SilenceHistory {
 impl Liveness {
     /// Schedules a probe for when the next heartbeat is overdue, early enough to finish before the node counts as
     /// quiet. Only the presence port counts, because a refusal may come from a router in front of a dead host.
-    pub(super) fn probe_when_overdue(&mut self, node: &Node, silence: Duration) {
+    pub(super) fn probe_when_overdue(&mut self, node: &Node, quiet: Duration) {
         if node.status.presence_port.is_none() {
             return;
         }
         self.deadlines.change(&node.id, |deadline| {
-            let from = deadline.since + quiet(silence) * 7 / 10;
+            let from = deadline.since + quiet * 7 / 10;
             deadline.asked_from = Some(from);
             self.hosts.start_probing_at(&node.id, from);
         });

@@ -3,10 +3,14 @@
 use super::*;
 use crate::images::Directory;
 
-const NODES: usize = 1200;
+const NODES: usize = 1020;
 
 fn large() -> (Harness, Vec<NodeId>) {
-    let ids: Vec<NodeId> = (0..NODES).map(|n| format!("n{n}").into()).collect();
+    of_size(NODES)
+}
+
+fn of_size(nodes: usize) -> (Harness, Vec<NodeId>) {
+    let ids: Vec<NodeId> = (0..nodes).map(|n| format!("n{n}").into()).collect();
     let mut harness = Harness::with(ids.iter().map(|id| node(id.as_str())).collect());
     harness.absence_limit = Some(Duration::from_secs(60));
     harness.presence_port = Some(7946);
@@ -30,6 +34,20 @@ fn a_new_leader_lets_nodes_take_turns_and_then_finds_the_dead_one() {
     harness.advance(Duration::from_secs(6));
     assert_eq!(harness.state("n0"), NodeState::Down);
     assert_eq!(harness.state("n1"), NodeState::Ready);
+}
+
+#[test]
+fn a_larger_swarm_has_rarer_heartbeats_and_longer_timeouts() {
+    let (mut harness, _) = of_size(1024);
+    let period = crate::heartbeat_period(&harness.store, &Limits::default());
+    assert_eq!(period, Duration::from_secs(1));
+    harness.advance(Duration::from_millis(100));
+    harness.supervised.remove("n0");
+    harness.agents.get_mut("n0").unwrap().silent = true;
+    harness.advance(period * 3);
+    assert_eq!(harness.state("n0"), NodeState::Ready);
+    harness.advance(period * 2);
+    assert_eq!(harness.state("n0"), NodeState::Down);
 }
 
 #[test]

@@ -3,12 +3,14 @@
 mod claims;
 mod held;
 mod images;
+mod pace;
 mod probe;
 mod recovery;
 mod service;
 mod sessions;
 mod unsent;
 
+pub(crate) use pace::Swarm;
 pub(crate) use probe::probe_host;
 pub(crate) use service::DispatcherService;
 pub(crate) use sessions::{Capabilities, Sessions};

@@ -1,5 +1,6 @@
 //! The gRPC side of sessions.
 
+use super::pace::{Agent, Pace, Swarm};
 use super::sessions::{Capabilities, Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
@@ -7,7 +8,7 @@ use crate::driver::DriverHandle;
 use crate::logs::LogBroker;
 use crate::machine::Machine;
 use consensus::Raft;
-use leader::{Input, SessionId, silence};
+use leader::{Input, SessionId};
 use model::assignment::{HeldAssignments, Inventory};
 use model::node::Away;
 use model::{NodeDescription, NodeId};
@@ -20,18 +21,13 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
-use wire::pb::dispatcher::{FactsSummary, ImageNames, VolumeNames, WhichImages, WhichVolumes};
+use wire::pb::dispatcher::{
+    Alive, FactsSummary, ImageNames, VolumeNames, WhichImages, WhichVolumes,
+};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
 /// The timeout for an agent's Hello, which it sends immediately.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum interval between agent heartbeats, and the number of heartbeats that must fit into the time after which
-/// the leader considers a node silent.
-const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
-const HEARTBEATS: u32 = 4;
-/// The interval for the leader's own agent, whose silence the leader tolerates for much longer. These heartbeats are most
-/// of what an idle lone manager does.
-const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(2500);
 
 /// Serves sessions on the leader. Followers redirect agents to the leader.
 #[derive(Clone)]
@@ -83,6 +79,7 @@ impl Dispatcher for DispatcherService {
             presence_port,
             examines,
             tunnels,
+            follows_pace,
             facts,
             held,
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
@@ -103,28 +100,34 @@ impl Dispatcher for DispatcherService {
         let Some(role) = known_role() else {
             return Err(unknown_node(&self.machine.view(), &node));
         };
-        let silence = silence(&self.machine.view(), &self.driver.limits());
-        let period = match is_own {
-            true => OWN_HEARTBEAT_PERIOD,
-            false => HEARTBEAT_PERIOD.min(silence / HEARTBEATS),
+        let agent = match (is_own, follows_pace) {
+            (true, _) => Agent::Own,
+            (false, true) => Agent::Current,
+            (false, false) => Agent::Older,
         };
         let capabilities = Capabilities {
             examines,
             tunnels,
             presence_port,
         };
-        let reconnect_delay = self.sessions.reconnect_delay();
-        let opened = self.sessions.open(&node, capabilities, facts, |managers| {
+        let welcome = |managers: &[String], pace: Pace| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
                 epoch,
                 managers: managers.to_vec(),
-                heartbeat_period: Some(period.into()),
+                heartbeat_period: Some(pace.period.into()),
                 role: wire::dispatcher::role(role),
                 hears_leave: true,
-                reconnect_delay: Some(reconnect_delay.into()),
+                reconnect_delay: Some(pace.delay.into()),
+                answers_heartbeats: true,
             })
-        });
+        };
+        let opened = {
+            let view = self.machine.view();
+            let pace = (agent, Swarm::of(&view, &self.driver.limits()));
+            self.sessions
+                .open(&node, capabilities, facts, pace, welcome)
+        };
         let Opened {
             id,
             outbound,
@@ -206,6 +209,7 @@ struct Hello {
     presence_port: Option<u16>,
     examines: bool,
     tunnels: bool,
+    follows_pace: bool,
     facts: Option<FactsSummary>,
     held: Option<HeldAssignments>,
 }
@@ -228,6 +232,7 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         presence_port: wire::dispatcher::port_or_none(hello.presence_port).map_err(invalid)?,
         examines: hello.examines,
         tunnels: hello.tunnels,
+        follows_pace: hello.follows_pace,
         facts: hello.facts,
         // A newer agent may hold a state that this version does not know; it then gets the complete set.
         held: hello.held.and_then(|held| held.try_into().ok()),
@@ -280,6 +285,9 @@ impl DispatcherService {
                 Ok(None) => return "closed by the agent".into(),
                 Err(status) => return status.message().into(),
             };
+            if matches!(&message, Some(Message::Heartbeat(beat)) if beat.wants_answer) {
+                self.sessions.send(session, ToAgentMessage::Alive(Alive {}));
+            }
             let node = node.clone();
             let input = match message {
                 Some(Message::Heartbeat(beat)) => match beat.leave() {

@@ -1,8 +1,9 @@
 //! The sessions that are open on this manager.
 
 use super::held::{self, Budget};
+use super::pace::{Agent, Pace, Swarm};
 use super::unsent::UnsentFacts;
-use leader::{PROMPT_SESSIONS, SessionId, TIME_PER_SESSION};
+use leader::SessionId;
 use model::assignment::Assignments;
 use model::network::Facts;
 use model::{NodeId, Role};
@@ -25,13 +26,6 @@ const FACTS_PAUSE: Duration = Duration::from_millis(2);
 const MAX_FACTS_PAUSE: Duration = Duration::from_millis(250);
 /// How often held messages are sent, as far as the budget has grown.
 const HELD_PERIOD: Duration = Duration::from_millis(20);
-/// The time between the turns of two agents at a new leader: a few times the cost of a handshake and of comparing the
-/// node's tasks. If all came at once, their attempts would time out and start again.
-const TURN: Duration = Duration::from_millis(3);
-const _: () = assert!(
-    2 * TURN.as_micros() <= TIME_PER_SESSION.as_micros(),
-    "the leader must wait for a second attempt"
-);
 
 /// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -54,6 +48,9 @@ struct Inner {
     budget: Budget,
     /// The sessions with held messages, in the order of their turns. A session may have been served out of turn.
     holding: VecDeque<SessionId>,
+    swarm: Swarm,
+    /// No open session has a longer reconnect delay.
+    longest_delay: Duration,
 }
 
 /// The capabilities that an agent reported at the start of its session.
@@ -70,6 +67,8 @@ pub(crate) struct Capabilities {
 struct Open {
     node: NodeId,
     capabilities: Capabilities,
+    agent: Agent,
+    pace: Pace,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
     unsent: Option<UnsentFacts>,
@@ -102,13 +101,17 @@ impl Sessions {
         node: &NodeId,
         capabilities: Capabilities,
         known: Option<FactsSummary>,
-        welcome: impl FnOnce(&[String]) -> Message,
+        (agent, swarm): (Agent, Swarm),
+        welcome: impl FnOnce(&[String], Pace) -> Message,
     ) -> Opened {
         let mut inner = self.lock();
+        inner.follow(swarm);
+        let pace = swarm.pace(agent, inner.open.len());
+        inner.longest_delay = inner.longest_delay.max(pace.delay);
         inner.last += 1;
         let id = SessionId(inner.last);
         let (outbound, receiver) = mpsc::channel(OUTBOUND_QUEUE);
-        let first = message(welcome(&inner.managers));
+        let first = message(welcome(&inner.managers, pace));
         outbound
             .try_send(Ok(first))
             .expect("an empty queue has room for one message");
@@ -118,6 +121,8 @@ impl Sessions {
             Open {
                 node: node.clone(),
                 capabilities,
+                agent,
+                pace,
                 outbound,
                 closed: closed.clone(),
                 unsent: None,
@@ -146,10 +151,9 @@ impl Sessions {
             .collect()
     }
 
-    /// How long the agent that connects next must let others go first when it looks for another leader.
-    pub(crate) fn reconnect_delay(&self) -> Duration {
-        let ahead = self.lock().open.len().saturating_sub(PROMPT_SESSIONS);
-        TURN * u32::try_from(ahead).unwrap_or(u32::MAX)
+    /// Tells the agents whose pace has changed. The caller holds the view, so that no older state follows a newer one.
+    pub(crate) fn follow(&self, swarm: Swarm) {
+        self.lock().follow(swarm);
     }
 
     pub(crate) fn assign(&self, session: SessionId, assignments: Assignments) {
@@ -262,6 +266,25 @@ impl Sessions {
 }
 
 impl Inner {
+    fn follow(&mut self, swarm: Swarm) {
+        let before = std::mem::replace(&mut self.swarm, swarm);
+        if before.period == swarm.period && swarm.allows(self.longest_delay) {
+            return;
+        }
+        self.longest_delay = Duration::ZERO;
+        let mut changed = Vec::new();
+        for (ahead, (session, open)) in self.open.iter_mut().enumerate() {
+            let pace = swarm.pace(open.agent, ahead);
+            self.longest_delay = self.longest_delay.max(pace.delay);
+            if std::mem::replace(&mut open.pace, pace) != pace && open.agent != Agent::Older {
+                changed.push((*session, pace));
+            }
+        }
+        for (session, pace) in changed {
+            self.send(session, Message::Pace(pace.into()));
+        }
+    }
+
     fn send(&mut self, session: SessionId, content: Message) -> bool {
         let Some(open) = self.open.get(&session) else {
             return false;
@@ -333,11 +356,55 @@ mod tests {
     use super::*;
     use model::assignment::AssignmentChange;
 
+    fn open(sessions: &Sessions, agent: Agent, swarm: Swarm) -> (Opened, Pace) {
+        let mut first = None;
+        let welcome = |_: &[String], pace| {
+            first = Some(pace);
+            Message::Welcome(Default::default())
+        };
+        let capabilities = Capabilities::default();
+        let opened = sessions.open(&"a".into(), capabilities, None, (agent, swarm), welcome);
+        (opened, first.unwrap())
+    }
+
+    #[test]
+    fn agents_keep_within_the_deadlines_of_a_swarm_that_shrinks() {
+        let swarm = |nodes| Swarm {
+            nodes,
+            period: leader::HEARTBEAT_PERIOD * if nodes > 1000 { 2 } else { 1 },
+        };
+        let sessions = Sessions::default();
+        let all = (0..1200).map(|_| open(&sessions, Agent::Current, swarm(1200)));
+        let mut all = VecDeque::from_iter(all);
+        let older = open(&sessions, Agent::Older, swarm(1200)).1;
+        assert_eq!(older.period, leader::HEARTBEAT_PERIOD);
+        let mut messages = 0;
+        // The nodes that remain are those that had the last turns.
+        while let Some((removed, _)) = all.pop_front() {
+            sessions.close(removed.id);
+            let now = swarm(all.len());
+            sessions.follow(now);
+            let Some((last, pace)) = all.back_mut() else {
+                break;
+            };
+            while let Ok(Ok(next)) = last.outbound.try_recv() {
+                if let Some(Message::Pace(next)) = next.message {
+                    pace.period = next.heartbeat_period.unwrap().try_into().unwrap();
+                    pace.delay = next.reconnect_delay.unwrap().try_into().unwrap();
+                    messages += 1;
+                }
+            }
+            let queue = now.nodes.saturating_sub(leader::PROMPT_SESSIONS);
+            assert!(pace.delay <= leader::TIME_PER_SESSION * u32::try_from(queue).unwrap());
+            assert_eq!(pace.period, now.period);
+        }
+        assert!(messages < 30, "{messages}");
+    }
+
     #[test]
     fn facts_for_a_slow_agent_are_merged_and_sent_before_assignments() {
         let sessions = Sessions::default();
-        let welcome = |_: &[String]| Message::Welcome(Default::default());
-        let mut agent = sessions.open(&"a".into(), Capabilities::default(), None, welcome);
+        let (mut agent, _) = open(&sessions, Agent::Current, Swarm::default());
         let facts = |index| Facts {
             index,
             ..Facts::default()
@@ -376,8 +443,7 @@ mod tests {
     #[test]
     fn a_flood_of_assignments_is_merged_and_arrives_in_order() {
         let sessions = Sessions::default();
-        let welcome = |_: &[String]| Message::Welcome(Default::default());
-        let mut agent = sessions.open(&"a".into(), Capabilities::default(), None, welcome);
+        let (mut agent, _) = open(&sessions, Agent::Current, Swarm::default());
         let (mut received, mut messages, mut digest) = (Vec::new(), 0, 0);
         let mut read = || {
             while let Ok(Ok(next)) = agent.outbound.try_recv() {
