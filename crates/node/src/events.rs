@@ -1,7 +1,9 @@
 //! Converts container and cluster changes to API events.
 
 use super::host::unix_nanos;
-use api::events::{EventHub, event, of_network, of_node, of_secret_or_config, of_service, of_task};
+use api::events::{
+    EventHub, TaskChange, event, of_network, of_node, of_secret_or_config, of_service,
+};
 use engine::{ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};
 use store::{Changed, Event};
 use tokio::sync::broadcast::error::RecvError;
@@ -56,8 +58,24 @@ fn container(happened: &ContainerEvent) -> api_types::events::Event {
     )
 }
 
-/// Converts a change in an applied log entry to an API event.
-pub(crate) fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_types::events::Event> {
+/// Publishes the changes of an applied log entry.
+pub(crate) fn of_entry(batch: &manager::EventBatch, hub: &EventHub) {
+    let (index, at) = (batch.index, batch.at.0);
+    for (position, happened) in batch.events.iter().enumerate() {
+        let user = batch.user_of(position);
+        if let Event::Task(Changed { old, new, .. }) = happened {
+            if let Some(change) = TaskChange::new(old.as_ref(), new.as_ref(), (index, at), user) {
+                hub.publish_task(change);
+            }
+        } else if let Some(mut event) = cluster(happened, index, at) {
+            let user = user.map(|it| ("user".into(), it.into()));
+            event.actor.attributes.extend(user);
+            hub.publish(event);
+        }
+    }
+}
+
+fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_types::events::Event> {
     match happened {
         Event::Service(Changed { old, new, .. }) => {
             of_service(old.as_deref(), new.as_deref(), index, now)
@@ -68,13 +86,10 @@ pub(crate) fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_type
         Event::SecretOrConfig(Changed { old, new, .. }) => {
             of_secret_or_config(old.as_deref(), new.as_deref(), index, now)
         }
-        Event::Task(Changed { old, new, .. }) => {
-            of_task(old.as_deref(), new.as_deref(), index, now)
-        }
         Event::Network(Changed { old, new, .. }) => {
             of_network(old.as_deref(), new.as_deref(), index, now)
         }
-        Event::Cluster(_) | Event::Claim(_) => None,
+        Event::Task(_) | Event::Cluster(_) | Event::Claim(_) => None,
     }
 }
 

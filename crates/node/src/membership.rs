@@ -410,15 +410,7 @@ async fn watch_leader(manager: manager::Manager, hub: EventHub) {
 async fn publish(mut reader: EventReader, hub: &EventHub) -> Option<EventsGone> {
     loop {
         match reader.next().await {
-            Ok(Some(batch)) => {
-                for (position, happened) in batch.events.iter().enumerate() {
-                    if let Some(mut event) = events::cluster(happened, batch.index, batch.at.0) {
-                        let user = batch.user_of(position).map(|it| ("user".into(), it.into()));
-                        event.actor.attributes.extend(user);
-                        hub.publish(event);
-                    }
-                }
-            }
+            Ok(Some(batch)) => events::of_entry(&batch, hub),
             Ok(None) => return None,
             Err(gone) => return Some(gone),
         }

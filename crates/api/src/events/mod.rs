@@ -7,7 +7,7 @@ mod images;
 mod swarm;
 
 pub use images::of_removal;
-pub use swarm::{of_leader, of_network, of_node, of_secret_or_config, of_service, of_task};
+pub use swarm::{TaskChange, of_leader, of_network, of_node, of_secret_or_config, of_service};
 
 use api_types::StringMap;
 use api_types::events::{Actor, Event};
@@ -29,7 +29,9 @@ pub struct EventHub(Arc<Hub>);
 
 struct Hub {
     kept: Mutex<RetainedEvents>,
+    /// Without task events, so that a mass start does not end the streams of readers that did not ask for them.
     sender: broadcast::Sender<Arc<Event>>,
+    with_tasks: broadcast::Sender<Arc<Event>>,
 }
 
 #[derive(Default)]
@@ -46,11 +48,26 @@ struct RetainedEvents {
 #[derive(Default)]
 struct Ring {
     floor: Option<u64>,
-    events: VecDeque<(u64, Arc<Event>)>,
+    events: VecDeque<(u64, Retained)>,
+}
+
+enum Retained {
+    Event(Arc<Event>),
+    /// Most task events are never read, and building one costs as much as applying its change.
+    Change(TaskChange),
+}
+
+impl Retained {
+    fn event(&self) -> Arc<Event> {
+        match self {
+            Retained::Event(event) => event.clone(),
+            Retained::Change(change) => Arc::new(change.event()),
+        }
+    }
 }
 
 impl Ring {
-    fn push(&mut self, index: u64, event: Arc<Event>) {
+    fn push(&mut self, index: u64, event: Retained) {
         if self.events.len() == EVENT_RING
             && let Some((dropped, _)) = self.events.pop_front()
         {
@@ -90,10 +107,10 @@ pub(crate) type Subscription = (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>
 
 impl Default for EventHub {
     fn default() -> Self {
-        let (sender, _) = broadcast::channel(CHANNEL);
         EventHub(Arc::new(Hub {
             kept: Mutex::default(),
-            sender,
+            sender: broadcast::Sender::new(CHANNEL),
+            with_tasks: broadcast::Sender::new(CHANNEL),
         }))
     }
 }
@@ -104,9 +121,10 @@ impl EventHub {
         metrics::RECORDED.events.inc();
         let event = Arc::new(event);
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let retained = || Retained::Event(event.clone());
         match &event.starling {
-            Some(of) if event.kind == TASK => kept.tasks.push(of.index, event.clone()),
-            Some(of) => kept.swarm.push(of.index, event.clone()),
+            Some(of) if event.kind == TASK => kept.tasks.push(of.index, retained()),
+            Some(of) => kept.swarm.push(of.index, retained()),
             // The audit log has the past ones, and they would displace the events that Docker's clients expect.
             None if event.kind == AUDIT => {}
             None => {
@@ -117,7 +135,21 @@ impl EventHub {
             }
         }
         // Sent under the lock, so a reader sees each event once: in a ring or on the channel. There may be no receiver.
-        let _ = self.0.sender.send(event);
+        if event.kind != TASK {
+            let _ = self.0.sender.send(event.clone());
+        }
+        let _ = self.0.with_tasks.send(event);
+    }
+
+    /// As [`EventHub::publish`], but the event is built only for a reader.
+    pub fn publish_task(&self, change: TaskChange) {
+        let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.0.with_tasks.receiver_count() > 0 {
+            drop(kept);
+            return self.publish(change.event());
+        }
+        metrics::RECORDED.events.inc();
+        kept.tasks.push(change.index, Retained::Change(change));
     }
 
     /// Declares that all further cluster events have an index above `index`, and that earlier ones are unknown. Call
@@ -169,20 +201,28 @@ impl EventHub {
                     .filter(|(at, _)| *at > index)
                     .collect();
                 found.sort_by_key(|(at, _)| *at);
-                events.extend(found.into_iter().map(|(_, event)| event.clone()));
+                events.extend(found.into_iter().map(|(_, event)| event.event()));
             }
             Replay::All | Replay::Since(_) => {
                 let first = match past {
                     Replay::Since(first) => first,
                     _ => i64::MIN,
                 };
-                let of_swarm = rings.iter().flat_map(|r| &r.events).map(|(_, event)| event);
-                let all = kept.local.iter().chain(of_swarm);
-                events.extend(all.filter(|e| e.time_nano >= first).cloned());
+                let of_swarm = rings
+                    .iter()
+                    .flat_map(|r| &r.events)
+                    .map(|(_, it)| it.event());
+                let all = kept.local.iter().cloned().chain(of_swarm);
+                events.extend(all.filter(|e| e.time_nano >= first));
                 events.sort_by_key(|event| event.time_nano);
             }
         }
-        Ok((events, self.0.sender.subscribe()))
+        let channel = if tasks {
+            &self.0.with_tasks
+        } else {
+            &self.0.sender
+        };
+        Ok((events, channel.subscribe()))
     }
 }
 

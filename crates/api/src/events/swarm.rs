@@ -6,7 +6,10 @@ use api_types::events::Event;
 use api_types::starling::StarlingEvent;
 use model::actor::STACK_LABEL;
 use model::service::Service;
-use model::{Labels, Network, Node, SecretOrConfig, SecretOrConfigKind, Task};
+use model::{
+    DesiredState, Labels, Network, Node, SecretOrConfig, SecretOrConfigKind, Task, TaskState,
+};
+use std::sync::Arc;
 
 fn indexed(
     kind: &str,
@@ -179,33 +182,75 @@ pub fn of_network(
     ))
 }
 
-/// The event of a change of a task. A Starling extension, sent only to clients that request this type.
-pub fn of_task(old: Option<&Task>, new: Option<&Task>, index: u64, now: i64) -> Option<Event> {
-    let subject = new.or(old)?;
-    let mut attributes = StringMap::from([
-        ("name".into(), subject.name()),
-        ("service.id".into(), subject.service.to_string()),
-        ("service.name".into(), subject.service_name.to_string()),
-    ]);
-    attributes.extend(stack(&subject.service_labels));
-    if let Some(node) = &subject.node {
-        attributes.insert("node.id".into(), node.to_string());
+/// A change of a task that clients can see. Its event is a Starling extension, sent only to clients that request this type.
+pub struct TaskChange {
+    /// The task after the change, or before its removal.
+    task: Arc<Task>,
+    /// The state and the desired state before the change, unless it creates the task.
+    old: Option<(TaskState, DesiredState)>,
+    is_removed: bool,
+    pub(super) index: u64,
+    at: i64,
+    user: Option<String>,
+}
+
+impl TaskChange {
+    /// `None` if nothing changed that clients can see. `user` made the request that caused the change.
+    pub fn new(
+        old: Option<&Arc<Task>>,
+        new: Option<&Arc<Task>>,
+        (index, at): (u64, i64),
+        user: Option<&str>,
+    ) -> Option<TaskChange> {
+        let states = |task: &Arc<Task>| (task.status.state, task.desired);
+        // The reason why a task is pending changes without its state.
+        if let Some((old, new)) = old.zip(new)
+            && states(old) == states(new)
+            && old.status.error == new.status.error
+        {
+            return None;
+        }
+        Some(TaskChange {
+            task: Arc::clone(new.or(old)?),
+            old: old.map(states),
+            is_removed: new.is_none(),
+            index,
+            at,
+            user: user.map(Into::into),
+        })
     }
-    let state = |task: Option<&Task>| task.map_or("", |t| t.status.state.name());
-    let desired = |task: Option<&Task>| task.map_or("", |t| t.desired.name());
-    let before = attributes.len();
-    changed(&mut attributes, "state", state(old), state(new));
-    changed(&mut attributes, "desiredstate", desired(old), desired(new));
-    // The reason why a task is pending changes without its state.
-    let has_same_error = old
-        .zip(new)
-        .is_some_and(|(old, new)| old.status.error == new.status.error);
-    if has_same_error && attributes.len() == before {
-        return None;
+
+    /// The event for clients.
+    pub fn event(&self) -> Event {
+        let task = &self.task;
+        let mut attributes = StringMap::from([
+            ("name".into(), task.name()),
+            ("service.id".into(), task.service.to_string()),
+            ("service.name".into(), task.service_name.to_string()),
+        ]);
+        attributes.extend(stack(&task.service_labels));
+        attributes.extend(self.user.clone().map(|user| ("user".into(), user)));
+        if let Some(node) = &task.node {
+            attributes.insert("node.id".into(), node.to_string());
+        }
+        let new = (!self.is_removed).then_some((task.status.state, task.desired));
+        let names = |states: Option<(TaskState, DesiredState)>| {
+            states.map_or(("", ""), |(state, desired)| (state.name(), desired.name()))
+        };
+        let (before, after) = (names(self.old), names(new));
+        changed(&mut attributes, "state", before.0, after.0);
+        changed(&mut attributes, "desiredstate", before.1, after.1);
+        if !task.status.error.is_empty() {
+            attributes.insert("error".into(), task.status.error.clone());
+        }
+        let action = action(self.old.as_ref(), new.as_ref());
+        indexed(
+            TASK,
+            action,
+            task.id.as_str(),
+            attributes,
+            self.index,
+            self.at,
+        )
     }
-    if !subject.status.error.is_empty() {
-        attributes.insert("error".into(), subject.status.error.clone());
-    }
-    let id = subject.id.as_str();
-    Some(indexed(TASK, action(old, new), id, attributes, index, now))
 }

@@ -2,7 +2,7 @@
 
 use crate::fake::NOW;
 use crate::{Fake, start_with_events};
-use api::events::{event, of_leader, of_node, of_secret_or_config, of_service, of_task};
+use api::events::{TaskChange, event, of_leader, of_node, of_secret_or_config, of_service};
 use model::TaskState;
 use model::service::{UpdateState, UpdateStatus};
 use serde_json::{Value, json};
@@ -36,9 +36,9 @@ async fn produce_events(server: &crate::Server, fake: &Fake, hub: &api::events::
     fake.run_task("t1", "web");
     let task = fake.state().tasks[0].task.clone();
     hub.begin_after(9);
+    hub.publish_task(TaskChange::new(None, Some(&task), (11, NOW + 1), None).expect("a change"));
     let all = [
         of_service(None, Some(&old), 10, NOW),
-        of_task(None, Some(&task), 11, NOW + 1),
         of_service(Some(&old), Some(&new), 12, NOW + 2),
         of_service(Some(&new), Some(&new), 13, NOW + 3),
         of_service(Some(&new), None, 14, NOW + 4),
@@ -108,7 +108,7 @@ async fn new_events_are_streamed_as_they_occur() {
     let read = server.get("/events?until=1700000001");
     let publish = async {
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        hub.publish(of_task(None, Some(&task), 1, NOW).expect("an event"));
+        hub.publish_task(TaskChange::new(None, Some(&task), (1, NOW), None).expect("a change"));
         hub.publish(of_service(None, Some(&service), 2, NOW).expect("an event"));
     };
     let (response, ()) = tokio::join!(read, publish);
@@ -210,12 +210,16 @@ async fn tasks_nodes_secrets_and_configs() {
     fake.run_task("t1", "web");
     let old = fake.state().tasks[0].task.clone();
     let mut new = (*old).clone();
-    assert_eq!(of_task(Some(&old), Some(&new), 1, NOW), None);
+    let event = |new: &model::Task| {
+        let new = Arc::new(new.clone());
+        TaskChange::new(Some(&old), Some(&new), (1, NOW), None).map(|change| change.event())
+    };
+    assert_eq!(event(&new), None);
     new.status.error = "no suitable node".into();
-    let explained = of_task(Some(&old), Some(&new), 1, NOW).expect("an event");
+    let explained = event(&new).expect("an event");
     assert_eq!(explained.actor.attributes["error"], "no suitable node");
     new.status.state = TaskState::Failed;
-    let changed = of_task(Some(&old), Some(&new), 1, NOW).expect("an event");
+    let changed = event(&new).expect("an event");
     assert_eq!(changed.actor.attributes["state.old"], "running");
     assert_eq!(changed.actor.attributes["state.new"], "failed");
 }
