@@ -219,7 +219,12 @@ impl Driver {
         self.execute(&mut pending).await;
         let mut events = Vec::with_capacity(EVENT_BATCH);
         loop {
-            let due = [self.wake, self.held_until.or(self.blocked.until())];
+            let due = [
+                self.wake,
+                self.held_until
+                    .or(self.blocked.until())
+                    .or(pending.report_at),
+            ];
             let sleep = due.into_iter().flatten().min();
             tokio::select! {
                 count = inbox.recv_many(&mut events, EVENT_BATCH) => {
@@ -325,10 +330,17 @@ impl Driver {
             return;
         }
         self.blocked.written(pending, &self.worker);
-        let pending = std::mem::take(pending);
-        for action in pending.actions {
+        pending.writes = Default::default();
+        for action in pending.actions.drain(..) {
             self.actions.begin(action);
         }
+        // Each report costs the leader two messages, and the next state usually follows within milliseconds.
+        let now = Instant::now();
+        if pending.is_intermediate() && *pending.report_at.get_or_insert(now + PROGRESS_HOLD) > now
+        {
+            return;
+        }
+        let pending = std::mem::take(pending);
         let statuses: Vec<_> = pending.statuses.into_iter().collect();
         self.report(pending.sequence, &statuses);
         self.blocked.sent(&statuses);

@@ -1,8 +1,9 @@
 //! The combined outputs of several worker steps.
 
 use crate::worker::{Action, JournalRecord, JournalWrite};
-use model::{TaskId, TaskStatus};
+use model::{TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
 
 /// Outputs that accumulate until the journal write succeeds.
 #[derive(Default)]
@@ -12,6 +13,8 @@ pub(super) struct PendingWork {
     pub(super) sequence: u64,
     pub(super) statuses: BTreeMap<TaskId, TaskStatus>,
     pub(super) need_complete: bool,
+    /// When the statuses are reported at the latest, if they wait for later states.
+    pub(super) report_at: Option<Instant>,
 }
 
 /// The latest write of each record, which supersedes earlier ones.
@@ -61,6 +64,13 @@ impl PendingWork {
             && statuses.all(|status| !status.state.is_terminal())
     }
 
+    /// Whether it only reports states that a task leaves by itself, on which no decision of the leader depends.
+    pub(super) fn is_intermediate(&self) -> bool {
+        let passes =
+            |it: &TaskStatus| it.state < TaskState::Running && it.state != TaskState::Ready;
+        !self.need_complete && !self.statuses.is_empty() && self.statuses.values().all(passes)
+    }
+
     /// Tasks with a pending write, action or report.
     pub(super) fn tasks(&self) -> BTreeSet<&TaskId> {
         let acted = self.actions.iter().map(|action| match action {
@@ -75,7 +85,7 @@ impl PendingWork {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::{TaskState, Timestamp};
+    use model::Timestamp;
 
     #[test]
     fn exits_and_actions_are_never_held_back() {
@@ -87,5 +97,9 @@ mod tests {
         assert!(with(TaskState::Running, vec![]).is_only_progress());
         assert!(!with(TaskState::Failed, vec![]).is_only_progress());
         assert!(!with(TaskState::Running, vec![Action::Stop("b".into())]).is_only_progress());
+        assert!(with(TaskState::Starting, vec![]).is_intermediate());
+        for state in [TaskState::Ready, TaskState::Running, TaskState::Rejected] {
+            assert!(!with(state, vec![]).is_intermediate());
+        }
     }
 }
