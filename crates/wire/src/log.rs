@@ -17,6 +17,9 @@ use model::{Proposal, Service, Timestamp};
 use prost::Message;
 use std::sync::Arc;
 
+/// The tasks of a snapshot that are converted together, few enough to stay in the processor's cache.
+const TASKS_AT_ONCE: usize = 64;
+
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
@@ -82,7 +85,15 @@ fn check_format(what: &'static str, found: u32) -> Result<(), DecodeError> {
 /// The bytes of a snapshot, in the format that it names.
 pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
     let mut templates = Writer::default();
-    let tasks = snapshot.tasks.iter().map(|t| templates.task(t)).collect();
+    // Concatenated messages decode as one. Converting all tasks first would take as much memory again as the state has.
+    let mut bytes = Vec::new();
+    for tasks in snapshot.tasks.chunks(TASKS_AT_ONCE) {
+        let part = pb::Snapshot {
+            tasks: tasks.iter().map(|t| templates.task(t)).collect(),
+            ..Default::default()
+        };
+        bytes.extend(part.encode_to_vec());
+    }
     let message = pb::Snapshot {
         format: snapshot.format.max(formats::OLDEST),
         index: snapshot.index,
@@ -94,7 +105,7 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
             .collect(),
         nodes: snapshot.nodes.iter().map(|n| n.as_ref().into()).collect(),
         templates: templates.finish(),
-        tasks,
+        tasks: Vec::new(),
         secrets_and_configs: snapshot
             .secrets_and_configs
             .iter()
@@ -113,7 +124,8 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
         time: Some(snapshot.time.0),
         raised_format: snapshot.format,
     };
-    message.encode_to_vec()
+    bytes.extend(message.encode_to_vec());
+    bytes
 }
 
 /// Reads a snapshot. Tasks share their spec again, also with their service.
