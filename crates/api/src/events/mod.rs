@@ -173,7 +173,9 @@ impl EventHub {
     /// index here, but published events can still be found by time.
     pub fn end(&self) {
         let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.swarm.floor = None;
+        if kept.swarm.floor.take().is_some() {
+            std::mem::take(&mut kept.gap).cancel();
+        }
         kept.tasks.floor = None;
     }
 
@@ -296,6 +298,9 @@ mod tests {
         assert!(!gap.is_cancelled());
         hub.begin_after(20);
         assert!(gap.is_cancelled() && !hub.next_gap().is_cancelled());
+        let gap = hub.next_gap();
+        hub.end();
+        assert!(gap.is_cancelled(), "a worker misses all of them");
     }
 
     #[test]
