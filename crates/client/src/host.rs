@@ -174,7 +174,9 @@ impl Host {
                 let connecting = async {
                     let tcp = TcpStream::connect((name, *port)).await.map_err(failed)?;
                     tcp.set_nodelay(true).map_err(failed)?;
-                    let probes = TcpKeepalive::new().with_time(KEEP_ALIVE);
+                    let probes = TcpKeepalive::new()
+                        .with_time(KEEP_ALIVE)
+                        .with_interval(KEEP_ALIVE / 3);
                     SockRef::from(&tcp)
                         .set_tcp_keepalive(&probes)
                         .map_err(failed)?;
