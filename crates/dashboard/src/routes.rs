@@ -15,6 +15,8 @@ use std::time::Duration;
 const MAX_API_BYTES: usize = 4 << 20;
 /// The size of a request for a token or a ticket: a code, or a path with its filters.
 const MAX_OWN_BYTES: usize = 16 << 10;
+/// The time for the body of such a request. Anyone on this computer can begin one.
+const OWN_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the page's start waits for the user's role: longer than an election.
 const WHOAMI_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -118,7 +120,9 @@ pub(crate) async fn read(body: Incoming, limit: usize) -> Result<Bytes, Refusal>
 
 /// Returns a string of the JSON object in the request's body.
 async fn field(request: Request<Incoming>, name: &str) -> Result<String, Refusal> {
-    let body = read(request.into_body(), MAX_OWN_BYTES).await?;
+    let body = tokio::time::timeout(OWN_BODY_TIMEOUT, read(request.into_body(), MAX_OWN_BYTES));
+    let late = |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "send the body at once");
+    let body = body.await.map_err(late)??;
     let object: Value = serde_json::from_slice(&body).unwrap_or_default();
     let missing = || {
         let text = format!("send a JSON object with the string {name}");
