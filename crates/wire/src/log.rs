@@ -29,7 +29,7 @@ pub struct Entry {
     pub proposals: Vec<Proposal>,
 }
 
-/// The bytes of an entry with these proposals, in the format that all managers read.
+/// The bytes of an entry with these proposals, in the given format. For tests: managers encode each proposal once, and join them.
 pub fn encode_entry<'a>(
     format: u32,
     batch: u64,
