@@ -1,6 +1,8 @@
 //! Kernel feature detection. Linux 5.14 and later are supported, and newer features are used if available. A new kernel
 //! can be treated as an old one to test the fallbacks.
 
+use std::sync::OnceLock;
+
 /// The environment variable that forces the fallbacks, for the daemon or the tests.
 const SWITCH: &str = "STARLING_OLD_KERNEL";
 /// The first kernel version that accepts overlay layers one by one.
@@ -19,9 +21,12 @@ pub fn takes_single_layers() -> bool {
 
 /// The running kernel's version, or 0.0 if it is unknown.
 pub(crate) fn running() -> (u32, u32) {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease");
-    let release = release.ok().and_then(|text| version(text.trim()));
-    release.unwrap_or_default()
+    static RUNNING: OnceLock<(u32, u32)> = OnceLock::new();
+    *RUNNING.get_or_init(|| {
+        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease");
+        let release = release.ok().and_then(|text| version(text.trim()));
+        release.unwrap_or_default()
+    })
 }
 
 /// Parses the major and minor version.

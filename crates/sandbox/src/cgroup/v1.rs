@@ -11,6 +11,8 @@ use super::{CgroupError, DeviceAccess, Group, Layout, V1Controller, devices, wri
 
 /// The number of rounds of moving processes into a cgroup. A forking process may leave a child behind in a round.
 const GATHER_ROUNDS: u32 = 10;
+/// A cpuset cgroup's CPUs and memory nodes. A new one has none, so no process can enter it until they are set.
+const CPUSET_FILES: [&str; 2] = ["cpuset.cpus", "cpuset.mems"];
 
 /// Creates the container's cgroups, sets their limits and enters them.
 pub(super) fn enter(
@@ -24,20 +26,22 @@ pub(super) fn enter(
     for (controller, root) in layout.v1() {
         let path = group.path(root);
         let parent = path.parent().unwrap_or(root);
+        let mut cpuset = None;
         if controller == V1Controller::Cpuset {
             // Without a cpuset cgroup for the parent, there is no restriction to inherit.
             if !limits.has_v1(controller) && (parent == root || !parent.is_dir()) {
                 continue;
             }
-            inherit_cpuset(root, parent)?;
+            cpuset = Some(inherit_cpuset(root, parent)?);
         }
         if !made.contains(&path) {
             make(&path, parent)?;
         }
-        match controller {
-            V1Controller::Cpuset => copy_cpuset(parent, &path)?,
-            V1Controller::Devices => restrict_devices(&path, devices)?,
-            _ => {}
+        for (file, value) in CPUSET_FILES.iter().zip(cpuset.iter().flatten()) {
+            write(&path.join(file), value)?;
+        }
+        if controller == V1Controller::Devices {
+            restrict_devices(&path, devices)?;
         }
         for (_, file) in limits.v1.iter().filter(|(c, _)| *c == controller) {
             write_limit(&path, file)?;
@@ -96,28 +100,32 @@ fn make(path: &Path, parent: &Path) -> Result<(), CgroupError> {
     }
 }
 
-/// Creates each cgroup from the root down to `path`. One without CPUs or memory nodes inherits its parent's.
-fn inherit_cpuset(root: &Path, path: &Path) -> Result<(), CgroupError> {
-    if path == root {
-        return Ok(());
+/// Returns the values of [`CPUSET_FILES`] in `path`. A cgroup that is missing or lacks one inherits from its parent.
+fn inherit_cpuset(root: &Path, path: &Path) -> Result<[String; 2], CgroupError> {
+    let is_complete = |values: &[String; 2]| !values.iter().any(String::is_empty);
+    let found = read_cpuset(path);
+    if path == root || found.as_ref().is_ok_and(is_complete) {
+        return found;
     }
-    let parent = path.parent().unwrap_or(root);
-    inherit_cpuset(root, parent)?;
+    let inherited = inherit_cpuset(root, path.parent().unwrap_or(root))?;
     std::fs::create_dir_all(path).map_err(|source| CgroupError::file("create", path, source))?;
-    copy_cpuset(parent, path)
-}
-
-/// A new cpuset cgroup has no CPUs or memory nodes, so no process can enter it until they are set.
-fn copy_cpuset(from: &Path, to: &Path) -> Result<(), CgroupError> {
-    let read = |path: &Path| -> Result<String, CgroupError> {
-        std::fs::read_to_string(path).map_err(|source| CgroupError::file("read", path, source))
-    };
-    for file in ["cpuset.cpus", "cpuset.mems"] {
-        if read(&to.join(file))?.trim().is_empty() {
-            write(&to.join(file), read(&from.join(file))?.trim())?;
+    let mut values = read_cpuset(path)?;
+    for ((file, value), inherited) in CPUSET_FILES.iter().zip(&mut values).zip(inherited) {
+        if value.is_empty() {
+            write(&path.join(file), &inherited)?;
+            *value = inherited;
         }
     }
-    Ok(())
+    Ok(values)
+}
+
+fn read_cpuset(group: &Path) -> Result<[String; 2], CgroupError> {
+    let [cpus, nodes] = CPUSET_FILES.map(|file| {
+        let path = group.join(file);
+        let text = std::fs::read_to_string(&path);
+        text.map_err(|source| CgroupError::file("read", &path, source))
+    });
+    Ok([cpus?, nodes?].map(|text| text.trim().to_owned()))
 }
 
 /// Restricts device access. A new cgroup starts with its parent's rules.

@@ -1,7 +1,7 @@
 //! Sets up a container in its first process, from clone to exec.
 //!
-//! All of this runs in the child, so that the supervisor never waits for it. The child is a copy of the
-//! single-threaded supervisor, and keeps only its standard streams and the pipe on which it reports.
+//! The supervisor only clones the child and creates a [new network namespace](network). All that may block runs in the
+//! child, which is a copy of the single-threaded supervisor and keeps only its streams and the pipe on which it reports.
 
 pub(crate) mod apparmor;
 pub(crate) mod capabilities;
@@ -45,7 +45,7 @@ use root::{Kind, Root};
 use userns::Users;
 
 use process::{ChildFds, ForkMode, Program};
-pub(crate) use process::{ChildStreams, REPORT_EXEC, REPORT_FAILURE, REPORT_PID};
+pub(crate) use process::{ChildStreams, IGNORED_SIGNALS, REPORT_EXEC, REPORT_FAILURE, REPORT_PID};
 
 /// What all containers of this host have in common.
 pub(crate) struct Host {

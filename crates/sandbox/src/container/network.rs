@@ -33,7 +33,7 @@ pub(crate) fn provide(socket: BorrowedFd<'_>) {
 fn create() -> io::Result<File> {
     let home = File::open(OWN)?;
     unshare()?;
-    let created = File::open(OWN);
+    let created = raise_loopback().and_then(|()| File::open(OWN));
     if let Err(error) = enter(home, libc::CLONE_NEWNET) {
         // Continuing would put all later containers of the host's network into that namespace.
         eprintln!("cannot return to the host's network namespace: {error}");
@@ -42,13 +42,12 @@ fn create() -> io::Result<File> {
     created
 }
 
-/// Enters the new namespace from [`provide`] and brings up its loopback device.
+/// Enters the new namespace from [`provide`].
 pub(super) fn enter_new(socket: Option<&OwnedFd>) -> io::Result<()> {
     match socket.map(|socket| console::receive(socket.as_fd())) {
-        Some(Ok(Some(namespace))) => enter(namespace, libc::CLONE_NEWNET)?,
-        _ => unshare()?,
+        Some(Ok(Some(namespace))) => enter(namespace, libc::CLONE_NEWNET),
+        _ => unshare().and_then(|()| raise_loopback()),
     }
-    raise_loopback()
 }
 
 fn unshare() -> io::Result<()> {

@@ -30,6 +30,9 @@ pub(crate) const REPORT_PID: u8 = b'P';
 const REPORT_FD: i32 = 3;
 /// The number of the extra descriptor in the child.
 const EXTRA_FD: i32 = 4;
+/// The signals that the supervisor ignores. All others have their default action there.
+pub(crate) const IGNORED_SIGNALS: [libc::c_int; 4] =
+    [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGPIPE];
 
 /// The child's ends of its streams.
 pub(crate) struct ChildStreams {
@@ -162,8 +165,8 @@ const KEYCTL_JOIN_SESSION_KEYRING: libc::c_int = 1;
 
 /// Restores the default signal actions and mask, because the supervisor ignores and blocks some signals.
 fn reset_signals() -> io::Result<()> {
-    for signal in 1..=64 {
-        // SAFETY: the default action runs no code. It fails harmlessly for SIGKILL, SIGSTOP and libc's two signals.
+    for signal in IGNORED_SIGNALS {
+        // SAFETY: the default action runs no code.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
     }
     unblock_signals()

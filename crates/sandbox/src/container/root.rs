@@ -208,14 +208,6 @@ pub(super) fn overlay(
     work: &Path,
     volatile: bool,
 ) -> Result<OwnedFd, SetupError> {
-    for path in lower.iter().map(PathBuf::as_path).chain([upper, work]) {
-        if !path.is_dir() {
-            let path = path.display();
-            return Err(SetupError::new(format!(
-                "the layer directory {path} does not exist"
-            )));
-        }
-    }
     if volatile {
         // An earlier run's marker makes the kernel reject the mount. If the removal fails, the mount reports the error.
         let _ = rooted::remove_tree(&work.join("work/incompat"));
@@ -224,6 +216,13 @@ pub(super) fn overlay(
         true => overlay_by_context(lower, upper, work, volatile),
         false => overlay_by_mount(lower, upper, work, volatile),
     };
+    let mut layers = lower.iter().map(PathBuf::as_path).chain([upper, work]);
+    if detached.is_err()
+        && let Some(missing) = layers.find(|path| !path.is_dir())
+    {
+        let text = format!("the layer directory {} does not exist", missing.display());
+        return Err(SetupError::new(text));
+    }
     detached.context(|| {
         crate::overlay_obstacle(upper)
             .unwrap_or_else(|| format!("cannot mount the overlay of {} layers", lower.len()))

@@ -18,7 +18,8 @@ use super::idle::{IDLE_LIMIT, Idle};
 use super::launch::Launcher;
 use super::server::Server;
 use crate::cgroup::{self, Layout, V1Controller};
-use crate::container::{Host, capabilities};
+use crate::container::{Host, IGNORED_SIGNALS, capabilities};
+use crate::kernel;
 use crate::orphans;
 use crate::protocol::SOCKET_NAME;
 use crate::record::Records;
@@ -187,9 +188,14 @@ fn detach() -> Result<(), StartupError> {
     check(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }).map_err(
         with_context("cannot become the reaper of orphaned processes"),
     )?;
-    for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGPIPE] {
-        // SAFETY: ignoring runs no code.
-        unsafe { libc::signal(signal, libc::SIG_IGN) };
+    // Containers must not inherit a signal that whoever started the daemon has ignored.
+    for signal in 1..=64 {
+        let action = match IGNORED_SIGNALS.contains(&signal) {
+            true => libc::SIG_IGN,
+            false => libc::SIG_DFL,
+        };
+        // SAFETY: neither action runs code. It fails harmlessly for SIGKILL, SIGSTOP and libc's two signals.
+        unsafe { libc::signal(signal, action) };
     }
     // SAFETY: takes no pointers and cannot fail. Only root may access the files that the supervisor creates.
     unsafe { libc::umask(0o077) };
@@ -230,6 +236,8 @@ fn launcher() -> Result<Launcher, StartupError> {
     };
     let available = capabilities::available()
         .map_err(with_context("cannot read this process's capabilities"))?;
+    // Read before any clone, so that containers inherit it.
+    kernel::running();
     let host = Host {
         layout,
         open_files: raise_open_files(),

@@ -12,6 +12,19 @@ const ORPHAN: &str = "(sh -c 'sleep 0.05; echo >/tmp/done' &); echo ready; exec 
 const ZOMBIES: &str = "grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";
 
 #[tokio::test]
+async fn no_signal_is_ignored_or_blocked() {
+    let mut host = Host::new().await;
+    let spec = host.shell(r#"exec grep -E "^Sig(Blk|Ign)" /proc/self/status"#);
+    let masks = host.output(&spec).await;
+    assert_eq!(masks.lines().count(), 2, "{masks}");
+    for line in masks.lines() {
+        let mask = u64::from_str_radix(line.split_once('\t').unwrap().1, 16).unwrap();
+        // The C library keeps the signals 32 and 33 to itself.
+        assert_eq!(mask & !(3 << 31), 0, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn an_init_reaps_orphans() {
     let mut host = Host::new().await;
     for (init, zombies) in [(false, "1\n"), (true, "0\n")] {

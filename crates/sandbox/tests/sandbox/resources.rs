@@ -47,6 +47,19 @@ async fn cpu_time_is_limited() {
 }
 
 #[tokio::test]
+async fn cpus_that_are_not_limited_are_inherited() {
+    let mut host = Host::new().await;
+    let mut seen = Vec::new();
+    // With v1, the first container creates the parent's cpuset, and the second finds it.
+    for nodes in ["0", ""] {
+        let mut spec = host.command(&["grep", "Cpus_allowed_list", "/proc/self/status"]);
+        spec.resources.tuning.cpuset_mems = nodes.into();
+        seen.push(host.output(&spec).await);
+    }
+    assert_eq!(seen[0], seen[1]);
+}
+
+#[tokio::test]
 async fn kill_all_kills_everything_and_leaves_no_cgroup() {
     let mut host = Host::new().await;
     let spec = host.shell(
