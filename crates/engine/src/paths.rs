@@ -23,6 +23,15 @@ pub(crate) struct Paths {
     mount_points: PathBuf,
 }
 
+/// The engine's mount points in every container. Those in a directory are files, the others are directories.
+pub(crate) const MOUNT_POINTS: [&str; 6] = [
+    "dev",
+    "proc",
+    "sys",
+    "etc/hostname",
+    "etc/hosts",
+    "etc/resolv.conf",
+];
 static TRASH_NUMBER: AtomicU64 = AtomicU64::new(0);
 /// The suffix of a removed container's directory until all of its resources are removed.
 const REMOVED: &str = ".removed";
@@ -128,14 +137,22 @@ impl Paths {
 
     /// Creates the layer of [`Paths::mount_points`], or completes it.
     pub(crate) fn make_mount_points(&self) -> io::Result<()> {
-        for name in ["", "dev", "proc", "sys", "etc"] {
+        let make = |name: &str| {
             let directory = self.mount_points.join(name);
             files::make_directories(&directory)?;
-            files::set_mode(&directory, files::PUBLIC)?;
+            files::set_mode(&directory, files::PUBLIC)
+        };
+        make("")?;
+        for name in MOUNT_POINTS {
+            match name.split_once('/') {
+                Some((directory, _)) => {
+                    make(directory)?;
+                    files::overwrite(&self.mount_points.join(name), "")?;
+                }
+                None => make(name)?,
+            }
         }
-        ["etc/hostname", "etc/hosts", "etc/resolv.conf"]
-            .iter()
-            .try_for_each(|name| files::overwrite(&self.mount_points.join(name), ""))
+        Ok(())
     }
 
     /// A layer with the mount points that every container needs. Below the image's layers it hides nothing, and saves

@@ -2,6 +2,7 @@
 
 use super::pack::Member;
 use super::walk::{Node, Walk};
+use crate::paths::MOUNT_POINTS;
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -12,15 +13,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// The engine's mount points in every container.
-pub(super) const MOUNT_POINTS: [&str; 6] = [
-    "dev",
-    "proc",
-    "sys",
-    "etc/hostname",
-    "etc/hosts",
-    "etc/resolv.conf",
-];
 /// The name prefix with which a layer marks a deleted file.
 const WHITEOUT: &[u8] = b".wh.";
 

@@ -1,9 +1,10 @@
 //! A finished build step's writable layer becomes an image layer itself, so it must match its tar. Files that were
 //! created only as mount points are therefore removed, not just omitted.
 
-use super::changes::{Layers, MOUNT_POINTS, is_opaque, is_untouched, look_up};
+use super::changes::{Layers, is_opaque, is_untouched, look_up};
 use super::pack::{Member, Tar};
 use super::walk::Node;
+use crate::paths::MOUNT_POINTS;
 use crate::volumes::KEPT_ATTRIBUTES;
 use rustix::fs::{AtFlags, FileType};
 use rustix::io::Errno;
