@@ -3,9 +3,11 @@
 use crate::driver::Event;
 use crate::executor::{ExecError, Executor, ProgressFn, Started};
 use crate::worker::{Action, Exit, Outcome};
-use futures_util::StreamExt;
+use futures_util::future::maybe_done;
+use futures_util::{FutureExt, StreamExt};
 use model::{TaskId, Timestamp};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Semaphore, mpsc};
@@ -122,7 +124,13 @@ impl Actions {
             drop(slot);
             if let Outcome::Started(container) = &outcome {
                 let reachable = stop_requested.run_until_cancelled(executor.reachable(&id));
-                if reachable.await == Some(false) {
+                let mut reachable = pin!(maybe_done(reachable));
+                if reachable.as_mut().now_or_never().is_none() {
+                    // The receiver is only dropped at shutdown.
+                    let _ = events.send(Event::StartEnded).await;
+                    reachable.as_mut().await;
+                }
+                if reachable.take_output() == Some(Some(false)) {
                     // The container never became reachable. Its exit event follows.
                     outcome = Outcome::Checked(container.clone());
                 }

@@ -64,6 +64,8 @@ pub(crate) enum Event {
     Assignments(pb::Assignments),
     Reported(u64),
     Outcome(TaskId, Outcome),
+    /// A start has ended, but its outcome follows later. The work that was held for it need not wait any longer.
+    StartEnded,
 }
 
 /// Why the agent did not start.
@@ -294,6 +296,7 @@ impl Driver {
                 }
                 self.step(Input::Did(id, outcome), pending);
             }
+            Event::StartEnded => {}
         }
     }
 

@@ -47,6 +47,8 @@ pub(super) struct Host {
     pub(super) stuck: Mutex<BTreeSet<TaskId>>,
     /// Starts of these tasks never finish.
     pub(super) stuck_starts: Mutex<BTreeSet<TaskId>>,
+    /// These tasks never become reachable.
+    pub(super) unreachable: Mutex<BTreeSet<TaskId>>,
     /// The networks of these tasks are not ready.
     pub(super) without_networks: watch::Sender<BTreeSet<TaskId>>,
     /// The images of these tasks cannot be pulled.
@@ -157,6 +159,13 @@ impl Executor for Host {
             container: container(task),
             checked: self.health.lock().unwrap().contains_key(task),
         })
+    }
+
+    async fn reachable(&self, task: &TaskId) -> bool {
+        if self.unreachable.lock().unwrap().contains(task) {
+            std::future::pending::<()>().await;
+        }
+        true
     }
 
     fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {

@@ -2,16 +2,17 @@
 
 use super::dispatcher::{Manager, Session, SessionResponse};
 use super::fakes::{Node, task};
-use crate::actions::STARTS_PER_CORE;
-use crate::worker::Health;
+use crate::actions::{Actions, STARTS_PER_CORE};
+use crate::driver::Event;
 use crate::worker::tests::fixture::{secret_or_config, task_with};
+use crate::worker::{Action, Health};
 use model::DesiredState::{Ready, Running, Shutdown};
 use model::secret_or_config::SecretOrConfigData;
 use model::service::RegistryAuth;
 use model::{SecretOrConfig, SecretOrConfigSpec, TaskState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use test_support::eventually;
+use test_support::{DEADLINE, eventually};
 use tokio::sync::watch;
 
 async fn open_session(manager: &Manager) -> Session {
@@ -124,6 +125,21 @@ async fn progress_waits_for_other_starts_but_not_forever() {
     session.assign(2, true, &[a, b]).await;
     session.wait_for_state("b", TaskState::Running).await;
     assert!(assigned.elapsed() >= crate::driver::PROGRESS_HOLD);
+}
+
+#[tokio::test]
+async fn the_end_of_each_start_wakes_the_driver_once() {
+    let node = Node::default();
+    node.host.unreachable.lock().unwrap().insert("slow".into());
+    let (events, mut inbox) = tokio::sync::mpsc::channel(4);
+    let mut actions = Actions::new(node.host.clone(), events, 1);
+    for (id, is_reachable) in [("quick", true), ("slow", false)] {
+        actions.begin(Action::Start(id.into()));
+        let event = tokio::time::timeout(DEADLINE, inbox.recv()).await;
+        let has_outcome = matches!(event.unwrap().unwrap(), Event::Outcome(..));
+        assert_eq!(has_outcome, is_reachable, "{id}");
+        assert!(!actions.is_starting(), "{id}");
+    }
 }
 
 #[tokio::test]
