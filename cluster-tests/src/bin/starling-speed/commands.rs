@@ -12,6 +12,22 @@ use crate::{Options, bundle};
 /// Runs in one turn, whose median is the turn's sample.
 const RUNS: usize = 41;
 
+/// crun refuses a hybrid machine whose v2 hierarchy has a controller. This leaves only the v1 hierarchies, which have the
+/// limits, in a host's own mount namespace. The working directory stays on the file system that is covered.
+const ONLY_CGROUP_V1: &str = r#"
+    cd /sys/fs/cgroup
+    [ -e unified/cgroup.controllers ] || exit 0
+    mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup
+    for name in *; do
+        if [ -L "$name" ]; then
+            cp -P "$name" /sys/fs/cgroup
+        elif [ -e "$name/tasks" ]; then
+            mkdir "/sys/fs/cgroup/$name"
+            mount --no-canonicalize --bind "$name" "/sys/fs/cgroup/$name"
+        fi
+    done
+"#;
+
 const VERSION: Quantity = ("starling --version", "ms");
 const RUN: Quantity = ("starling run --rm --network none", "ms");
 
@@ -37,11 +53,19 @@ pub(crate) fn run(options: &Options, figures: &mut Figures) -> Result<()> {
         let name = runtime.file_name().context("no program")?.to_string_lossy();
         let cluster = Cluster::builder().program(["sleep", "infinity"]).start()?;
         let host = cluster.host("m1");
+        if name == "crun" {
+            let said = host.exec(&["sh", "-ec", ONLY_CGROUP_V1])?;
+            let error = String::from_utf8_lossy(&said.stderr);
+            ensure!(said.status.success(), "cannot hide cgroup v2: {error}");
+        }
         let (runtime, bundle) = (runtime.to_string_lossy(), bundle::write(host)?);
+        let subject = format!("{name} run");
         match repeat_on(host, &[&*runtime, "run", "--bundle", &bundle, "peer"]) {
-            Ok(time) => figures.note(RUN, &format!("{name} run"), time),
-            // For example, crun does not support a machine with controllers in both versions of cgroups.
-            Err(error) => eprintln!("not measured: {name}: {error:#}"),
+            Ok(time) => figures.note(RUN, &subject, time),
+            Err(error) => {
+                eprintln!("{subject}: {error:#}");
+                figures.note_failure(RUN, &subject);
+            }
         }
     }
     Ok(())

@@ -7,20 +7,41 @@ pub(crate) type Quantity = (&'static str, &'static str);
 
 /// All samples, in the order in which they were taken.
 #[derive(Default)]
-pub(crate) struct Figures(Vec<(Quantity, String, f64)>);
+pub(crate) struct Figures {
+    samples: Vec<(Quantity, String, f64)>,
+    /// The turns that gave no sample.
+    failures: Vec<(Quantity, String)>,
+}
 
 impl Figures {
     pub(crate) fn note(&mut self, quantity: Quantity, subject: &str, sample: f64) {
-        self.0.push((quantity, subject.to_owned(), sample));
+        self.samples.push((quantity, subject.to_owned(), sample));
+    }
+
+    pub(crate) fn note_failure(&mut self, quantity: Quantity, subject: &str) {
+        self.failures.push((quantity, subject.to_owned()));
+    }
+
+    /// The subjects that failed in every round.
+    fn not_measured(&self, quantity: Quantity) -> Vec<&str> {
+        let series = self.series(quantity);
+        let failed = self.failures.iter().filter(|(other, _)| *other == quantity);
+        let mut subjects = distinct(failed.map(|(_, subject)| subject.as_str()));
+        subjects.retain(|subject| series.iter().all(|(other, _)| other != subject));
+        subjects
     }
 
     fn quantities(&self) -> Vec<Quantity> {
-        distinct(self.0.iter().map(|(quantity, ..)| *quantity))
+        distinct(self.samples.iter().map(|(quantity, ..)| *quantity))
     }
 
     /// Each subject with its median, minimum and maximum.
     fn series(&self, quantity: Quantity) -> Vec<(&str, [f64; 3])> {
-        let row = || self.0.iter().filter(move |(other, ..)| *other == quantity);
+        let row = || {
+            self.samples
+                .iter()
+                .filter(move |(other, ..)| *other == quantity)
+        };
         let subjects = distinct(row().map(|(_, subject, _)| subject.as_str()));
         let summary = |subject| {
             let own = row().filter(|(_, other, _)| other == subject);
@@ -37,6 +58,9 @@ impl Figures {
                 let [median, min, max] = summary.map(number);
                 table += &format!(" | {subject}: {median} ({min} to {max})");
             }
+            for subject in self.not_measured((what, unit)) {
+                table += &format!(" | {subject}: not measured");
+            }
             table.push('\n');
         }
         table
@@ -47,7 +71,8 @@ impl Figures {
             let series: Vec<Value> = (self.series((what, unit)).into_iter())
                 .map(|(name, [median, min, max])| json!({"name": name, "median": median, "min": min, "max": max}))
                 .collect();
-            json!({"what": what, "unit": unit, "series": series})
+            let missing = self.not_measured((what, unit));
+            json!({"what": what, "unit": unit, "series": series, "not_measured": missing})
         };
         self.quantities().into_iter().map(row).collect()
     }
