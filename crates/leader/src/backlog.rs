@@ -6,12 +6,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use store::Store;
 
-/// The slots of one pass over waiting services, which then takes some 30 ms.
-const SLOTS_PER_PASS: usize = 10_000;
+/// The slots of one pass over waiting services, which then takes 10 to 40 ms.
+const SLOTS_PER_PASS: usize = 5_000;
 /// What a service costs without any slot, counted in slots.
 const SLOTS_PER_SERVICE: usize = 5;
-/// The time from one such pass to the next, which leaves the leader half of its time.
-const PERIOD: Duration = Duration::from_millis(60);
+/// The pause after a pass is this multiple of the time until the leader's next step, within these limits. With a fixed
+/// period, a slow leader would do nothing else.
+const PAUSE_FACTOR: u32 = 2;
+const LEAST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The services that wait for a pass, oldest first.
 #[derive(Default)]
@@ -19,6 +22,8 @@ pub(crate) struct Backlog {
     queue: VecDeque<ServiceId>,
     queued: BTreeSet<ServiceId>,
     next_pass: Timestamp,
+    /// When the last pass began, if it left services waiting and its pause has not begun.
+    pass_began: Option<Timestamp>,
 }
 
 impl Backlog {
@@ -36,6 +41,10 @@ impl Backlog {
         concerned: &BTreeSet<ServiceId>,
     ) -> BTreeSet<ServiceId> {
         let mut selected = changed.clone();
+        if let Some(began) = self.pass_began.take() {
+            let pause = now.since(began).saturating_mul(PAUSE_FACTOR);
+            self.next_pass = now + pause.clamp(LEAST_PAUSE, LONGEST_PAUSE);
+        }
         let may_pass = self.due().is_none_or(|at| at <= now);
         for id in concerned.difference(changed) {
             if self.queued.insert(id.clone()) {
@@ -45,7 +54,6 @@ impl Backlog {
         if !may_pass {
             return selected;
         }
-        self.next_pass = now + PERIOD;
         let mut slots = 0;
         while slots < SLOTS_PER_PASS
             && let Some(id) = self.queue.pop_front()
@@ -54,6 +62,8 @@ impl Backlog {
             self.queued.remove(&id);
             selected.insert(id);
         }
+        self.next_pass = now;
+        self.pass_began = self.queue.front().map(|_| now);
         selected
     }
 }
@@ -76,6 +86,10 @@ mod tests {
             // Services that are concerned again and again do not displace the others.
             let now = backlog.due().unwrap();
             seen.extend(backlog.select(now, &view, &none, &all));
+            // However long a pass takes, a longer pause follows.
+            let took = Duration::from_millis(100);
+            assert_eq!(backlog.select(now + took, &view, &none, &none), none);
+            assert_eq!(backlog.due(), Some(now + took * 3));
         }
         assert_eq!(seen, all);
     }

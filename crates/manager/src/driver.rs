@@ -156,11 +156,6 @@ impl Driver {
                     Ok(()) => self.members_changed(),
                     Err(_) => return,
                 },
-                () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => {
-                    self.wake = None;
-                    self.step(Input::Tick);
-                }
-                () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
                 count = inbox.recv_many(&mut commands, COMMAND_BATCH) => {
                     if count == 0 {
                         return;
@@ -169,6 +164,12 @@ impl Driver {
                     self.follow_leadership(&mut leadership);
                     commands.drain(..).for_each(|command| self.command(command));
                 }
+                // Timers come last, because each step also does what is due.
+                () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => {
+                    self.wake = None;
+                    self.step(Input::Tick);
+                }
+                () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
             }
             self.follow_leadership(&mut leadership);
             self.report_refused();

@@ -16,7 +16,10 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     let mut decided = BTreeSet::new();
     let mut changes = Vec::new();
     for member in plan.slots.values().flatten() {
-        let Some(task) = &member.task else { continue };
+        let task = member.task.as_ref();
+        let Some(task) = task.filter(|it| !it.spec.container.mounts.is_empty()) else {
+            continue;
+        };
         for claim in view.claims_held_by(task) {
             if has_marked(task, claim) && decided.insert(claim.volume.clone()) {
                 changes.push(Change::MarkClaim {

@@ -1,6 +1,6 @@
 //! Which tasks should exist: services of all modes, updates, restarts, reaping, drained and lost nodes. Pure.
 //!
-//! [`reconcile`] examines the dirty objects and returns the necessary changes. It may be called at any time and any
+//! [`reconcile_services`] examines the [`dirty::services`] and returns the necessary changes. It may be called at any time and any
 //! number of times: if nothing has to change, it returns no changes. All progress is stored in the objects themselves,
 //! so a new leader resumes where the old one stopped.
 //!
@@ -10,7 +10,7 @@
 //!
 //! The caller keeps a map from service to wake-up time. [`Decision::wake`] holds the next time, if any, of each
 //! reconciled service, and replaces its entry in that map. When a time is reached, the caller marks the service in
-//! [`Dirty`]. A stale entry only costs an extra pass. A new leader marks everything.
+//! [`store::Dirty`]. A stale entry only costs an extra pass. A new leader marks everything.
 #![forbid(unsafe_code)]
 
 mod calendar;
@@ -47,7 +47,7 @@ use model::{Change, IdSource, Mode, ServiceId, Timestamp};
 use plan::ServicePlan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use store::{Dirty, Store};
+use store::Store;
 
 /// The orchestrator's limits.
 #[derive(Clone, Copy, Debug)]
@@ -115,11 +115,12 @@ impl Decision {
 }
 
 /// Reconciles everything that is dirty.
-pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
+#[cfg(test)]
+fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &store::Dirty) -> Decision {
     reconcile_services(ctx, view, dirty::services(view, dirty))
 }
 
-/// Reconciles these services, for a caller that spreads [`dirty::services`] over several decisions.
+/// Reconciles these services. A caller may spread [`dirty::services`] over several decisions.
 pub fn reconcile_services(
     ctx: &mut Context<'_>,
     view: &Store,
