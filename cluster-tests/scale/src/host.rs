@@ -88,8 +88,8 @@ impl agent::Connector for Host {
         Ok(self.connector.session_channel(addr).await?)
     }
 
-    fn note_reconnect_delay(&self, delay: Duration) {
-        self.connector.note_reconnect_delay(delay);
+    fn note_turn(&self, delay: Duration, window: Duration) {
+        self.connector.note_turn(delay, window);
     }
 
     fn note_session(&self, session: Option<(String, Channel)>) {

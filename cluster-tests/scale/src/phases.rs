@@ -10,12 +10,16 @@ use cluster_tests::hosts::{Api, Cluster, Host, eventually, filters};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The requests of which a latency is the median.
 const SAMPLES: usize = 5;
 /// After a look that is costly for the managers, the benchmark pauses for this multiple of its duration.
 const LOOK_PAUSE_FACTOR: u32 = 2;
+/// The same for a look at all simulated hosts, which takes milliseconds.
+const HOSTS_PAUSE_FACTOR: u32 = 10;
+/// How often a long wait for the hosts shows their state.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// The lines of each manager's log that are shown after a failure.
 const LOG_LINES: usize = 12;
 
@@ -281,10 +285,19 @@ impl<'a> Swarm<'a> {
     }
 
     fn wait_for_hosts(&mut self, what: &str, done: impl Fn(&Tally) -> bool) -> Result<()> {
+        let mut shown = Instant::now();
         eventually(what, self.options.limit, || {
+            let began = Instant::now();
             let all = self.fleet.ask(&Question::Look)?;
-            ensure!(done(&all), "{all:?}");
-            Ok(())
+            if done(&all) {
+                return Ok(());
+            }
+            if shown.elapsed() >= PROGRESS_EVERY {
+                eprintln!("waiting for: {what}; {all:?}");
+                shown = began;
+            }
+            std::thread::sleep(began.elapsed() * HOSTS_PAUSE_FACTOR);
+            bail!("{all:?}")
         })
     }
 

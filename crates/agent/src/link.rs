@@ -55,19 +55,24 @@ struct LeaderRequests {
     /// The summary of network facts that was sent to the leader, kept until the leader responds.
     known: Option<Summary>,
     period: watch::Sender<Duration>,
-    reconnect_delay: Duration,
+    /// The delay of this node's turn at the next leader, and the window of all turns.
+    turn: (Duration, Duration),
 }
+
+type SentDuration = Option<wire::pb::objects::Duration>;
 
 /// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
-/// In a large swarm, nodes take turns at a new leader. Meanwhile a node keeps asking its last leader, because only its own
-/// session may have ended.
+/// In a large swarm, nodes take turns at a new leader. Until its first turn, a node keeps asking its last leader, because
+/// only its own session may have ended.
 struct Turn {
-    last_leader: String,
-    delay: Duration,
+    last_leader: Option<String>,
     /// When the last session ended.
     lost_at: Instant,
+    at: Instant,
+    /// The time from one turn of a node to its next, so that managers get attempts at an even rate even if all fail.
+    window: Duration,
 }
 
 /// A stopped agent must not leave its connection open.
@@ -84,9 +89,10 @@ impl Link {
         let mut hint: Hint = None;
         let mut refused_since = None;
         let mut turn = Turn {
-            last_leader: String::new(),
-            delay: Duration::ZERO,
+            last_leader: None,
             lost_at: Instant::now(),
+            at: Instant::now(),
+            window: Duration::ZERO,
         };
         // Facts change only in a session, so one summary serves all attempts to open the next.
         let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
@@ -100,12 +106,12 @@ impl Link {
                 Some(session) => {
                     refused_since = None;
                     pause = BACKOFF_MIN;
-                    turn.last_leader.clone_from(&session.addr);
-                    (hint, turn.delay) = self.keep(session, known).await;
-                    turn.lost_at = Instant::now();
+                    (hint, turn) = self.keep(session, known).await;
                     known = summary();
                 }
                 None => {
+                    turn.last_leader = None;
+                    turn.at = (turn.at + turn.window).max(Instant::now());
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(BACKOFF_MAX);
                 }
@@ -121,14 +127,13 @@ impl Link {
         turn: &Turn,
         refused_since: &mut Option<Instant>,
     ) -> Option<Session> {
-        let others_at = Instant::now() + turn.delay;
         let mut asked = BTreeSet::new();
         let mut attempts = FuturesUnordered::new();
         let known = self.status.borrow().managers.clone();
         let mut heard = self.connector.hint();
         let announced = heard.borrow_and_update().clone();
         for addr in hint.into_iter().chain(announced).chain(known) {
-            self.ask(&mut asked, &mut attempts, facts, (turn, others_at), addr);
+            self.ask(&mut asked, &mut attempts, facts, turn, addr);
         }
         let mut why = String::from("no manager is known");
         let mut refused = None;
@@ -138,7 +143,7 @@ impl Link {
                 // Attempts at addresses that are gone take seconds to fail.
                 Ok(()) = heard.changed() => {
                     if let Some(addr) = heard.borrow_and_update().clone() {
-                        self.ask(&mut asked, &mut attempts, facts, (turn, others_at), addr);
+                        self.ask(&mut asked, &mut attempts, facts, turn, addr);
                     }
                     continue;
                 }
@@ -153,13 +158,7 @@ impl Link {
                 SessionError::NotLeader { leader, .. } => {
                     refused = Some(false);
                     if !leader.is_empty() {
-                        self.ask(
-                            &mut asked,
-                            &mut attempts,
-                            facts,
-                            (turn, others_at),
-                            leader.clone(),
-                        );
+                        self.ask(&mut asked, &mut attempts, facts, turn, leader.clone());
                     }
                 }
                 SessionError::Refused { .. } => refused = refused.or(Some(true)),
@@ -187,7 +186,7 @@ impl Link {
         asked: &mut BTreeSet<String>,
         attempts: &mut FuturesUnordered<BoxFuture<'a, Result<Session, SessionError>>>,
         facts: Option<&Summary>,
-        (turn, others_at): (&Turn, Instant),
+        turn: &Turn,
         addr: String,
     ) {
         if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
@@ -196,8 +195,14 @@ impl Link {
         let mut resume = self.resume.borrow().clone();
         resume.epoch = self.status.borrow().epoch;
         let facts = facts.map(Summary::message);
-        let (is_last_leader, lost_at) = (addr == turn.last_leader, turn.lost_at);
-        let until_turn = move || others_at.saturating_duration_since(Instant::now());
+        let is_last_leader = turn.last_leader.as_ref() == Some(&addr);
+        let Turn {
+            lost_at,
+            at,
+            window,
+            ..
+        } = *turn;
+        let until_turn = move || at.saturating_duration_since(Instant::now());
         attempts.push(Box::pin(async move {
             if !is_last_leader && !until_turn().is_zero() {
                 tokio::time::sleep(until_turn()).await;
@@ -210,6 +215,7 @@ impl Link {
                     resume.clone(),
                     facts.clone(),
                     addr.clone(),
+                    window,
                 );
                 // Each pause is as long as the loss so far, so the attempts of all nodes thin out.
                 match attempt.await {
@@ -225,8 +231,8 @@ impl Link {
         }));
     }
 
-    /// Runs a session until it closes. Also returns the last reconnect delay that the leader has set.
-    async fn keep(&self, session: Session, known: Option<Summary>) -> (Hint, Duration) {
+    /// Runs a session until it closes. Also returns this node's turn at the next leader.
+    async fn keep(&self, session: Session, known: Option<Summary>) -> (Hint, Turn) {
         let Session {
             addr,
             channel,
@@ -258,7 +264,7 @@ impl Link {
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
             known,
             period: watch::Sender::new(period(welcome.heartbeat_period)),
-            reconnect_delay: self.learn_delay(welcome.reconnect_delay),
+            turn: self.learn_turn(welcome.reconnect_delay, welcome.reconnect_window),
         };
         let announce_shutdown = announce_shutdown(self.leave.clone(), outbound.clone());
         let mut followed = self.executor.follows();
@@ -303,8 +309,14 @@ impl Link {
         });
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(Event::Down).await;
-        let hint = hint.filter(|leader| !leader.is_empty());
-        (hint, asked.reconnect_delay)
+        let (lost_at, (delay, window)) = (Instant::now(), asked.turn);
+        let turn = Turn {
+            last_leader: Some(asked.leader),
+            lost_at,
+            at: lost_at + delay,
+            window,
+        };
+        (hint.filter(|leader| !leader.is_empty()), turn)
     }
 
     /// Handles a message. Returns the new leader's address (possibly empty) if this manager is no longer the leader.
@@ -321,7 +333,7 @@ impl Link {
             }
             ToAgent::Pace(pace) => {
                 asked.period.send_replace(period(pace.heartbeat_period));
-                asked.reconnect_delay = self.learn_delay(pace.reconnect_delay);
+                asked.turn = self.learn_turn(pace.reconnect_delay, pace.reconnect_window);
                 return None;
             }
             ToAgent::LogsStart(start) => {
@@ -383,10 +395,10 @@ impl Link {
         }
     }
 
-    fn learn_delay(&self, sent: Option<wire::pb::objects::Duration>) -> Duration {
-        let delay = duration(sent).min(MAX_RECONNECT_DELAY);
-        self.connector.note_reconnect_delay(delay);
-        delay
+    fn learn_turn(&self, delay: SentDuration, window: SentDuration) -> (Duration, Duration) {
+        let [delay, window] = [delay, window].map(|it| duration(it).min(MAX_RECONNECT_DELAY));
+        self.connector.note_turn(delay, window);
+        (delay, window)
     }
 
     fn learn(&self, managers: Vec<String>) {
@@ -400,12 +412,12 @@ impl Link {
     }
 }
 
-fn duration(sent: Option<wire::pb::objects::Duration>) -> Duration {
+fn duration(sent: SentDuration) -> Duration {
     let sent = sent.unwrap_or_default();
     Duration::new(sent.seconds, sent.nanos.min(999_999_999))
 }
 
-fn period(asked: Option<wire::pb::objects::Duration>) -> Duration {
+fn period(asked: SentDuration) -> Duration {
     let asked = Some(duration(asked)).filter(|period| !period.is_zero());
     asked.unwrap_or(HEARTBEAT_PERIOD).max(HEARTBEAT_FLOOR)
 }

@@ -50,8 +50,8 @@ pub trait Connector: Send + Sync + 'static {
     /// Receives the address and the channel of each session, and `None` at its end, so that other calls can share it.
     fn note_session(&self, _session: Option<(String, Channel)>) {}
 
-    /// Receives the time for which this node lets others go first when a manager is lost.
-    fn note_reconnect_delay(&self, _delay: Duration) {}
+    /// Receives the time for which this node lets others go first when a manager is lost, and the longest such time.
+    fn note_turn(&self, _delay: Duration, _window: Duration) {}
 
     /// Watches an unconfirmed address of a manager, which is tried along with the known ones.
     fn hint(&self) -> tokio::sync::watch::Receiver<Option<String>> {
@@ -144,8 +144,8 @@ pub(crate) struct Session {
 pub(crate) enum SessionError {
     #[error("{addr} cannot be reached: {source}")]
     Connect { addr: String, source: ConnectError },
-    #[error("{addr} does not answer within {ATTEMPT_TIMEOUT:?}")]
-    Timeout { addr: String },
+    #[error("{addr} does not answer within {limit:.0?}")]
+    Timeout { addr: String, limit: Duration },
     #[error("{addr} is not the leader")]
     NotLeader { addr: String, leader: String },
     #[error("{addr} was restored from a backup and asks for this node's tasks")]
@@ -170,14 +170,16 @@ pub(crate) fn client(channel: Channel) -> DispatcherClient<Channel> {
     DispatcherClient::new(channel).max_decoding_message_size(MAX_MESSAGE)
 }
 
-/// Opens a session with the manager at `addr` if it is the leader.
+/// Opens a session with the manager at `addr` if it is the leader. Others may be ahead for up to `window`.
 pub(crate) async fn open(
     connector: &dyn Connector,
     executor: &dyn Executor,
     resume: Resume,
     facts: Option<pb::FactsSummary>,
     addr: String,
+    window: Duration,
 ) -> Result<Session, SessionError> {
+    let limit = ATTEMPT_TIMEOUT + window;
     let attempt = async {
         match handshake(connector, executor, &resume, facts.clone(), None, &addr).await {
             Err(SessionError::NeedsInventory { .. }) => {
@@ -187,9 +189,9 @@ pub(crate) async fn open(
             opened => opened,
         }
     };
-    match tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
+    match tokio::time::timeout(limit, attempt).await {
         Ok(result) => result,
-        Err(_) => Err(SessionError::Timeout { addr }),
+        Err(_) => Err(SessionError::Timeout { addr, limit }),
     }
 }
 

@@ -166,8 +166,10 @@ impl Leader {
         let hosts: Hosts<'_> = ready
             .map(|node| (&node.id, super::facts::wanted(step.view, &node.id)))
             .collect();
-        let index = step.view.index();
-        self.leaving.hold_all(stops, index, step.now, &hosts);
+        // A host cannot confirm before its turn.
+        let from = step.now + super::liveness::turns(step.view);
+        self.leaving
+            .hold_all(stops, step.view.index(), from, &hosts);
     }
 
     /// Sends the stops of the tasks that no longer receive connections.

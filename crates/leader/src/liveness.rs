@@ -23,14 +23,11 @@ mod hosts;
 mod slow;
 mod timing;
 
-pub use timing::{HEARTBEAT_PERIOD, heartbeat_period};
+pub(crate) use timing::turns;
+pub use timing::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 
 /// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
-/// The nodes that come to a new leader at once. The others take turns.
-pub const PROMPT_SESSIONS: usize = 200;
-/// How much longer a new leader waits for each of those others: time for a turn, and for a second attempt.
-pub const TIME_PER_SESSION: Duration = Duration::from_millis(6);
 /// The stop grace period of a task that sets none, as in Docker.
 const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
 
@@ -150,8 +147,7 @@ impl Liveness {
         let silence = silence(view, limits);
         let grace = (limits.new_leader_grace * stretch(view)).max(silence);
         // A node is not late while it waits for its turn.
-        let queue = view.nodes().len().saturating_sub(PROMPT_SESSIONS);
-        let now = now + TIME_PER_SESSION * u32::try_from(queue).unwrap_or(u32::MAX);
+        let now = now + turns(view);
         *self = Liveness::default();
         for node in view.nodes() {
             let (at, cause) = match (node.status.state, node.status.away) {

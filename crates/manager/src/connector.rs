@@ -23,6 +23,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// so a new attempt notices a healed network sooner. The first attempt continues, for slow links.
 const PARALLEL_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
+/// In a large swarm, a manager's kernel gets this fraction of the window of turns as additional time to acknowledge data.
+const ACK_FRACTION: u32 = 16;
+
 /// The keep-alive settings of a connection.
 #[derive(Clone, Copy)]
 struct KeepAlive {
@@ -36,6 +39,9 @@ struct KeepAlive {
     buffer: Option<u32>,
     /// The connection is also closed if the peer's kernel does not acknowledge data within this time.
     unacknowledged: Option<Duration>,
+    /// How much longer the TLS handshake may take, because other nodes are ahead. A manager would still work on an
+    /// attempt that was given up, so shorter limits would keep it overloaded.
+    queued: Duration,
 }
 
 /// Detects a dead host after 1.3 s, while leaving a busy peer time to respond.
@@ -45,6 +51,7 @@ const CALL: KeepAlive = KeepAlive {
     while_idle: true,
     buffer: None,
     unacknowledged: None,
+    queued: Duration::ZERO,
 };
 /// Detects a dead host as fast as [`CALL`], by a heartbeat that its kernel does not acknowledge. The agent itself detects
 /// a hung leader, whose answers to heartbeats make pings unnecessary.
@@ -66,6 +73,7 @@ const RAFT: KeepAlive = KeepAlive {
     while_idle: true,
     buffer: None,
     unacknowledged: Some(Duration::from_secs(5)),
+    queued: Duration::ZERO,
 };
 /// A follower keeps this connection between requests, and gives up a request when Raft loses the leader.
 const FORWARDING: KeepAlive = KeepAlive {
@@ -79,6 +87,7 @@ const RAFT_BULK: KeepAlive = KeepAlive {
     while_idle: true,
     buffer: None,
     unacknowledged: None,
+    queued: Duration::ZERO,
 };
 /// For a call that waits for a rare event. Each node has one, so its pings must cost next to nothing.
 const IDLE: KeepAlive = KeepAlive {
@@ -87,6 +96,7 @@ const IDLE: KeepAlive = KeepAlive {
     while_idle: true,
     buffer: None,
     unacknowledged: None,
+    queued: Duration::ZERO,
 };
 /// For bulk transfers, which can saturate a link and delay ping responses.
 const BULK: KeepAlive = KeepAlive {
@@ -95,6 +105,7 @@ const BULK: KeepAlive = KeepAlive {
     while_idle: true,
     buffer: Some(BULK_BUFFER),
     unacknowledged: None,
+    queued: Duration::ZERO,
 };
 /// The send buffer of a bulk connection, which the kernel doubles. On a 2 Mbit/s link it delays other traffic by half a
 /// second, which is below the timeout of session pings.
@@ -117,7 +128,7 @@ pub struct Connector {
     own: Option<(SocketAddr, SocketAddr)>,
     /// The address and the channel of the agent's session, while there is one.
     session: Arc<Mutex<Option<(String, Channel)>>>,
-    reconnect_delay: Arc<Mutex<Duration>>,
+    turn: Arc<Mutex<(Duration, Duration)>>,
 }
 
 impl Connector {
@@ -127,7 +138,7 @@ impl Connector {
             credentials,
             own: None,
             session: Arc::default(),
-            reconnect_delay: Arc::default(),
+            turn: Arc::default(),
         }
     }
 
@@ -166,7 +177,7 @@ impl Connector {
     /// # Errors
     /// As [`Connector::channel`].
     pub async fn session_channel(&self, addr: &str) -> io::Result<Channel> {
-        self.open(addr, MANAGER_UNIT, SESSION).await
+        self.open(addr, MANAGER_UNIT, self.in_turn(SESSION)).await
     }
 
     /// Connects without a client certificate, which may expire meanwhile, for a call that is idle for a long time.
@@ -176,7 +187,10 @@ impl Connector {
     pub async fn idle_channel(&self, addr: &str) -> io::Result<Channel> {
         let config = pki::tls::anonymous(self.credentials.get().identity.root_pem());
         let config = config.map_err(io::Error::other)?;
-        connect(addr, MANAGER_UNIT, IDLE, move || Arc::clone(&config)).await
+        connect(addr, MANAGER_UNIT, self.in_turn(IDLE), move || {
+            Arc::clone(&config)
+        })
+        .await
     }
 
     /// Notes the address and the channel of the agent's session, or its end, for this connector and its clones.
@@ -184,14 +198,25 @@ impl Connector {
         *self.session.lock().unwrap_or_else(PoisonError::into_inner) = session;
     }
 
-    /// Notes the time for which this node lets others go first when a manager is lost.
-    pub fn note_reconnect_delay(&self, delay: Duration) {
-        *(self.reconnect_delay.lock()).unwrap_or_else(PoisonError::into_inner) = delay;
+    /// Notes this node's turn at the managers after one of them is lost.
+    pub fn note_turn(&self, delay: Duration, window: Duration) {
+        *self.turn.lock().unwrap_or_else(PoisonError::into_inner) = (delay, window);
     }
 
-    /// See [`Connector::note_reconnect_delay`]. It is zero in a small swarm.
-    pub fn reconnect_delay(&self) -> Duration {
-        *(self.reconnect_delay.lock()).unwrap_or_else(PoisonError::into_inner)
+    /// The time for which this node lets others go first, and the time in which all have their turn. Both are zero in a
+    /// small swarm.
+    pub fn turn(&self) -> (Duration, Duration) {
+        *self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// For a connection that every node opens at about the same time.
+    fn in_turn(&self, alive: KeepAlive) -> KeepAlive {
+        let (_, window) = self.turn();
+        KeepAlive {
+            queued: window,
+            unacknowledged: alive.unacknowledged.map(|it| it + window / ACK_FRACTION),
+            ..alive
+        }
     }
 
     /// The session's channel if it leads to `leader`, or else a new one. Each connection costs the leader a handshake
@@ -256,7 +281,12 @@ pub async fn connect_with(addr: &str, config: Arc<ClientConfig>) -> io::Result<C
     connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await
 }
 
-async fn tcp(target: &str, buffer: Option<u32>) -> io::Result<TcpStream> {
+async fn tcp(target: &str, alive: KeepAlive) -> io::Result<TcpStream> {
+    let buffer = alive.buffer;
+    // The peer's kernel answers without a queue. Parallel attempts by thousands of nodes would add load.
+    if !alive.queued.is_zero() {
+        return tokio::time::timeout(CONNECT_TIMEOUT, try_tcp(target, buffer)).await?;
+    }
     let mut tries = FuturesUnordered::new();
     loop {
         tries.push(try_tcp(target, buffer));
@@ -288,9 +318,10 @@ async fn connect(
 ) -> io::Result<Channel> {
     let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
     let target = addr.to_owned();
+    let limit = CONNECT_TIMEOUT + alive.queued;
     // HTTP/2 requires a URI, but only the connector below uses the real address.
     let endpoint = Endpoint::from_static("http://manager")
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(limit)
         .http2_keep_alive_interval(alive.interval)
         .keep_alive_timeout(alive.timeout)
         .keep_alive_while_idle(alive.while_idle)
@@ -299,7 +330,7 @@ async fn connect(
     let connector = tower::service_fn(move |_: Uri| {
         let (target, name, config) = (target.clone(), name.clone(), config());
         async move {
-            let tcp = tcp(&target, alive.buffer).await?;
+            let tcp = tcp(&target, alive).await?;
             tcp.set_nodelay(true)?;
             if let Some(limit) = alive.unacknowledged {
                 let millis = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
@@ -310,7 +341,7 @@ async fn connect(
         }
     });
     let opening = endpoint.connect_with_connector(connector);
-    match tokio::time::timeout(CONNECT_TIMEOUT, opening).await {
+    match tokio::time::timeout(limit, opening).await {
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => Err(io::Error::other(format!(
             "cannot connect to {addr}: {}",
@@ -320,7 +351,7 @@ async fn connect(
             io::ErrorKind::TimedOut,
             format!(
                 "cannot connect to {addr}: no answer within {} s",
-                CONNECT_TIMEOUT.as_secs()
+                limit.as_secs()
             ),
         )),
     }

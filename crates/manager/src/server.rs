@@ -30,6 +30,8 @@ use tonic::transport::server::Connected;
 /// The maximum number of concurrent TLS handshakes; further connections wait in the kernel's queue. A thousand agents
 /// that reconnect together are done within a second.
 const MAX_HANDSHAKES: usize = 64;
+/// The length of that queue, and the kernel's default limit. A connection that finds it full is lost for seconds.
+const BACKLOG: i32 = 4096;
 /// The handshake timeout, which keeps silent connections from using up the handshake slots.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The buffer size for a TLS client hello, which has a few hundred bytes.
@@ -55,7 +57,11 @@ pub struct ListenError {
 
 /// Binds the port. This is done first, so that a port in use cannot cause a failure later.
 pub async fn listen(addr: &str) -> Result<TcpListener, ListenError> {
-    TcpListener::bind(addr).await.map_err(|source| ListenError {
+    let listener = TcpListener::bind(addr).await.and_then(|listener| {
+        rustix::net::listen(&listener, BACKLOG)?;
+        Ok(listener)
+    });
+    listener.map_err(|source| ListenError {
         addr: addr.into(),
         source,
     })

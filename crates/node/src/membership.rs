@@ -87,8 +87,8 @@ impl Connector for ManagerConnector {
         Ok(self.connector.bulk_channel(addr).await?)
     }
 
-    fn note_reconnect_delay(&self, delay: Duration) {
-        self.connector.note_reconnect_delay(delay);
+    fn note_turn(&self, delay: Duration, window: Duration) {
+        self.connector.note_turn(delay, window);
     }
 
     fn note_session(&self, session: Option<(String, Channel)>) {

@@ -183,6 +183,7 @@ impl Manager {
                 role: wire::dispatcher::role(model::Role::Worker),
                 hears_leave: true,
                 reconnect_delay: Some(delay.into()),
+                reconnect_window: Some(delay.into()),
                 answers_heartbeats: false,
             }))
             .await;

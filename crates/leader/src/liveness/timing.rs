@@ -24,6 +24,16 @@ pub(super) const NEARLY_QUIET: Duration = Duration::from_millis(400);
 const NODES_PER_STEP: usize = 1024;
 /// The limit of that factor, at which a node is silent after 16 s.
 const MAX_STRETCH: u32 = 8;
+/// Up to this many nodes come to a new leader at once. More of them take turns.
+pub const PROMPT_SESSIONS: usize = 200;
+/// How much longer a new leader waits for each further node: time for a turn, and for a second attempt.
+pub const TIME_PER_SESSION: Duration = Duration::from_millis(8);
+
+/// How much later than in a small swarm a node may come to a new leader.
+pub(crate) fn turns(view: &Store) -> Duration {
+    let turns = view.nodes().len().saturating_sub(PROMPT_SESSIONS);
+    TIME_PER_SESSION * u32::try_from(turns).unwrap_or(u32::MAX)
+}
 
 /// The factor for the period and the timeouts in a swarm of this size.
 pub(super) fn stretch(view: &Store) -> u32 {

@@ -31,7 +31,7 @@ fn a_new_leader_lets_nodes_take_turns_and_then_finds_the_dead_one() {
     ids[1..].iter().for_each(|id| harness.connect(id));
     harness.settle();
     assert_eq!(harness.store.index(), index, "no node has changed");
-    harness.advance(Duration::from_secs(6));
+    harness.advance(Duration::from_secs(8));
     assert_eq!(harness.state("n0"), NodeState::Down);
     assert_eq!(harness.state("n1"), NodeState::Ready);
 }

@@ -1,6 +1,6 @@
 //! The gRPC side of sessions.
 
-use super::pace::{Agent, Pace, Swarm};
+use super::pace::{Agent, Swarm};
 use super::sessions::{Capabilities, Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
@@ -22,7 +22,7 @@ use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
 use wire::pb::dispatcher::{
-    Alive, FactsSummary, ImageNames, VolumeNames, WhichImages, WhichVolumes,
+    Alive, FactsSummary, ImageNames, Pace, VolumeNames, WhichImages, WhichVolumes,
 };
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
@@ -115,10 +115,11 @@ impl Dispatcher for DispatcherService {
                 node: node.to_string(),
                 epoch,
                 managers: managers.to_vec(),
-                heartbeat_period: Some(pace.period.into()),
+                heartbeat_period: pace.heartbeat_period,
                 role: wire::dispatcher::role(role),
                 hears_leave: true,
-                reconnect_delay: Some(pace.delay.into()),
+                reconnect_delay: pace.reconnect_delay,
+                reconnect_window: pace.reconnect_window,
                 answers_heartbeats: true,
             })
         };

@@ -1,7 +1,7 @@
 //! The sessions that are open on this manager.
 
 use super::held::{self, Budget};
-use super::pace::{Agent, Pace, Swarm};
+use super::pace::{Agent, Swarm};
 use super::unsent::UnsentFacts;
 use leader::SessionId;
 use model::assignment::Assignments;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::pb::dispatcher::to_agent::Message;
-use wire::pb::dispatcher::{FactsSummary, Left, Managers, Reported, RoleChanged, ToAgent};
+use wire::pb::dispatcher::{FactsSummary, Left, Managers, Pace, Reported, RoleChanged, ToAgent};
 
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
@@ -49,8 +49,6 @@ struct Inner {
     /// The sessions with held messages, in the order of their turns. A session may have been served out of turn.
     holding: VecDeque<SessionId>,
     swarm: Swarm,
-    /// No open session has a longer reconnect delay.
-    longest_delay: Duration,
 }
 
 /// The capabilities that an agent reported at the start of its session.
@@ -68,7 +66,6 @@ struct Open {
     node: NodeId,
     capabilities: Capabilities,
     agent: Agent,
-    pace: Pace,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
     unsent: Option<UnsentFacts>,
@@ -106,12 +103,10 @@ impl Sessions {
     ) -> Opened {
         let mut inner = self.lock();
         inner.follow(swarm);
-        let pace = swarm.pace(agent, inner.open.len());
-        inner.longest_delay = inner.longest_delay.max(pace.delay);
         inner.last += 1;
         let id = SessionId(inner.last);
         let (outbound, receiver) = mpsc::channel(OUTBOUND_QUEUE);
-        let first = message(welcome(&inner.managers, pace));
+        let first = message(welcome(&inner.managers, swarm.pace(agent, node)));
         outbound
             .try_send(Ok(first))
             .expect("an empty queue has room for one message");
@@ -122,7 +117,6 @@ impl Sessions {
                 node: node.clone(),
                 capabilities,
                 agent,
-                pace,
                 outbound,
                 closed: closed.clone(),
                 unsent: None,
@@ -151,7 +145,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Tells the agents whose pace has changed. The caller holds the view, so that no older state follows a newer one.
+    /// Tells the agents if their pace has changed. The caller holds the view, so that no older state follows a newer one.
     pub(crate) fn follow(&self, swarm: Swarm) {
         self.lock().follow(swarm);
     }
@@ -267,21 +261,13 @@ impl Sessions {
 
 impl Inner {
     fn follow(&mut self, swarm: Swarm) {
-        let before = std::mem::replace(&mut self.swarm, swarm);
-        if before.period == swarm.period && swarm.allows(self.longest_delay) {
+        if std::mem::replace(&mut self.swarm, swarm) == swarm {
             return;
         }
-        self.longest_delay = Duration::ZERO;
-        let mut changed = Vec::new();
-        for (ahead, (session, open)) in self.open.iter_mut().enumerate() {
-            let pace = swarm.pace(open.agent, ahead);
-            self.longest_delay = self.longest_delay.max(pace.delay);
-            if std::mem::replace(&mut open.pace, pace) != pace && open.agent != Agent::Older {
-                changed.push((*session, pace));
-            }
-        }
-        for (session, pace) in changed {
-            self.send(session, Message::Pace(pace.into()));
+        let current = self.open.iter().filter(|(_, it)| it.agent != Agent::Older);
+        let paces = current.map(|(session, it)| (*session, swarm.pace(it.agent, &it.node)));
+        for (session, pace) in Vec::from_iter(paces) {
+            self.send(session, Message::Pace(pace));
         }
     }
 
@@ -356,47 +342,32 @@ mod tests {
     use super::*;
     use model::assignment::AssignmentChange;
 
-    fn open(sessions: &Sessions, agent: Agent, swarm: Swarm) -> (Opened, Pace) {
-        let mut first = None;
-        let welcome = |_: &[String], pace| {
-            first = Some(pace);
-            Message::Welcome(Default::default())
-        };
-        let capabilities = Capabilities::default();
-        let opened = sessions.open(&"a".into(), capabilities, None, (agent, swarm), welcome);
-        (opened, first.unwrap())
+    fn open(sessions: &Sessions, swarm: Swarm) -> Opened {
+        let welcome = |_: &[String], _| Message::Welcome(Default::default());
+        let pace = (Agent::Current, swarm);
+        sessions.open(&"a".into(), Capabilities::default(), None, pace, welcome)
     }
 
     #[test]
-    fn agents_keep_within_the_deadlines_of_a_swarm_that_shrinks() {
+    fn an_agent_keeps_within_the_deadlines_of_a_swarm_that_shrinks() {
         let swarm = |nodes| Swarm {
-            nodes,
             period: leader::HEARTBEAT_PERIOD * if nodes > 1000 { 2 } else { 1 },
+            window: super::super::pace::window(nodes, wire::log::formats::NEWEST),
         };
         let sessions = Sessions::default();
-        let all = (0..1200).map(|_| open(&sessions, Agent::Current, swarm(1200)));
-        let mut all = VecDeque::from_iter(all);
-        let older = open(&sessions, Agent::Older, swarm(1200)).1;
-        assert_eq!(older.period, leader::HEARTBEAT_PERIOD);
-        let mut messages = 0;
-        // The nodes that remain are those that had the last turns.
-        while let Some((removed, _)) = all.pop_front() {
-            sessions.close(removed.id);
-            let now = swarm(all.len());
-            sessions.follow(now);
-            let Some((last, pace)) = all.back_mut() else {
-                break;
-            };
-            while let Ok(Ok(next)) = last.outbound.try_recv() {
+        let mut agent = open(&sessions, swarm(5000));
+        let (mut pace, mut messages) = (swarm(5000).pace(Agent::Current, &"a".into()), 0);
+        for nodes in (1..5000).rev() {
+            sessions.follow(swarm(nodes));
+            while let Ok(Ok(next)) = agent.outbound.try_recv() {
                 if let Some(Message::Pace(next)) = next.message {
-                    pace.period = next.heartbeat_period.unwrap().try_into().unwrap();
-                    pace.delay = next.reconnect_delay.unwrap().try_into().unwrap();
-                    messages += 1;
+                    (pace, messages) = (next, messages + 1);
                 }
             }
-            let queue = now.nodes.saturating_sub(leader::PROMPT_SESSIONS);
-            assert!(pace.delay <= leader::TIME_PER_SESSION * u32::try_from(queue).unwrap());
-            assert_eq!(pace.period, now.period);
+            let turns = u32::try_from(nodes.saturating_sub(leader::PROMPT_SESSIONS)).unwrap();
+            let delay = Duration::try_from(pace.reconnect_delay.unwrap()).unwrap();
+            assert!(2 * delay <= leader::TIME_PER_SESSION * turns);
+            assert_eq!(pace.heartbeat_period, Some(swarm(nodes).period.into()));
         }
         assert!(messages < 30, "{messages}");
     }
@@ -404,7 +375,7 @@ mod tests {
     #[test]
     fn facts_for_a_slow_agent_are_merged_and_sent_before_assignments() {
         let sessions = Sessions::default();
-        let (mut agent, _) = open(&sessions, Agent::Current, Swarm::default());
+        let mut agent = open(&sessions, Swarm::default());
         let facts = |index| Facts {
             index,
             ..Facts::default()
@@ -443,7 +414,7 @@ mod tests {
     #[test]
     fn a_flood_of_assignments_is_merged_and_arrives_in_order() {
         let sessions = Sessions::default();
-        let (mut agent, _) = open(&sessions, Agent::Current, Swarm::default());
+        let mut agent = open(&sessions, Swarm::default());
         let (mut received, mut messages, mut digest) = (Vec::new(), 0, 0);
         let mut read = || {
             while let Ok(Ok(next)) = agent.outbound.try_recv() {

@@ -227,10 +227,15 @@ pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u6
             return true;
         }
         if let Some(factor) = factor.take() {
-            tokio::time::sleep(connector.reconnect_delay() * factor).await;
+            tokio::time::sleep(connector.turn().0 * factor).await;
         }
     }
     false
+}
+
+/// How much longer a node of a large swarm waits before it calls the CA again after a failure.
+pub(super) fn next_turn(connector: &Connector) -> std::time::Duration {
+    connector.turn().1 * WATCH_DELAY_FACTOR
 }
 
 /// Confirms each step of a rotation that needs no renewal, and completes at the first that does.
@@ -244,7 +249,9 @@ pub async fn until_outdated(
         match report(identity, None, managers).await {
             Ok(None) => return,
             Ok(Some(serial)) if watch(connector, managers, serial).await => {}
-            Ok(Some(_)) | Err(_) => tokio::time::sleep(super::restore::RETRY).await,
+            Ok(Some(_)) | Err(_) => {
+                tokio::time::sleep(super::restore::RETRY + next_turn(connector)).await
+            }
         }
     }
 }

@@ -57,7 +57,7 @@ impl LocalNode {
                     tracing::debug!(%error, "the CA has not confirmed this node's certificate")
                 }
             }
-            sleep(pause).await;
+            sleep(pause + enter::next_turn(&self.connector)).await;
             pause = (2 * pause).min(RETRY_DELAY);
         }
     }
