@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use model::network::Facts;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
@@ -75,6 +75,12 @@ struct Turn {
     window: Duration,
 }
 
+impl Turn {
+    fn is_last_leader(&self, addr: &str) -> bool {
+        self.last_leader.as_deref() == Some(addr)
+    }
+}
+
 /// A stopped agent must not leave its connection open.
 impl Drop for Link {
     fn drop(&mut self) {
@@ -119,7 +125,7 @@ impl Link {
         }
     }
 
-    /// Tries all known managers concurrently, so that hosts that are down cause no delay.
+    /// Tries all known managers. In a small swarm it does so concurrently, so that hosts that are down cause no delay.
     async fn find_leader(
         &self,
         hint: Hint,
@@ -132,25 +138,38 @@ impl Link {
         let known = self.status.borrow().managers.clone();
         let mut heard = self.connector.hint();
         let announced = heard.borrow_and_update().clone();
-        for addr in hint.into_iter().chain(announced).chain(known) {
-            self.ask(&mut asked, &mut attempts, facts, turn, addr);
-        }
+        let mut waiting = Vec::from_iter(hint.into_iter().chain(announced).chain(known));
+        waiting.sort_by_key(|addr| !turn.is_last_leader(addr));
+        let mut waiting = VecDeque::from(waiting);
         let mut why = String::from("no manager is known");
-        let mut refused = None;
+        let (mut refused, mut is_asking) = (None, false);
         loop {
+            // In a large swarm, the handshakes count for more than the delay, and the first manager names the leader.
+            while (turn.window.is_zero() || !is_asking)
+                && let Some(addr) = waiting.pop_front()
+            {
+                if asked.len() < MAX_ATTEMPTS && asked.insert(addr.clone()) {
+                    is_asking |= !turn.is_last_leader(&addr);
+                    attempts.push(self.ask(facts, turn, addr));
+                }
+            }
             let result = tokio::select! {
                 result = attempts.next() => result,
                 // Attempts at addresses that are gone take seconds to fail.
                 Ok(()) = heard.changed() => {
                     if let Some(addr) = heard.borrow_and_update().clone() {
-                        self.ask(&mut asked, &mut attempts, facts, turn, addr);
+                        waiting.push_front(addr);
+                        is_asking = false;
                     }
                     continue;
                 }
             };
             let error = match result {
-                Some(Ok(session)) => return Some(session),
-                Some(Err(error)) => error,
+                Some((_, Ok(session))) => return Some(session),
+                Some((is_last_leader, Err(error))) => {
+                    is_asking &= is_last_leader;
+                    error
+                }
                 None => break,
             };
             tracing::debug!(%error, "no session");
@@ -158,7 +177,7 @@ impl Link {
                 SessionError::NotLeader { leader, .. } => {
                     refused = Some(false);
                     if !leader.is_empty() {
-                        self.ask(&mut asked, &mut attempts, facts, turn, leader.clone());
+                        waiting.push_front(leader.clone());
                     }
                 }
                 SessionError::Refused { .. } => refused = refused.or(Some(true)),
@@ -181,21 +200,17 @@ impl Link {
         None
     }
 
-    fn ask<'a>(
-        &'a self,
-        asked: &mut BTreeSet<String>,
-        attempts: &mut FuturesUnordered<BoxFuture<'a, Result<Session, SessionError>>>,
+    /// Also returns whether the manager is the last leader.
+    fn ask(
+        &self,
         facts: Option<&Summary>,
         turn: &Turn,
         addr: String,
-    ) {
-        if asked.len() >= MAX_ATTEMPTS || !asked.insert(addr.clone()) {
-            return;
-        }
+    ) -> BoxFuture<'_, (bool, Result<Session, SessionError>)> {
         let mut resume = self.resume.borrow().clone();
         resume.epoch = self.status.borrow().epoch;
         let facts = facts.map(Summary::message);
-        let is_last_leader = turn.last_leader.as_ref() == Some(&addr);
+        let is_last_leader = turn.is_last_leader(&addr);
         let Turn {
             lost_at,
             at,
@@ -203,7 +218,7 @@ impl Link {
             ..
         } = *turn;
         let until_turn = move || at.saturating_duration_since(Instant::now());
-        attempts.push(Box::pin(async move {
+        Box::pin(async move {
             if !is_last_leader && !until_turn().is_zero() {
                 tokio::time::sleep(until_turn()).await;
             }
@@ -224,11 +239,11 @@ impl Link {
                         | SessionError::Timeout { .. }
                         | SessionError::Broken { .. },
                     ) if lost_at.elapsed().max(BACKOFF_MIN) < until_turn() => {}
-                    result => return result,
+                    result => return (is_last_leader, result),
                 }
                 tokio::time::sleep(lost_at.elapsed().max(BACKOFF_MIN)).await;
             }
-        }));
+        })
     }
 
     /// Runs a session until it closes. Also returns this node's turn at the next leader.

@@ -75,6 +75,23 @@ async fn the_leader_can_shorten_the_wait_for_a_turn() {
 }
 
 #[tokio::test]
+async fn in_a_large_swarm_the_agent_asks_one_manager_and_then_the_leader_that_it_names() {
+    let first = Manager::start(SessionResponse::Lead).await;
+    let leader = Manager::start(SessionResponse::Lead).await;
+    let follower = Manager::start(SessionResponse::Redirect(leader.addr.clone())).await;
+    let unasked = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let _agent = Node::default().start(&[&first.addr]).await;
+    let (session, _) = first.session_with(0, Duration::from_millis(1)).await;
+    let other = unasked.local_addr().unwrap().to_string();
+    let addrs = vec![follower.addr.clone(), other, leader.addr.clone()];
+    session.send(ToAgent::Managers(Managers { addrs })).await;
+    session.send(ToAgent::NotLeader(NotLeader::default())).await;
+    let (mut session, _) = leader.session().await;
+    session.heartbeat().await;
+    assert!(unasked.into_std().unwrap().accept().is_err());
+}
+
+#[tokio::test]
 async fn a_follower_redirects_the_agent() {
     let leader = Manager::start(SessionResponse::Lead).await;
     let follower = Manager::start(SessionResponse::Redirect(leader.addr.clone())).await;
