@@ -15,10 +15,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -27,12 +28,15 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-/// The maximum number of concurrent TLS handshakes; further connections wait in the kernel's queue. A thousand agents
-/// that reconnect together are done within a second.
+/// The maximum number of concurrent TLS handshakes, for Raft and for others each. A thousand agents that reconnect
+/// together are done within a second.
 const MAX_HANDSHAKES: usize = 64;
-/// The length of that queue, and the kernel's default limit. A connection that finds it full is lost for seconds.
+/// The accepted connections that may wait for a handshake: two for each node of the largest swarm. In the kernel's queue,
+/// those of Raft would wait behind them, and the agents could prevent the election that they wait for.
+const MAX_WAITING: usize = 16_384;
+/// The length of the kernel's queue, and its default limit. A connection that finds it full is lost for seconds.
 const BACKLOG: i32 = 4096;
-/// The handshake timeout, which keeps silent connections from using up the handshake slots.
+/// The timeout for a client hello and for the rest of the handshake, which keeps silent connections from using up slots.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The buffer size for a TLS client hello, which has a few hundred bytes.
 const GREETING_BYTES: usize = 2048;
@@ -82,16 +86,16 @@ impl NodeServer {
         routes: Routes,
     ) -> NodeServer {
         let stop = CancellationToken::new();
-        let (others, for_others) = mpsc::channel(MAX_HANDSHAKES);
-        let (raft, for_raft) = mpsc::channel(MAX_HANDSHAKES);
+        let ((others, for_others), (raft, for_raft)) = (Lane::new(), Lane::new());
+        let handshakes = Handshakes {
+            credentials,
+            authorizer,
+            raft,
+            others,
+            stop: stop.clone(),
+        };
         let tasks = vec![
-            tokio::spawn(accept(
-                listener,
-                credentials,
-                authorizer,
-                Ready { raft, others },
-                stop.clone(),
-            )),
+            tokio::spawn(accept(listener, Arc::new(handshakes))),
             tokio::spawn(serve(routes.clone(), for_others, stop.clone())),
             consensus_runtime::handle().spawn(serve(routes, for_raft, stop.clone())),
         ];
@@ -128,11 +132,58 @@ async fn serve(
     }
 }
 
-/// The queues for connections that have completed their handshake.
-#[derive(Clone)]
-struct Ready {
-    raft: mpsc::Sender<io::Result<NodeStream>>,
-    others: mpsc::Sender<io::Result<NodeStream>>,
+/// The way of connections to one of the two servers.
+struct Lane {
+    handshakes: Semaphore,
+    /// The connections that have completed their handshake.
+    ready: mpsc::Sender<io::Result<NodeStream>>,
+}
+
+impl Lane {
+    fn new() -> (Lane, mpsc::Receiver<io::Result<NodeStream>>) {
+        let (ready, incoming) = mpsc::channel(MAX_HANDSHAKES);
+        let handshakes = Semaphore::new(MAX_HANDSHAKES);
+        (Lane { handshakes, ready }, incoming)
+    }
+}
+
+/// Turns accepted connections into authenticated ones.
+struct Handshakes {
+    credentials: Arc<Credentials>,
+    authorizer: Authorizer,
+    raft: Lane,
+    others: Lane,
+    stop: CancellationToken,
+}
+
+impl Handshakes {
+    async fn admit(self: Arc<Self>, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
+        if !timeout(HANDSHAKE_TIMEOUT, is_for_raft(&tcp, &self.credentials)).await?? {
+            return self.complete(&self.others, tcp, addr).await;
+        }
+        let plain = tcp.into_std()?;
+        let moved = async move {
+            let tcp = TcpStream::from_std(plain)?;
+            self.complete(&self.raft, tcp, addr).await
+        };
+        consensus_runtime::handle().spawn(moved).await?
+    }
+
+    async fn complete(&self, lane: &Lane, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
+        let permit = lane.handshakes.acquire().await.map_err(io::Error::other)?;
+        // The client may have given up while it waited.
+        let state = tcp.ready(Interest::READABLE | Interest::WRITABLE).await?;
+        if state.is_read_closed() || self.stop.is_cancelled() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        let (authorizer, stop) = (self.authorizer.clone(), self.stop.clone());
+        let handshake = NodeStream::handshake(tcp, addr, &self.credentials, authorizer, stop);
+        let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await??;
+        drop(permit);
+        // The receiver is gone if the server is stopping.
+        let _ = lane.ready.send(Ok(stream)).await;
+        Ok(())
+    }
 }
 
 /// Whether a connection is for Raft, the only client that uses a node ID as the TLS server name. This selects the
@@ -148,19 +199,13 @@ async fn is_for_raft(tcp: &TcpStream, credentials: &Credentials) -> io::Result<b
     Ok(accepted.client_hello().server_name() == Some(credentials.get().identity.node().as_str()))
 }
 
-async fn accept(
-    listener: TcpListener,
-    credentials: Arc<Credentials>,
-    authorizer: Authorizer,
-    ready: Ready,
-    stop: CancellationToken,
-) {
-    let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
+async fn accept(listener: TcpListener, handshakes: Arc<Handshakes>) {
+    let waiting = Arc::new(Semaphore::new(MAX_WAITING));
     loop {
-        let permit = Arc::clone(&handshakes).acquire_owned().await;
+        let permit = Arc::clone(&waiting).acquire_owned().await;
         let permit = permit.expect("the semaphore is never closed");
         let (tcp, addr) = tokio::select! {
-            () = stop.cancelled() => return,
+            () = handshakes.stop.cancelled() => return,
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
@@ -170,30 +215,12 @@ async fn accept(
                 }
             },
         };
-        let (credentials, ready, stop) = (Arc::clone(&credentials), ready.clone(), stop.clone());
-        let authorizer = authorizer.clone();
+        let handshakes = Arc::clone(&handshakes);
         tokio::spawn(async move {
-            let handshake = async {
-                let (mut tcp, mut server) = (tcp, ready.others);
-                if is_for_raft(&tcp, &credentials).await? {
-                    let plain = tcp.into_std()?;
-                    let runtime = consensus_runtime::handle();
-                    let _entered = runtime.enter();
-                    (tcp, server) = (TcpStream::from_std(plain)?, ready.raft);
-                }
-                let stream =
-                    NodeStream::handshake(tcp, addr, &credentials, authorizer, stop).await?;
-                Ok::<_, io::Error>((stream, server))
-            };
-            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-                Ok(Ok((stream, server))) => {
-                    drop(permit);
-                    // The receiver is gone if the server is stopping.
-                    let _ = server.send(Ok(stream)).await;
-                }
-                Ok(Err(error)) => tracing::debug!(%addr, %error, "refused a connection"),
-                Err(_) => tracing::debug!(%addr, "a TLS handshake timed out"),
+            if let Err(error) = handshakes.admit(tcp, addr).await {
+                tracing::debug!(%addr, %error, "refused a connection");
             }
+            drop(permit);
         });
     }
 }
