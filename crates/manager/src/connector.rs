@@ -111,6 +111,10 @@ const BULK: KeepAlive = KeepAlive {
 /// second, which is below the timeout of session pings.
 const BULK_BUFFER: u32 = 64 << 10;
 
+/// A protocol that a follower offers besides HTTP/2, and that is never chosen. It shows the leader before the handshake
+/// that users wait for this connection.
+pub(crate) const FORWARDING_MARK: &[u8] = b"starling-forwarding";
+
 /// The HTTP/2 flow control window of a connection. It is well above the stream window (1 MiB), so that an unread stream
 /// does not block the others.
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
@@ -234,7 +238,15 @@ impl Connector {
     /// A channel for requests that a follower forwards to the leader. Unlike Raft's own, it is not served by the thread
     /// that sends heartbeats, which a large answer would hold up.
     pub(crate) async fn forwarding_channel(&self, leader: &str) -> io::Result<Channel> {
-        self.open(leader, MANAGER_UNIT, FORWARDING).await
+        let credentials = Arc::clone(&self.credentials);
+        let config = move || {
+            let mut config = ClientConfig::clone(&credentials.get().client);
+            config.alpn_protocols.push(FORWARDING_MARK.to_vec());
+            Arc::new(config)
+        };
+        let shortcut = self.shortcut(leader);
+        let addr = shortcut.as_deref().unwrap_or(leader);
+        connect(addr, MANAGER_UNIT, FORWARDING, config).await
     }
 
     /// This node's credentials, which follow renewals.

@@ -3,7 +3,7 @@
 //! Client certificates are optional at this level, since a node that joins has none; [`crate::auth`] checks each call.
 
 use crate::auth::{Authorizer, Caller};
-use crate::connector::{CONNECTION_WINDOW, STREAM_WINDOW};
+use crate::connector::{CONNECTION_WINDOW, FORWARDING_MARK, STREAM_WINDOW};
 use crate::consensus_runtime;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse, FusedFuture};
@@ -28,7 +28,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-/// The maximum number of concurrent TLS handshakes, for Raft and for others each. A thousand agents that reconnect
+/// The maximum number of concurrent TLS handshakes, for managers and for others each. A thousand agents that reconnect
 /// together are done within a second.
 const MAX_HANDSHAKES: usize = 64;
 /// The accepted connections that may wait for a handshake: two for each node of the largest swarm. In the kernel's queue,
@@ -86,10 +86,13 @@ impl NodeServer {
         routes: Routes,
     ) -> NodeServer {
         let stop = CancellationToken::new();
-        let ((others, for_others), (raft, for_raft)) = (Lane::new(), Lane::new());
+        let (others, for_others) = mpsc::channel(MAX_HANDSHAKES);
+        let (raft, for_raft) = mpsc::channel(MAX_HANDSHAKES);
         let handshakes = Handshakes {
             credentials,
             authorizer,
+            urgent: Semaphore::new(MAX_HANDSHAKES),
+            usual: Semaphore::new(MAX_HANDSHAKES),
             raft,
             others,
             stop: stop.clone(),
@@ -132,45 +135,49 @@ async fn serve(
     }
 }
 
-/// The way of connections to one of the two servers.
-struct Lane {
-    handshakes: Semaphore,
-    /// The connections that have completed their handshake.
-    ready: mpsc::Sender<io::Result<NodeStream>>,
-}
-
-impl Lane {
-    fn new() -> (Lane, mpsc::Receiver<io::Result<NodeStream>>) {
-        let (ready, incoming) = mpsc::channel(MAX_HANDSHAKES);
-        let handshakes = Semaphore::new(MAX_HANDSHAKES);
-        (Lane { handshakes, ready }, incoming)
-    }
-}
-
 /// Turns accepted connections into authenticated ones.
 struct Handshakes {
     credentials: Arc<Credentials>,
     authorizer: Authorizer,
-    raft: Lane,
-    others: Lane,
+    /// The slots for the handshakes of managers, and for all others.
+    urgent: Semaphore,
+    usual: Semaphore,
+    /// The queues of the two servers.
+    raft: mpsc::Sender<io::Result<NodeStream>>,
+    others: mpsc::Sender<io::Result<NodeStream>>,
     stop: CancellationToken,
+}
+
+/// What a client hello says about its connection. It grants no permissions, so misreading a fragmented one is harmless.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// Raft is the only client that uses a node ID as the TLS server name.
+    Raft,
+    Forwarding,
+    Other,
 }
 
 impl Handshakes {
     async fn admit(self: Arc<Self>, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
-        if !timeout(HANDSHAKE_TIMEOUT, is_for_raft(&tcp, &self.credentials)).await?? {
-            return self.complete(&self.others, tcp, addr).await;
+        let purpose = timeout(HANDSHAKE_TIMEOUT, purpose(&tcp, &self.credentials)).await??;
+        if purpose != Purpose::Raft {
+            return self.complete(purpose, tcp, addr).await;
         }
         let plain = tcp.into_std()?;
         let moved = async move {
             let tcp = TcpStream::from_std(plain)?;
-            self.complete(&self.raft, tcp, addr).await
+            self.complete(purpose, tcp, addr).await
         };
         consensus_runtime::handle().spawn(moved).await?
     }
 
-    async fn complete(&self, lane: &Lane, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
-        let permit = lane.handshakes.acquire().await.map_err(io::Error::other)?;
+    async fn complete(&self, purpose: Purpose, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
+        let (slots, server) = match purpose {
+            Purpose::Raft => (&self.urgent, &self.raft),
+            Purpose::Forwarding => (&self.urgent, &self.others),
+            Purpose::Other => (&self.usual, &self.others),
+        };
+        let permit = slots.acquire().await.map_err(io::Error::other)?;
         // The client may have given up while it waited.
         let state = tcp.ready(Interest::READABLE | Interest::WRITABLE).await?;
         if state.is_read_closed() || self.stop.is_cancelled() {
@@ -181,22 +188,28 @@ impl Handshakes {
         let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await??;
         drop(permit);
         // The receiver is gone if the server is stopping.
-        let _ = lane.ready.send(Ok(stream)).await;
+        let _ = server.send(Ok(stream)).await;
         Ok(())
     }
 }
 
-/// Whether a connection is for Raft, the only client that uses a node ID as the TLS server name. This selects the
-/// runtime and grants no permissions, so misclassifying a fragmented client hello is harmless.
-async fn is_for_raft(tcp: &TcpStream, credentials: &Credentials) -> io::Result<bool> {
+async fn purpose(tcp: &TcpStream, credentials: &Credentials) -> io::Result<Purpose> {
     let mut greeting = [0; GREETING_BYTES];
     let length = tcp.peek(&mut greeting).await?;
     let mut acceptor = rustls::server::Acceptor::default();
     acceptor.read_tls(&mut &greeting[..length])?;
     let Ok(Some(accepted)) = acceptor.accept() else {
-        return Ok(false);
+        return Ok(Purpose::Other);
     };
-    Ok(accepted.client_hello().server_name() == Some(credentials.get().identity.node().as_str()))
+    let hello = accepted.client_hello();
+    if hello.server_name() == Some(credentials.get().identity.node().as_str()) {
+        return Ok(Purpose::Raft);
+    }
+    let mut protocols = hello.alpn().into_iter().flatten();
+    Ok(match protocols.any(|it| it == FORWARDING_MARK) {
+        true => Purpose::Forwarding,
+        false => Purpose::Other,
+    })
 }
 
 async fn accept(listener: TcpListener, handshakes: Arc<Handshakes>) {
