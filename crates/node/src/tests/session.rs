@@ -163,3 +163,40 @@ async fn a_lost_quorum_is_reported_within_seconds() {
     assert!(survivor.swarm.query(query).await.is_err());
     survivor.swarm.shutdown().await;
 }
+
+/// The stalled connections stand for the agents of a large swarm, which all come back at once.
+#[tokio::test(flavor = "multi_thread")]
+async fn managers_reach_each_other_while_other_handshakes_queue_up() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let first = TestNode::first_manager().await;
+    let second = TestNode::joined(&first, Role::Manager).await;
+    let stall = |addr: String| async move {
+        let mut tcp = tokio::net::TcpStream::connect(addr).await?;
+        // The first byte of a client hello.
+        tcp.write_all(&[0x16]).await?;
+        Ok::<_, std::io::Error>(tcp)
+    };
+    let mut stalled = tokio::task::JoinSet::new();
+    for _ in 0..200 {
+        let addr = first.addr();
+        let mut tcp = stall(addr.clone()).await.unwrap();
+        stalled.spawn(async move {
+            loop {
+                let _ = tcp.read_to_end(&mut Vec::new()).await;
+                let Ok(next) = stall(addr.clone()).await else {
+                    return;
+                };
+                tcp = next;
+            }
+        });
+    }
+    let second = second.restarted().await;
+    eventually_some("a query is answered", async || {
+        second.swarm.query(Query::Cluster).await.ok()
+    })
+    .await;
+    stalled.shutdown().await;
+    for node in [first, second] {
+        node.swarm.shutdown().await;
+    }
+}
