@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse, FusedFuture};
 use pki::Credentials;
 use pki::{Certificate, NodeCertificate, roots};
+use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -34,6 +35,8 @@ const MAX_HANDSHAKES: usize = 64;
 /// The accepted connections that may wait for a handshake: two for each node of the largest swarm. In the kernel's queue,
 /// those of Raft would wait behind them, and the agents could prevent the election that they wait for.
 const MAX_WAITING: usize = 16_384;
+/// How long they may wait. An agent of such a swarm has given up by then.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The length of the kernel's queue, and its default limit. A connection that finds it full is lost for seconds.
 const BACKLOG: i32 = 4096;
 /// The timeout for a client hello and for the rest of the handshake, which keeps silent connections from using up slots.
@@ -158,30 +161,26 @@ enum Purpose {
 }
 
 impl Handshakes {
-    async fn admit(self: Arc<Self>, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
+    async fn admit(&self, mut tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
         let purpose = timeout(HANDSHAKE_TIMEOUT, purpose(&tcp, &self.credentials)).await??;
-        if purpose != Purpose::Raft {
-            return self.complete(purpose, tcp, addr).await;
-        }
-        let plain = tcp.into_std()?;
-        let moved = async move {
-            let tcp = TcpStream::from_std(plain)?;
-            self.complete(purpose, tcp, addr).await
-        };
-        consensus_runtime::handle().spawn(moved).await?
-    }
-
-    async fn complete(&self, purpose: Purpose, tcp: TcpStream, addr: SocketAddr) -> io::Result<()> {
         let (slots, server) = match purpose {
             Purpose::Raft => (&self.urgent, &self.raft),
             Purpose::Forwarding => (&self.urgent, &self.others),
             Purpose::Other => (&self.usual, &self.others),
         };
-        let permit = slots.acquire().await.map_err(io::Error::other)?;
+        let permit = timeout(WAIT_TIMEOUT, slots.acquire()).await?;
+        let permit = permit.map_err(io::Error::other)?;
         // The client may have given up while it waited.
         let state = tcp.ready(Interest::READABLE | Interest::WRITABLE).await?;
         if state.is_read_closed() || self.stop.is_cancelled() {
             return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        // Only the socket moves: anyone can ask for a handshake, which must therefore not use Raft's thread.
+        if purpose == Purpose::Raft {
+            let plain = tcp.into_std()?;
+            let runtime = consensus_runtime::handle();
+            let _entered = runtime.enter();
+            tcp = TcpStream::from_std(plain)?;
         }
         let (authorizer, stop) = (self.authorizer.clone(), self.stop.clone());
         let handshake = NodeStream::handshake(tcp, addr, &self.credentials, authorizer, stop);
@@ -213,7 +212,10 @@ async fn purpose(tcp: &TcpStream, credentials: &Credentials) -> io::Result<Purpo
 }
 
 async fn accept(listener: TcpListener, handshakes: Arc<Handshakes>) {
-    let waiting = Arc::new(Semaphore::new(MAX_WAITING));
+    // Connections of unknown peers must leave descriptors for everything else.
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let half = usize::try_from(files / 2).unwrap_or(usize::MAX);
+    let waiting = Arc::new(Semaphore::new(MAX_WAITING.min(half)));
     loop {
         let permit = Arc::clone(&waiting).acquire_owned().await;
         let permit = permit.expect("the semaphore is never closed");
