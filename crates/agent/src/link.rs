@@ -64,9 +64,10 @@ type SentDuration = Option<wire::pb::objects::Duration>;
 /// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
-/// In a large swarm, nodes take turns at a new leader. Until its first turn, a node keeps asking its last leader, because
+/// In a large swarm, nodes take turns at a new leader. Between its turns, a node keeps asking its last leader, because
 /// only its own session may have ended.
 struct Turn {
+    /// It is forgotten when it says that it no longer leads.
     last_leader: Option<String>,
     /// When the last session ended.
     lost_at: Instant,
@@ -106,7 +107,7 @@ impl Link {
         // After leaving, another session would mark this node as up again.
         while !self.events.is_closed() && !self.status.borrow().left {
             match self
-                .find_leader(hint.take(), known.as_ref(), &turn, &mut refused_since)
+                .find_leader(hint.take(), known.as_ref(), &mut turn, &mut refused_since)
                 .await
             {
                 Some(session) => {
@@ -116,7 +117,6 @@ impl Link {
                     known = summary();
                 }
                 None => {
-                    turn.last_leader = None;
                     turn.at = (turn.at + turn.window).max(Instant::now());
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(BACKOFF_MAX);
@@ -130,7 +130,7 @@ impl Link {
         &self,
         hint: Hint,
         facts: Option<&Summary>,
-        turn: &Turn,
+        turn: &mut Turn,
         refused_since: &mut Option<Instant>,
     ) -> Option<Session> {
         let mut asked = BTreeSet::new();
@@ -168,6 +168,9 @@ impl Link {
                 Some((_, Ok(session))) => return Some(session),
                 Some((is_last_leader, Err(error))) => {
                     is_asking &= is_last_leader;
+                    if is_last_leader && matches!(error, SessionError::NotLeader { .. }) {
+                        turn.last_leader = None;
+                    }
                     error
                 }
                 None => break,

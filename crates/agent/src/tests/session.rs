@@ -61,6 +61,23 @@ async fn the_agent_waits_for_its_turn_at_another_manager_but_not_at_the_same() {
 }
 
 #[tokio::test]
+async fn the_agent_asks_its_last_leader_again_after_its_turn_has_passed() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let _agent = Node::default().start(&[&manager.addr]).await;
+    let (session, _) = manager.session().await;
+    let pace = pb::Pace {
+        reconnect_window: Some(Duration::from_secs(3600).into()),
+        ..pb::Pace::default()
+    };
+    session.send(ToAgent::Pace(pace)).await;
+    drop(session);
+    let began = Instant::now();
+    drop(manager.hello().await);
+    manager.session().await;
+    assert!(began.elapsed() < Duration::from_secs(60));
+}
+
+#[tokio::test]
 async fn the_leader_can_shorten_the_wait_for_a_turn() {
     let first = Manager::start(SessionResponse::Lead).await;
     let second = Manager::start(SessionResponse::Lead).await;
