@@ -20,6 +20,8 @@ pub(super) struct Leaving {
     groups: Vec<Group>,
     /// The index of the last entry whose events were handled. The state may be further ahead.
     pub(super) seen: u64,
+    /// When the last host has had its turn at this leader. A host cannot confirm before its turn.
+    turns_end: Timestamp,
 }
 
 /// Tasks to stop, grouped by their networks.
@@ -77,7 +79,7 @@ impl Leaving {
             self.groups.push(Group {
                 tasks,
                 index,
-                until: now + CONFIRM_TIMEOUT,
+                until: now.max(self.turns_end) + CONFIRM_TIMEOUT,
                 hosts,
             });
         }
@@ -147,6 +149,7 @@ impl Leader {
     pub(super) fn hold_all_stops(&mut self, step: &Step<'_>) {
         self.leaving = Leaving {
             seen: step.view.index(),
+            turns_end: step.now + super::liveness::turns(step.view),
             ..Leaving::default()
         };
         let mut stops = Stops::new();
@@ -166,10 +169,8 @@ impl Leader {
         let hosts: Hosts<'_> = ready
             .map(|node| (&node.id, super::facts::wanted(step.view, &node.id)))
             .collect();
-        // A host cannot confirm before its turn.
-        let from = step.now + super::liveness::turns(step.view);
         self.leaving
-            .hold_all(stops, step.view.index(), from, &hosts);
+            .hold_all(stops, step.view.index(), step.now, &hosts);
     }
 
     /// Sends the stops of the tasks that no longer receive connections.

@@ -23,7 +23,7 @@ pub(super) fn shop() -> Harness {
     harness
 }
 
-fn overlay(name: &str, options: &[&str]) -> Write {
+pub(super) fn overlay(name: &str, options: &[&str]) -> Write {
     let options = options
         .iter()
         .map(|name| ((*name).to_owned(), String::new()));
@@ -335,7 +335,7 @@ fn service_facts_include_named_ports() {
 }
 
 /// The number of tasks that are assigned to a node with the desired state running.
-fn assigned_to_run(harness: &Harness, node: &str) -> usize {
+pub(super) fn assigned_to_run(harness: &Harness, node: &str) -> usize {
     let tasks = harness.agents[&NodeId::from(node)].tasks.values();
     let running = tasks.filter(|task| task.desired == DesiredState::Running);
     running.count()

@@ -37,6 +37,27 @@ fn a_new_leader_lets_nodes_take_turns_and_then_finds_the_dead_one() {
 }
 
 #[test]
+fn a_stop_after_an_election_waits_for_the_turns_of_the_hosts() {
+    let (mut harness, ids) = large();
+    harness.execute(facts::overlay("shop", &[])).unwrap();
+    let service = harness.create(facts::web(2));
+    harness.settle();
+    let has_task = |id: &&NodeId| facts::assigned_to_run(&harness, id.as_str()) > 0;
+    let mut hosts = ids.iter().filter(has_task).cloned();
+    let (early, late) = (hosts.next().unwrap(), hosts.next().unwrap());
+    harness.step(Input::LostLeadership);
+    harness.step(Input::BecameLeader);
+    let others = ids.iter().filter(|id| **id != late);
+    others.for_each(|id| harness.connect(id));
+    harness.update(&service, facts::web(0)).unwrap();
+    harness.advance(Duration::from_secs(6));
+    assert_eq!(facts::assigned_to_run(&harness, early.as_str()), 1);
+    harness.connect(&late);
+    harness.settle();
+    assert_eq!(facts::assigned_to_run(&harness, early.as_str()), 0);
+}
+
+#[test]
 fn a_larger_swarm_has_rarer_heartbeats_and_longer_timeouts() {
     let (mut harness, _) = of_size(1024);
     let period = crate::heartbeat_period(&harness.store, &Limits::default());
