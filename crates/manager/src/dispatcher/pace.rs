@@ -14,7 +14,7 @@ const _: () = assert!(
     2 * TURN.as_micros() <= TIME_PER_SESSION.as_micros(),
     "the leader must wait for a second attempt"
 );
-/// Until the log has this format, the next leader may be one that does not wait for turns.
+/// Until the log has this format, the next leader may be one that waits neither for turns nor for rarer heartbeats.
 const FORMAT_WITH_TURNS: u32 = 4;
 /// The interval for the leader's own agent, whose silence the leader tolerates for much longer. These heartbeats are most
 /// of what an idle lone manager does.
@@ -41,8 +41,12 @@ pub(crate) enum Agent {
 
 impl Swarm {
     pub(crate) fn of(view: &store::Store, limits: &leader::Limits) -> Swarm {
+        let period = leader::heartbeat_period(view, limits);
         Swarm {
-            period: leader::heartbeat_period(view, limits),
+            period: match view.format() < FORMAT_WITH_TURNS {
+                true => period.min(leader::HEARTBEAT_PERIOD),
+                false => period,
+            },
             window: window(view.nodes().len(), view.format()),
         }
     }
