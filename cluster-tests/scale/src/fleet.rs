@@ -10,6 +10,8 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 pub(crate) const NAME_PREFIX: &str = "simulated-";
 /// A host that looks for a leader has up to eight sockets, and a process may be limited to 20,000 files.
 const HOSTS_PER_PROCESS: usize = 2000;
+/// Each has one thread. On overlay networks, the hosts have more work than the leader, and would fall silent on one.
+const MIN_PROCESSES: usize = 2;
 /// All hosts share one address, so they need all of its ports, and cannot wait a minute to use one again. These
 /// settings belong to the network namespace.
 const SETTINGS: [(&str, &str); 2] = [
@@ -28,7 +30,7 @@ struct Process {
 impl Fleet {
     /// Starts the hosts at the switch's own address, from which they join the swarm.
     pub(crate) fn start(cluster: &Cluster, hosts: usize, token: &str) -> Result<Fleet> {
-        let processes = hosts.div_ceil(HOSTS_PER_PROCESS);
+        let processes = hosts.div_ceil(HOSTS_PER_PROCESS).max(MIN_PROCESSES);
         let start = |number: usize| {
             Process::start(&Order {
                 numbers: number * hosts / processes..(number + 1) * hosts / processes,
@@ -53,6 +55,7 @@ impl Fleet {
             let tally = tally.context("a process of simulated hosts has ended")?;
             all.joined += tally.joined;
             all.connected += tally.connected;
+            all.informed += tally.informed;
             all.prepared += tally.prepared;
             all.started += tally.started;
             all.stopped += tally.stopped;

@@ -37,6 +37,8 @@ pub(crate) struct Host {
     follows: watch::Sender<u64>,
     /// The sessions that it has opened.
     pub(crate) sessions: AtomicUsize,
+    /// The messages with facts that it has got.
+    pub(crate) informed: AtomicUsize,
     pub(crate) prepared: AtomicUsize,
     pub(crate) started: AtomicUsize,
     pub(crate) stopped: AtomicUsize,
@@ -59,6 +61,7 @@ impl Host {
             facts: Mutex::default(),
             follows: watch::Sender::new(0),
             sessions: AtomicUsize::new(0),
+            informed: AtomicUsize::new(0),
             prepared: AtomicUsize::new(0),
             started: AtomicUsize::new(0),
             stopped: AtomicUsize::new(0),
@@ -145,6 +148,7 @@ impl agent::Executor for Host {
         let (index, known) = known.get_or_insert_default();
         *index = facts.index;
         facts.update(known);
+        self.informed.fetch_add(1, Relaxed);
         self.follows.send_replace(*index);
     }
 

@@ -38,6 +38,7 @@ pub(crate) enum Question {
 pub(crate) struct Tally {
     pub(crate) joined: usize,
     pub(crate) connected: usize,
+    pub(crate) informed: usize,
     pub(crate) prepared: usize,
     pub(crate) started: usize,
     pub(crate) stopped: usize,
@@ -133,6 +134,7 @@ impl Members {
                 }
                 None => _ = tally.error.get_or_insert_with(|| status.error.clone()),
             }
+            tally.informed += member.host.informed.load(Relaxed);
             tally.prepared += member.host.prepared.load(Relaxed);
             tally.started += member.host.started.load(Relaxed);
             tally.stopped += member.host.stopped.load(Relaxed);

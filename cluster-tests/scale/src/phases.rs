@@ -22,6 +22,8 @@ const HOSTS_PAUSE_FACTOR: u32 = 10;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// The lines of each manager's log that are shown after a failure.
 const LOG_LINES: usize = 12;
+/// Well above the longest pause between the leader's rounds of facts.
+const NO_FACTS_FOR: Duration = Duration::from_secs(1);
 
 struct Swarm<'a> {
     cluster: &'a Cluster,
@@ -94,6 +96,20 @@ impl<'a> Swarm<'a> {
             Ok(())
         })?;
         self.took("run_s", began, "the API shows all tasks as running");
+        if self.options.networks {
+            eventually("the hosts get no more facts", self.options.limit, || {
+                let before = self.fleet.ask(&Question::Look)?.informed;
+                std::thread::sleep(NO_FACTS_FOR);
+                let more = self.fleet.ask(&Question::Look)?.informed - before;
+                ensure!(more == 0, "{more} messages in {NO_FACTS_FOR:?}");
+                Ok(())
+            })?;
+            let (began, what) = (
+                began + NO_FACTS_FOR,
+                "all hosts know all tasks of their networks",
+            );
+            self.took("informed_s", began, what);
+        }
         Ok(())
     }
 
