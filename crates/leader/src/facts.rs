@@ -19,6 +19,31 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::{Changed, Event, Holder, Store};
 
+/// All facts of the networks that were needed since the state last changed. Many hosts join a network together, and all
+/// come to a new leader together.
+#[derive(Default)]
+pub(super) struct NetworkCache {
+    index: u64,
+    quiet: BTreeSet<NodeId>,
+    facts: BTreeMap<NetworkId, Vec<Fact>>,
+}
+
+impl NetworkCache {
+    fn of(&mut self, source: &FactSource<'_>, id: &NetworkId) -> &[Fact] {
+        let all = self.facts.entry(id.clone());
+        all.or_insert_with(|| source.of_network(id))
+    }
+
+    /// Forgets the facts if their source has changed.
+    fn follow(&mut self, source: &FactSource<'_>) {
+        if self.index != source.view.index() || self.quiet != *source.quiet {
+            self.index = source.view.index();
+            self.quiet.clone_from(source.quiet);
+            self.facts.clear();
+        }
+    }
+}
+
 impl Leader {
     /// Sends a node all of its facts. They precede its assignments, because a task needs its networks.
     pub(super) fn send_all_facts(&mut self, step: &mut Step<'_>, node: &NodeId) {
@@ -35,11 +60,15 @@ impl Leader {
             view: step.view,
             quiet: self.liveness.quiet(),
         };
-        let put = wanted.iter().flat_map(|id| seen.of_network(id));
+        self.networks.follow(&seen);
+        let mut put = Vec::new();
+        for id in &wanted {
+            put.extend_from_slice(self.networks.of(&seen, id));
+        }
         let facts = Facts {
             index: step.view.index(),
             complete: true,
-            put: put.collect(),
+            put,
             removed: Vec::new(),
         };
         session.networks = wanted;
@@ -121,8 +150,7 @@ impl Leader {
             of_network.push((key, seen.find(key)));
         }
         let common = LazyCell::new(|| wanted_without_tasks(seen.view));
-        // Many hosts join a network together.
-        let mut whole: BTreeMap<NetworkId, Vec<Fact>> = BTreeMap::new();
+        self.networks.follow(&seen);
         for (node, session) in &mut self.sessions {
             if session.awaits_facts || (touched.is_empty() && !may_differ(node)) {
                 continue;
@@ -138,9 +166,7 @@ impl Leader {
                 let gone = known.difference(&session.networks);
                 facts.removed.extend(gone.cloned().map(FactKey::Network));
                 for id in session.networks.difference(known) {
-                    let all = whole.entry(id.clone());
-                    let all = all.or_insert_with(|| seen.of_network(id));
-                    facts.put.extend(all.iter().cloned());
+                    facts.put.extend_from_slice(self.networks.of(&seen, id));
                 }
             }
             let stay = known.intersection(&session.networks);
@@ -262,7 +288,7 @@ impl FactSource<'_> {
         let node = self.view.node(task.placed_on()?)?;
         let host = data_path(node)?;
         let runs = task.status.state == TaskState::Running && task.is_wanted();
-        Some(Fact::Member(MemberFact {
+        Some(Fact::Member(Arc::new(MemberFact {
             task: task.id.clone(),
             network: network.clone(),
             service: task.service.clone(),
@@ -277,7 +303,7 @@ impl FactSource<'_> {
                 && task.status.error.is_empty()
                 && can_be_reached(node)
                 && !self.quiet.contains(&node.id),
-        }))
+        })))
     }
 }
 
@@ -432,7 +458,7 @@ fn host_key(network: &NetworkId, node: &NodeId) -> FactKey {
 
 fn host(view: &Store, network: &Network, host_endpoint: &HostEndpoint) -> Option<Fact> {
     let node = view.node(&host_endpoint.node)?;
-    Some(Fact::Member(MemberFact {
+    Some(Fact::Member(Arc::new(MemberFact {
         task: TaskId::from(node.id.as_str()),
         network: network.id.clone(),
         service: ServiceId::from(""),
@@ -443,7 +469,7 @@ fn host(view: &Store, network: &Network, host_endpoint: &HostEndpoint) -> Option
         sends_from_host: sends_from_host(node),
         tunnel_key: tunnel_key(network, node),
         serves: false,
-    }))
+    })))
 }
 
 fn standalone_container_key(
@@ -475,7 +501,7 @@ fn standalone_container(
     standalone_container: &StandaloneContainer,
 ) -> Option<Fact> {
     let node = view.node(&standalone_container.node)?;
-    Some(Fact::Member(MemberFact {
+    Some(Fact::Member(Arc::new(MemberFact {
         task: standalone_container.container.as_str().into(),
         network: network.id.clone(),
         service: standalone_container.container.as_str().into(),
@@ -492,7 +518,7 @@ fn standalone_container(
         sends_from_host: sends_from_host(node),
         tunnel_key: tunnel_key(network, node),
         serves: false,
-    }))
+    })))
 }
 
 fn publishes(service: &Service) -> bool {
@@ -537,7 +563,7 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
         // Other containers may look up the service's named ports.
         false => !port.name.is_empty(),
     });
-    Some(Fact::Service(ServiceFact {
+    Some(Fact::Service(Arc::new(ServiceFact {
         service: service.id.clone(),
         network: network.clone(),
         // Names are not resolved on the ingress network.
@@ -555,5 +581,5 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
             .flat_map(|a| a.addresses.iter().map(|address| address.addr()))
             .collect(),
         ports: ports.cloned().collect(),
-    }))
+    })))
 }

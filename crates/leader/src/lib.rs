@@ -60,6 +60,7 @@ pub struct Leader {
     sessions: BTreeMap<NodeId, assign::Session>,
     liveness: liveness::Liveness,
     leaving: leaving::Leaving,
+    networks: facts::NetworkCache,
 }
 
 /// The context of one step.
@@ -89,6 +90,7 @@ impl Leader {
             sessions: BTreeMap::new(),
             liveness: liveness::Liveness::default(),
             leaving: leaving::Leaving::default(),
+            networks: facts::NetworkCache::default(),
         }
     }
 

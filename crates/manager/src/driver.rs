@@ -35,6 +35,8 @@ use wire::log::formats;
 const COMMAND_QUEUE: usize = 4096;
 /// The maximum number of commands handled between flushes. Commands that arrive together are committed together.
 const COMMAND_BATCH: usize = 256;
+/// The time after which the driver lets its thread serve connections. Agents leave a leader that does not answer.
+const TIME_SLICE: Duration = Duration::from_millis(10);
 /// The pause before this manager acts as leader again after Raft refused a proposal. The notification that it has lost
 /// leadership may still be in transit.
 const LEAD_AGAIN_PAUSE: Duration = Duration::from_millis(50);
@@ -125,14 +127,17 @@ impl Driver {
         members.mark_changed();
         let mut commands = Vec::with_capacity(COMMAND_BATCH);
         self.follow_leadership(&mut leadership);
+        let mut busy = Duration::ZERO;
         loop {
             let now = Instant::now();
             let held = [
                 self.flush(now),
-                self.sessions.send_held(now),
+                // Facts come first, or those of a lost host would wait for the end of a mass start.
                 self.sessions.send_facts(now),
+                self.sessions.send_held(now),
             ];
             let held = held.into_iter().flatten().min();
+            share_thread(&mut busy, now).await;
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {
                 // Handle applied entries first, because decisions depend on them.
@@ -162,7 +167,11 @@ impl Driver {
                     }
                     // The senders may have learned before this task that this manager is the leader.
                     self.follow_leadership(&mut leadership);
-                    commands.drain(..).for_each(|command| self.command(command));
+                    for command in commands.drain(..) {
+                        let began = Instant::now();
+                        self.command(command);
+                        share_thread(&mut busy, began).await;
+                    }
                 }
                 // Timers come last, because each step also does what is due.
                 () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => {
@@ -507,6 +516,15 @@ impl Driver {
         if !changes.is_empty() {
             self.propose(changes, None);
         }
+    }
+}
+
+/// Adds the time since `began` to `busy`, and yields after each [`TIME_SLICE`].
+async fn share_thread(busy: &mut Duration, began: Instant) {
+    *busy += began.elapsed();
+    if *busy >= TIME_SLICE {
+        *busy = Duration::ZERO;
+        tokio::task::yield_now().await;
     }
 }
 

@@ -245,15 +245,15 @@ pub fn endpoint_mac_text(addresses: &[IpAddr]) -> String {
 }
 
 /// One fact that a host needs to route its tasks' traffic. A host receives the networks of its tasks and the ingress
-/// network, each with all of its services and members.
+/// network, each with all of its services and members. Copies share their content, because the leader has one for each host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// A network.
     Network(Arc<Network>),
     /// A service on a network.
-    Service(ServiceFact),
+    Service(Arc<ServiceFact>),
     /// A task on a network.
-    Member(MemberFact),
+    Member(Arc<MemberFact>),
 }
 
 /// Identifies a [`Fact`].
@@ -285,7 +285,7 @@ pub struct ServiceFact {
 }
 
 /// A task on a network.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemberFact {
     /// The task.
     pub task: TaskId,

@@ -218,19 +218,19 @@ fn network() -> Facts {
 }
 
 fn service(number: u32) -> Fact {
-    Fact::Service(ServiceFact {
+    Fact::Service(Arc::new(ServiceFact {
         service: format!("service{number}").into(),
         network: NETWORK.into(),
         names: vec![format!("web{number}")],
         mode: EndpointMode::Vip,
         addresses: vec![address(1, number)],
         ports: Vec::new(),
-    })
+    }))
 }
 
 /// A task of a service, on this host (0) or the other one.
 fn backend(number: u32, service: u32, host: usize) -> Fact {
-    Fact::Member(MemberFact {
+    Fact::Member(Arc::new(MemberFact {
         task: format!("task{number}").into(),
         network: NETWORK.into(),
         service: format!("service{service}").into(),
@@ -241,7 +241,7 @@ fn backend(number: u32, service: u32, host: usize) -> Fact {
         sends_from_host: true,
         tunnel_key: None,
         serves: true,
-    })
+    }))
 }
 
 fn joining(number: u32) -> Joining {

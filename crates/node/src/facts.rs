@@ -152,20 +152,21 @@ pub(super) fn forget(dir: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use model::network::ServiceFact;
+    use std::sync::Arc;
 
     #[test]
     fn saved_facts_survive_a_restart_and_the_file_stays_small() {
         let dir = tempfile::tempdir().unwrap();
         let (mut known, mut saved, mut rewrites) = (KnownFacts::default(), Saved::default(), 0);
         let service = |number: u64| {
-            Fact::Service(ServiceFact {
+            Fact::Service(Arc::new(ServiceFact {
                 service: format!("service{}", number % 50).into(),
                 network: "net".into(),
                 names: vec![format!("{number:0>1000}")],
                 mode: Default::default(),
                 addresses: Vec::new(),
                 ports: Vec::new(),
-            })
+            }))
         };
         for index in 1..=200 {
             let news = Facts {

@@ -153,15 +153,15 @@ impl TryFrom<pb::Fact> for Fact {
         use pb::fact::Fact as Kind;
         Ok(match need("a fact (or it is unknown)", fact.fact)? {
             Kind::Network(network) => Fact::Network(Arc::new(network.try_into()?)),
-            Kind::Service(service) => Fact::Service(ServiceFact {
+            Kind::Service(service) => Fact::Service(Arc::new(ServiceFact {
                 addresses: read_addresses(&service.addresses)?,
                 service: service.service.into(),
                 network: service.network.into(),
                 names: service.names,
                 mode: Enumeration::from_wire(service.mode)?,
                 ports: each(service.ports)?,
-            }),
-            Kind::Member(member) => Fact::Member(MemberFact {
+            })),
+            Kind::Member(member) => Fact::Member(Arc::new(MemberFact {
                 addresses: read_addresses(&member.addresses)?,
                 host: parse("an address", &member.host)?,
                 sends_from_host: member.sends_from_host,
@@ -172,7 +172,7 @@ impl TryFrom<pb::Fact> for Fact {
                 node: member.node.into(),
                 serves: member.serves,
                 tunnel_key: read_tunnel_key(&member.tunnel_key)?,
-            }),
+            })),
         })
     }
 }
@@ -215,7 +215,7 @@ mod tests {
         let facts = Facts {
             index: 7,
             complete: true,
-            put: vec![Fact::Service(service), Fact::Member(member)],
+            put: vec![Fact::Service(service.into()), Fact::Member(member.into())],
             removed: vec![FactKey::Network("m".into())],
         };
         let mut bytes = write(&facts);

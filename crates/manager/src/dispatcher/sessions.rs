@@ -2,7 +2,7 @@
 
 use super::held::{self, Budget};
 use super::pace::{Agent, Swarm};
-use super::unsent::UnsentFacts;
+use super::unsent::{FactsBudget, UnsentFacts};
 use leader::SessionId;
 use model::assignment::Assignments;
 use model::network::Facts;
@@ -45,6 +45,9 @@ struct Inner {
     has_unsent: bool,
     /// The earliest start of the next round of facts.
     next_round: Option<Instant>,
+    /// The sessions that the current round has not reached yet.
+    round: Vec<SessionId>,
+    facts_budget: FactsBudget,
     budget: Budget,
     /// The sessions with held messages, in the order of their turns. A session may have been served out of turn.
     holding: VecDeque<SessionId>,
@@ -164,6 +167,7 @@ impl Sessions {
     pub(crate) fn send_held(&self, now: Instant) -> Option<Instant> {
         let inner = &mut *self.lock();
         while let Some(&session) = inner.holding.front()
+            && (inner.facts_budget.used_up(now).is_none() || !inner.has_facts(session))
             && inner.budget.take(now, inner.open.len())
         {
             inner.holding.pop_front();
@@ -183,11 +187,24 @@ impl Sessions {
     /// Sends pending facts if a round is due. Returns when to call again if some are still pending.
     pub(crate) fn send_facts(&self, now: Instant) -> Option<Instant> {
         let mut inner = self.lock();
-        if inner.has_unsent && inner.next_round.is_none_or(|at| at <= now) {
+        let is_due = inner.has_unsent && inner.next_round.is_none_or(|at| at <= now);
+        if is_due && inner.round.is_empty() {
             // An agent that is behind gets one message once it has caught up, not one per round.
             let reads = |open: &Open| open.outbound.capacity() == OUTBOUND_QUEUE;
-            let ready = inner.open.iter().filter(|(_, open)| reads(open));
-            for session in ready.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let ready = inner
+                .open
+                .iter()
+                .filter(|(_, open)| open.unsent.is_some() && reads(open));
+            inner.round = ready.rev().map(|(id, _)| *id).collect();
+        }
+        if is_due {
+            while let Some(&session) = inner.round.last() {
+                if let Some(later) = inner.facts_budget.used_up(now) {
+                    return Some(later);
+                }
+                inner.round.pop();
+                // Its assignments may have been waiting for these facts.
+                inner.release(session);
                 inner.send_unsent(session);
             }
             inner.has_unsent = inner.open.values().any(|open| open.unsent.is_some());
@@ -316,6 +333,12 @@ impl Inner {
         self.send(session, Message::Assignments(assignments.into()));
     }
 
+    fn has_facts(&self, session: SessionId) -> bool {
+        self.open
+            .get(&session)
+            .is_some_and(|it| it.unsent.is_some())
+    }
+
     fn send_unsent(&mut self, session: SessionId) {
         let Some(open) = self.open.get_mut(&session) else {
             return;
@@ -327,6 +350,8 @@ impl Inner {
             Some(known) => wire::facts::resume(&facts, &known),
             None => (&facts).into(),
         };
+        let count = facts.put.len() + facts.removed.len();
+        self.facts_budget.spend(Instant::now(), count);
         self.send(session, Message::Facts(facts));
     }
 
@@ -409,6 +434,38 @@ mod tests {
         sessions.inform(agent.id, facts(last + 1));
         assert_eq!(sessions.send_facts(now), None, "alone they do not wait");
         assert!(agent.outbound.try_recv().is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_facts_are_sent_at_a_limited_rate_and_reach_every_agent() {
+        let sessions = Sessions::default();
+        let mut agents = [(); 3].map(|()| open(&sessions, Swarm::default()));
+        let key = |n: usize| model::network::FactKey::Member("net".into(), n.to_string().into());
+        let facts = Facts {
+            removed: (0..10_000).map(key).collect(),
+            ..Facts::default()
+        };
+        for agent in &mut agents {
+            agent.outbound.try_recv().unwrap().unwrap();
+            sessions.inform(agent.id, facts.clone());
+        }
+        let assignments = Assignments {
+            index: 1,
+            complete: false,
+            changes: Vec::new(),
+            digest: 0,
+        };
+        sessions.assign(agents[2].id, assignments);
+        let began = Instant::now();
+        for expected in [[1, 0, 0], [1, 1, 0], [1, 1, 2]] {
+            let later = sessions.send_facts(Instant::now());
+            sessions.send_held(Instant::now());
+            assert_eq!(agents.each_ref().map(|it| it.outbound.len()), expected);
+            // More facts for the first agent do not make the others wait.
+            sessions.inform(agents[0].id, facts.clone());
+            tokio::time::sleep_until(later.unwrap()).await;
+        }
+        assert!(began.elapsed() >= Duration::from_millis(140));
     }
 
     #[test]

@@ -1,7 +1,34 @@
-//! The pending facts for one agent, merged into one message.
+//! The pending facts for one agent, merged into one message, and the rate at which all agents get theirs.
 
 use model::network::{Fact, FactKey, Facts};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The time that one fact uses up. It costs the leader a third of that, and a mass start on overlay networks has millions.
+const TIME_PER_FACT: Duration = Duration::from_micros(8);
+/// How far the leader may be ahead of that rate: 5,000 facts. No heartbeat is answered while it sends them.
+const BURST: Duration = Duration::from_millis(40);
+
+/// A token bucket for the facts to all agents.
+#[derive(Default)]
+pub(super) struct FactsBudget {
+    /// When the facts so far will have been paid for.
+    paid_at: Option<Instant>,
+}
+
+impl FactsBudget {
+    /// When to send again, if the budget is used up.
+    pub(super) fn used_up(&self, now: Instant) -> Option<Instant> {
+        let paid_at = self.paid_at.filter(|at| *at > now + BURST)?;
+        Some(paid_at - BURST / 2)
+    }
+
+    pub(super) fn spend(&mut self, now: Instant, facts: usize) {
+        let cost = TIME_PER_FACT * u32::try_from(facts).unwrap_or(u32::MAX);
+        self.paid_at = Some(self.paid_at.map_or(now, |at| at.max(now)) + cost);
+    }
+}
 
 /// Has the same effect as all added messages, with at most one fact per key.
 #[derive(Default)]
@@ -52,17 +79,18 @@ mod tests {
     use model::network::ServiceFact;
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use std::sync::Arc;
 
     fn fact() -> impl Strategy<Value = Fact> {
         (0..2, 0..3, 0..3).prop_map(|(network, service, name)| {
-            Fact::Service(ServiceFact {
+            Fact::Service(Arc::new(ServiceFact {
                 service: format!("service{service}").into(),
                 network: format!("net{network}").into(),
                 names: vec![format!("name{name}")],
                 mode: Default::default(),
                 addresses: Vec::new(),
                 ports: Vec::new(),
-            })
+            }))
         })
     }
 

@@ -57,8 +57,8 @@ pub(crate) fn without_v6(fact: &mut Fact) {
                 subnets.retain(|subnet| subnet.net.addr().is_ipv4());
             }
         }
-        Fact::Service(service) => service.addresses.retain(IpAddr::is_ipv4),
-        Fact::Member(member) => member.addresses.retain(IpAddr::is_ipv4),
+        Fact::Service(service) => Arc::make_mut(service).addresses.retain(IpAddr::is_ipv4),
+        Fact::Member(member) => Arc::make_mut(member).addresses.retain(IpAddr::is_ipv4),
     }
 }
 
@@ -103,7 +103,7 @@ impl Planner {
                 FactKey::Member(network, task) => {
                     let known = self.networks.entry(network).or_default();
                     let old = match old {
-                        Some(Fact::Member(old)) => Some(old),
+                        Some(Fact::Member(old)) => Some(Arc::unwrap_or_clone(old)),
                         _ => None,
                     };
                     if let Some(old) = &old {

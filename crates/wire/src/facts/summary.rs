@@ -1,7 +1,7 @@
 //! Lets a new session start with only the facts that differ.
 //!
 //! The agent sorts its facts into buckets and sends a digest of each. The leader sends the buckets whose digests differ
-//! from its own. This needs no history, so any leader can do it. Versions that encode a fact differently just send
+//! from its own. This needs no history, so any leader can do it. Versions that hash a fact differently just send
 //! more.
 
 use crate::DecodeError;
@@ -9,6 +9,7 @@ use crate::pb::dispatcher as pb;
 use model::network::{Fact, FactKey, Facts};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// The average number of facts that are sent again for each changed one. The summary takes one byte per fact.
 const FACTS_PER_BUCKET: usize = 8;
@@ -29,7 +30,7 @@ impl Summary {
         for fact in &known.put {
             let key = fact.key();
             let bucket = bucket(&key, buckets);
-            digests[bucket] ^= digest(&fact.into());
+            digests[bucket] ^= digest(fact);
             keys[bucket].push(key);
         }
         let index = known.index;
@@ -65,7 +66,7 @@ pub fn resume(facts: &Facts, known: &pb::FactsSummary) -> pb::Facts {
         return facts.into();
     }
     let all = facts.put.iter();
-    let all: Vec<(usize, pb::Fact)> = all.map(|f| (bucket(&f.key(), buckets), f.into())).collect();
+    let all: Vec<(usize, &Fact)> = all.map(|f| (bucket(&f.key(), buckets), f)).collect();
     let mut differences = known.digests.clone();
     for (bucket, fact) in &all {
         differences[*bucket] ^= digest(fact);
@@ -79,7 +80,7 @@ pub fn resume(facts: &Facts, known: &pb::FactsSummary) -> pb::Facts {
     pb::Facts {
         index: facts.index,
         complete: false,
-        put: put.map(|(_, fact)| fact).collect(),
+        put: put.map(|(_, fact)| fact.into()).collect(),
         removed: Vec::new(),
         replaced: Some(pb::Buckets {
             numbers: numbers.map(|(number, _)| number).collect(),
@@ -97,8 +98,12 @@ fn bucket(key: &FactKey, buckets: usize) -> usize {
     (hash(key.network().as_str().bytes().chain(id.bytes())) % buckets as u64) as usize
 }
 
-fn digest(fact: &pb::Fact) -> u64 {
-    hash(fact.encode_to_vec())
+/// Nearly all facts are members, and a new leader would take seconds to encode those of all hosts.
+fn digest(fact: &Fact) -> u64 {
+    match fact {
+        Fact::Member(member) => BuildHasherDefault::<DefaultHasher>::new().hash_one(member),
+        _ => hash(pb::Fact::from(fact).encode_to_vec()),
+    }
 }
 
 /// FNV-1a, and then the finaliser of SplitMix64: changes in the last bytes of two facts must not cancel each other.
@@ -115,10 +120,11 @@ mod tests {
     use super::*;
     use model::network::MemberFact;
     use std::collections::BTreeMap;
+    use std::sync::Arc;
 
     fn facts(index: u64, tasks: std::ops::Range<u16>, idle: u16) -> Facts {
         let member = |task: u16| {
-            Fact::Member(MemberFact {
+            Fact::Member(Arc::new(MemberFact {
                 sends_from_host: true,
                 task: format!("task{task}").into(),
                 network: "net".into(),
@@ -129,7 +135,7 @@ mod tests {
                 host: [192, 0, 2, 1].into(),
                 tunnel_key: None,
                 serves: task != idle,
-            })
+            }))
         };
         Facts {
             index,

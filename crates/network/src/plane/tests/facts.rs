@@ -126,7 +126,7 @@ impl Facts {
             tunnel_key: self.keys.get(&host).copied(),
             serves: !service.is_empty(),
         };
-        self.add(Fact::Member(member))
+        self.add(Fact::Member(member.into()))
     }
 
     /// The service `web` at this virtual address.
@@ -187,13 +187,14 @@ impl Facts {
             addresses: addresses.iter().map(|a| a.parse().unwrap()).collect(),
             ports,
         };
-        self.add(Fact::Service(service))
+        self.add(Fact::Service(service.into()))
     }
 
     /// Marks a host as running version 0.2.
     pub(super) fn with_old_host(mut self, host: u8) -> Facts {
         for fact in self.facts.values_mut() {
             if let Fact::Member(member) = fact {
+                let member = Arc::make_mut(member);
                 member.sends_from_host &= member.host != address_of_host(host);
             }
         }
@@ -205,7 +206,7 @@ impl Facts {
         for fact in self.facts.values_mut() {
             if let Fact::Member(member) = fact {
                 let number = member.node.as_str().trim_start_matches("node");
-                member.host = v6_address_of_host(number.parse().unwrap());
+                Arc::make_mut(member).host = v6_address_of_host(number.parse().unwrap());
             }
         }
         self

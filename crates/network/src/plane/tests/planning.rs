@@ -9,6 +9,7 @@ use model::network::{Fact, FactKey, Facts, MemberFact, Port, Protocol, PublishMo
 use model::service::EndpointMode;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// The number of steps, each with one message of facts.
 const STEPS: usize = 1000;
@@ -50,7 +51,7 @@ fn any_fact(rng: &mut Rng) -> Fact {
     let service = rng.below(5);
     match rng.below(8) {
         0 => networks[position].clone(),
-        1 | 2 => Fact::Service(ServiceFact {
+        1 | 2 => Fact::Service(Arc::new(ServiceFact {
             service: format!("service{service}").into(),
             network,
             // Some services share a name.
@@ -68,12 +69,12 @@ fn any_fact(rng: &mut Rng) -> Fact {
                 mode: PublishMode::Ingress,
                 address: None,
             }],
-        }),
+        })),
         kind => {
             let (task, host) = (rng.below(20), rng.below(3));
             let is_host = kind == 3;
             let node = format!("node{host}");
-            Fact::Member(MemberFact {
+            Fact::Member(Arc::new(MemberFact {
                 task: if is_host {
                     node.as_str().into()
                 } else {
@@ -98,7 +99,7 @@ fn any_fact(rng: &mut Rng) -> Fact {
                 sends_from_host: true,
                 tunnel_key: (rng.below(2) == 0).then_some([u8::try_from(host).unwrap(); 32]),
                 serves: !is_host && rng.below(2) == 0,
-            })
+            }))
         }
     }
 }
