@@ -117,6 +117,8 @@ impl Link {
                     known = summary();
                 }
                 None => {
+                    // With a single manager, nothing has waited for the turn yet.
+                    tokio::time::sleep_until(turn.at.into()).await;
                     turn.at = (turn.at + turn.window).max(Instant::now());
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(BACKOFF_MAX);
