@@ -20,8 +20,8 @@ pub(super) struct Leaving {
     groups: Vec<Group>,
     /// The index of the last entry whose events were handled. The state may be further ahead.
     pub(super) seen: u64,
-    /// When the last host has had its turn at this leader. A host cannot confirm before its turn.
-    turns_end: Timestamp,
+    /// No wait ends before this. A host cannot confirm before its turn at this leader, or while its facts are queued.
+    not_before: Timestamp,
 }
 
 /// Tasks to stop, grouped by their networks.
@@ -49,7 +49,8 @@ impl Leaving {
     }
 
     pub(super) fn due(&self) -> Option<Timestamp> {
-        self.groups.iter().map(|group| group.until).min()
+        let first = self.groups.iter().map(|group| group.until).min();
+        first.map(|until| until.max(self.not_before))
     }
 
     /// Records that a host has applied the facts up to this log index.
@@ -79,7 +80,7 @@ impl Leaving {
             self.groups.push(Group {
                 tasks,
                 index,
-                until: now.max(self.turns_end) + CONFIRM_TIMEOUT,
+                until: now + CONFIRM_TIMEOUT,
                 hosts,
             });
         }
@@ -87,7 +88,8 @@ impl Leaving {
 
     /// Removes and returns the tasks that no longer wait for any host.
     fn free(&mut self, now: Timestamp) -> Vec<TaskId> {
-        let is_free = |group: &mut Group| group.hosts.is_empty() || group.until <= now;
+        let is_free =
+            |group: &mut Group| group.hosts.is_empty() || group.until.max(self.not_before) <= now;
         let free = self.groups.extract_if(.., is_free);
         let free = free.flat_map(|group| group.tasks);
         free.filter(|id| self.tasks.remove(id)).collect()
@@ -112,6 +114,11 @@ fn may_be_back_soon(node: &Node, now: Timestamp) -> bool {
 }
 
 impl Leader {
+    /// Tells the leader that some hosts have not been sent their facts yet, because there are too many.
+    pub fn facts_are_queued(&mut self, now: Timestamp) {
+        self.leaving.not_before = self.leaving.not_before.max(now + CONFIRM_TIMEOUT);
+    }
+
     /// Holds back the stops in an entry. Runs after the facts are sent and before the assignments are.
     pub(super) fn hold_stops(&mut self, step: &Step<'_>, index: u64, events: &[Event]) {
         let mut stops = Stops::new();
@@ -149,7 +156,7 @@ impl Leader {
     pub(super) fn hold_all_stops(&mut self, step: &Step<'_>) {
         self.leaving = Leaving {
             seen: step.view.index(),
-            turns_end: step.now + super::liveness::turns(step.view),
+            not_before: step.now + super::liveness::turns(step.view) + CONFIRM_TIMEOUT,
             ..Leaving::default()
         };
         let mut stops = Stops::new();

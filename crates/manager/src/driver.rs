@@ -137,6 +137,9 @@ impl Driver {
                 self.sessions.send_held(now),
             ];
             let held = held.into_iter().flatten().min();
+            if self.sessions.are_facts_queued() {
+                self.leader.facts_are_queued(self.clock.now());
+            }
             share_thread(&mut busy, now).await;
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {

@@ -386,6 +386,22 @@ fn a_task_is_stopped_once_it_gets_no_new_connections() {
 }
 
 #[test]
+fn a_stop_does_not_time_out_while_facts_are_queued() {
+    let mut harness = shop();
+    let service = harness.create(web(2));
+    harness.settle();
+    harness.agents.get_mut("b").unwrap().stuck = true;
+    harness.update(&service, web(0)).unwrap();
+    for _ in 0..3 {
+        harness.leader.facts_are_queued(harness.now);
+        harness.advance(Duration::from_secs(4));
+        assert_eq!(assigned_to_run(&harness, "a"), 1);
+    }
+    harness.advance(Duration::from_secs(2));
+    assert_eq!(assigned_to_run(&harness, "a"), 0);
+}
+
+#[test]
 fn a_delayed_task_stops_serving_but_keeps_its_address() {
     let delayed = |replicas| ServiceSpec {
         stop_delay: Some(Duration::from_secs(20)),

@@ -166,12 +166,17 @@ impl Sessions {
     /// Sends held messages as far as the budget allows. Returns when to call again if some are still held.
     pub(crate) fn send_held(&self, now: Instant) -> Option<Instant> {
         let inner = &mut *self.lock();
-        while let Some(&session) = inner.holding.front()
-            && (inner.facts_budget.used_up(now).is_none() || !inner.has_facts(session))
-            && inner.budget.take(now, inner.open.len())
-        {
+        while let Some(&session) = inner.holding.front() {
+            // Assignments whose facts must wait are left to the round that sends those.
+            let may_send_facts = inner.facts_budget.used_up(now).is_none();
+            let is_ready = |it: &Open| it.held.is_some() && (may_send_facts || it.unsent.is_none());
+            if inner.open.get(&session).is_some_and(is_ready) {
+                if !inner.budget.take(now, inner.open.len()) {
+                    break;
+                }
+                inner.release(session);
+            }
             inner.holding.pop_front();
-            inner.release(session);
         }
         inner.holding.front().map(|_| now + HELD_PERIOD)
     }
@@ -212,6 +217,11 @@ impl Sessions {
             inner.next_round = Some(now + pause.min(MAX_FACTS_PAUSE));
         }
         inner.next_round.filter(|_| inner.has_unsent)
+    }
+
+    /// Whether the last [`Sessions::send_facts`] ran out of its budget.
+    pub(crate) fn are_facts_queued(&self) -> bool {
+        !self.lock().round.is_empty()
     }
 
     /// This is never held back, because an agent repeats a report that is not acknowledged.
@@ -333,12 +343,6 @@ impl Inner {
         self.send(session, Message::Assignments(assignments.into()));
     }
 
-    fn has_facts(&self, session: SessionId) -> bool {
-        self.open
-            .get(&session)
-            .is_some_and(|it| it.unsent.is_some())
-    }
-
     fn send_unsent(&mut self, session: SessionId) {
         let Some(open) = self.open.get_mut(&session) else {
             return;
@@ -439,7 +443,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn many_facts_are_sent_at_a_limited_rate_and_reach_every_agent() {
         let sessions = Sessions::default();
-        let mut agents = [(); 3].map(|()| open(&sessions, Swarm::default()));
+        let mut agents = [(); 4].map(|()| open(&sessions, Swarm::default()));
         let key = |n: usize| model::network::FactKey::Member("net".into(), n.to_string().into());
         let facts = Facts {
             removed: (0..10_000).map(key).collect(),
@@ -447,6 +451,8 @@ mod tests {
         };
         for agent in &mut agents {
             agent.outbound.try_recv().unwrap().unwrap();
+        }
+        for agent in &agents[..3] {
             sessions.inform(agent.id, facts.clone());
         }
         let assignments = Assignments {
@@ -455,12 +461,15 @@ mod tests {
             changes: Vec::new(),
             digest: 0,
         };
-        sessions.assign(agents[2].id, assignments);
+        // The last agent has no facts to wait for.
+        sessions.assign(agents[2].id, assignments.clone());
+        sessions.assign(agents[3].id, assignments);
         let began = Instant::now();
-        for expected in [[1, 0, 0], [1, 1, 0], [1, 1, 2]] {
+        for expected in [[1, 0, 0, 1], [1, 1, 0, 1], [1, 1, 2, 1]] {
             let later = sessions.send_facts(Instant::now());
             sessions.send_held(Instant::now());
             assert_eq!(agents.each_ref().map(|it| it.outbound.len()), expected);
+            assert_eq!(sessions.are_facts_queued(), expected[2] == 0);
             // More facts for the first agent do not make the others wait.
             sessions.inform(agents[0].id, facts.clone());
             tokio::time::sleep_until(later.unwrap()).await;

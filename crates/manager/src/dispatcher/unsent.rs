@@ -9,6 +9,8 @@ use tokio::time::Instant;
 const TIME_PER_FACT: Duration = Duration::from_micros(8);
 /// How far the leader may be ahead of that rate: 5,000 facts. No heartbeat is answered while it sends them.
 const BURST: Duration = Duration::from_millis(40);
+/// The longest wait. Facts that cannot wait, such as the first of a session, are sent beyond the budget.
+const MAX_DEBT: Duration = Duration::from_millis(500);
 
 /// A token bucket for the facts to all agents.
 #[derive(Default)]
@@ -26,7 +28,8 @@ impl FactsBudget {
 
     pub(super) fn spend(&mut self, now: Instant, facts: usize) {
         let cost = TIME_PER_FACT * u32::try_from(facts).unwrap_or(u32::MAX);
-        self.paid_at = Some(self.paid_at.map_or(now, |at| at.max(now)) + cost);
+        let paid_at = self.paid_at.map_or(now, |at| at.max(now)) + cost;
+        self.paid_at = Some(paid_at.min(now + MAX_DEBT));
     }
 }
 
@@ -105,6 +108,14 @@ mod tests {
             put,
             removed,
         })
+    }
+
+    #[test]
+    fn facts_beyond_the_budget_do_not_block_others_for_long() {
+        let (mut budget, now) = (FactsBudget::default(), Instant::now());
+        budget.spend(now, 10_000_000);
+        assert!(budget.used_up(now).is_some());
+        assert_eq!(budget.used_up(now + MAX_DEBT), None);
     }
 
     proptest! {
