@@ -507,8 +507,12 @@ fn a_quiet_host_stops_serving_before_its_tasks_move() {
     harness.advance(Duration::from_secs(5));
     harness.agents.get_mut("a").expect("it exists").silent = true;
     harness.advance(Duration::from_millis(900));
+    // New sessions get their facts from a cache, and no log entry marks the change.
+    harness.connect(&"b".into());
     assert_eq!(serving(&harness, "b"), 2);
     harness.advance(Duration::from_millis(200));
+    assert_eq!(serving(&harness, "b"), 1);
+    harness.connect(&"b".into());
     assert_eq!(serving(&harness, "b"), 1);
     assert_eq!(harness.spread(&service).len(), 2, "the tasks do not move");
     harness.agents.get_mut("a").expect("it exists").silent = false;
