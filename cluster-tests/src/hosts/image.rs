@@ -84,7 +84,7 @@ pub(super) fn import(api: &Api, rootfs: Vec<u8>, is_shared: bool) -> Result<()> 
 }
 
 /// A root file system of these files: path, mode, content.
-pub(super) fn tar_of(files: &[(&str, u32, &[u8])]) -> Result<Vec<u8>> {
+pub fn tar_of(files: &[(&str, u32, &[u8])]) -> Result<Vec<u8>> {
     let mut tar = Builder::new(Vec::new());
     for (path, mode, data) in files {
         append(&mut tar, path, EntryType::Regular, *mode, data)?;

@@ -43,7 +43,7 @@ pub use cluster::{Builder, Cluster, Role};
 pub use daemon::Daemon;
 pub use helper::{Boot, Enter, Keep, exit_code, run_boot, run_enter, run_init, run_keep};
 pub use host::Host;
-pub use image::{IMAGE, rootfs_tar};
+pub use image::{IMAGE, rootfs_tar, tar_of};
 pub use keeper::{base_dir, kept, sweep};
 pub use process::{Process, ProcessId};
 pub use story::Story;

@@ -60,6 +60,9 @@ pub fn fill(cluster: &Cluster) -> Result<()> {
     if has_engine(&api)? {
         fill_engine(host)?;
     }
+    if has_operations(&api)? {
+        fill_operations(host)?;
+    }
     serves(&api, "web", 2, DEADLINE)?;
     update(&api, "web", |spec| {
         spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=2"]);
@@ -81,6 +84,35 @@ pub fn fill(cluster: &Cluster) -> Result<()> {
 /// Version 0.1.0 has no networks, builds or containers outside of services.
 fn has_engine(api: &Api) -> Result<bool> {
     Ok(api.get("/version")?["Version"] != "0.1.0")
+}
+
+/// Versions before 0.3.0 have no users, audit log, claims, schedules or canaries.
+fn has_operations(api: &Api) -> Result<bool> {
+    Ok(api.get("/whoami").is_ok())
+}
+
+fn fill_operations(host: &Host) -> Result<()> {
+    let create = "service create -d --no-resolve-image --stop-signal SIGKILL";
+    let context = host.dir().join("ci.tar");
+    for command in [
+        "swarm update --api-port 2376".to_owned(),
+        format!(
+            "user create ci --role deployer --stack shop --port 8000-8099 --expiry 80000h --output {}",
+            context.display()
+        ),
+        format!("{create} --name db --mount src=rows,dst=/data {STORED_IMAGE} {PAUSE}"),
+        format!(
+            "{create} --name tried --replicas 2 --update-canary 1 --update-monitor 100ms {STORED_IMAGE} {PAUSE}"
+        ),
+    ] {
+        host.cli_words(&command, &[])?;
+    }
+    let job = format!("{create} --name nightly --schedule-timezone Europe/Berlin --schedule");
+    host.cli_words(&job, &["0 3 29 2 *", STORED_IMAGE, TRUE])?;
+    serves(&host.api(), "db", 1, DEADLINE)?;
+    serves(&host.api(), "tried", 2, DEADLINE)?;
+    host.cli_words("service update --no-resolve-image --env-add A=1 tried", &[])
+        .map(drop)
 }
 
 fn fill_engine(host: &Host) -> Result<()> {
@@ -201,6 +233,15 @@ pub fn seen(api: &Api) -> Result<Value> {
         seen["networks"] = networks;
         seen["containers"] = containers;
         seen["endpoints"] = each("/services", &["ID", "Endpoint"])?;
+    }
+    if has_operations(api)? {
+        seen["users"] = each("/users", &["ID", "Name", "Spec", "Fingerprint"])?;
+        seen["audit"] = api.get("/audit?scope=swarm")?;
+        let mut claims = api.get("/volumes?claims=1")?["Starling"]["Claims"].take();
+        for claim in claims.as_array_mut().context("no claims")? {
+            *claim = json!([claim["Volume"], claim["NodeID"], claim["Service"]]);
+        }
+        seen["claims"] = claims;
     }
     Ok(seen)
 }

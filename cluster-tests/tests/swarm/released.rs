@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::{force_update, serves, serving, settled, summary};
 use cluster_tests::hosts::stored::{self, VOLUME, VOLUME_FILE};
-use cluster_tests::hosts::{Daemon, Story, eventually};
+use cluster_tests::hosts::{Daemon, Host, Story, eventually};
 use test_support::{DEADLINE, released};
 
 #[test]
@@ -21,16 +21,21 @@ fn the_data_root_of_0_2_0_opens_whole() -> Result<()> {
     open_recorded("0.2.0")
 }
 
+#[test]
+fn the_data_root_of_0_3_0_opens_whole() -> Result<()> {
+    open_recorded("0.3.0")
+}
+
 /// The data roots that come with the releases have more: real programs, a stack, a built image.
 #[test]
 fn each_release_and_this_version_see_the_same_in_its_data_root() -> Result<()> {
-    for version in ["0.1.0", "0.2.0"] {
+    for version in ["0.1.0", "0.2.0", "0.3.0"] {
         let [Some(binary), Some(archive)] =
             ["starling", "data.tar"].map(|name| released(version, name))
         else {
             continue;
         };
-        let seen_by = |daemon: Daemon| {
+        let seen_by = |daemon: Daemon, check: &dyn Fn(&Host) -> Result<()>| {
             let cluster = stored::one_host()
                 .daemon(daemon)
                 .without_swarm()
@@ -45,13 +50,16 @@ fn each_release_and_this_version_see_the_same_in_its_data_root() -> Result<()> {
             cluster.wait_all_ready()?;
             let seen = stored::seen(&host.api())?;
             serves(&host.api(), "web", 2, DEADLINE)?;
+            check(host)?;
             cluster.take_down().map(|()| seen)
         };
-        let before = seen_by(Daemon::Starling {
-            binary,
-            args: Vec::new(),
+        let args = Vec::new();
+        let before = seen_by(Daemon::Starling { binary, args }, &|_| Ok(()))?;
+        let now = seen_by(Daemon::starling()?, &|host| match before.get("users") {
+            Some(_) => its_other_files_work(host, version),
+            None => Ok(()),
         })?;
-        let differences = stored::differences(&before, &seen_by(Daemon::starling()?)?, "");
+        let differences = stored::differences(&before, &now, "");
         ensure!(
             differences.is_empty(),
             "{version}: {}",
@@ -59,6 +67,39 @@ fn each_release_and_this_version_see_the_same_in_its_data_root() -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// A user's context, an exported volume and a backup, all made from the data root that `host` runs.
+fn its_other_files_work(host: &Host, version: &str) -> Result<()> {
+    let files = ["ci.tar", "rows.tar", "backup.age", "passphrase"];
+    let files = files.map(|name| Some(released(version, name)?.display().to_string()));
+    let [Some(context), Some(export), Some(backup), Some(passphrase)] = files else {
+        return Ok(());
+    };
+    let config = format!("--config {}/client", host.dir().display());
+    host.cli_words(&format!("{config} context import ci"), &[&context])?;
+    let binary = host.binary()?.display();
+    let list = format!("{binary} {config} --context ci service ls --format {{{{.Name}}}}");
+    eventually("the deployer sees its stack", DEADLINE, || {
+        let output = host.exec(&Vec::from_iter(list.split(' ')))?;
+        ensure!(output.stdout == b"shop_front\n", "{output:?}");
+        Ok(())
+    })?;
+
+    host.cli_words("volume import copy", &[&export])?;
+    for volume in ["rows", "copy"] {
+        let row = host.dir().join(format!("data/volumes/{volume}/_data/row"));
+        ensure!(fs::read(row)? == b"first\n", "{volume}");
+    }
+    serves(&host.api(), "db", 1, DEADLINE)?;
+
+    let services = host.cli_words("service ls -q", &[])?;
+    host.cli_words("swarm leave --force", &[])?;
+    let restore = format!("swarm restore --advertise-addr {}", host.address());
+    host.cli_words(&restore, &[&backup, "--passphrase-file", &passphrase])?;
+    ensure!(host.cli_words("service ls -q", &[])? == services);
+    // The volume and its claim are older than this version, and the manager is a new node.
+    serves(&host.api(), "db", 1, DEADLINE).map(drop)
 }
 
 fn open_recorded(version: &str) -> Result<()> {
@@ -97,6 +138,15 @@ fn open_recorded(version: &str) -> Result<()> {
         })?;
         serves(&host.api(), "web", 2, DEADLINE).map(drop)
     })?;
+    if host.api().get("/services/tried").is_ok() {
+        story.step("its claim holds, and its canary is rolled back", || {
+            serves(&host.api(), "db", 1, DEADLINE)?;
+            let tried = host.api().get("/services/tried")?;
+            ensure!(tried["Starling"]["Canary"].is_string(), "{tried}");
+            host.cli_words("service rollback -d tried", &[])?;
+            settled(&host.api(), "tried", 2, DEADLINE).map(drop)
+        })?;
+    }
     story.step("it opens again after a crash", || {
         host.crash()?;
         host.start()?;

@@ -1,16 +1,17 @@
 //! A rolling upgrade from each released binary to this one, under load.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{
-    SERVE_PAGES, Service, force_update, ids, serves, settled, summary,
+    RUN_UNTIL_STOPPED, SERVE_PAGES, Service, force_update, ids, serves, settled, summary,
 };
 use cluster_tests::hosts::visitors::ask;
 use cluster_tests::hosts::writers::{Writers, all_there};
-use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually};
+use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually, tar_of};
 use serde_json::json;
 use test_support::DEADLINE;
 
@@ -30,11 +31,17 @@ fn from_0_2_0() -> Result<()> {
     no_write_is_lost_and_no_container_restarts("0.2.0")
 }
 
+#[test]
+fn from_0_3_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.3.0")
+}
+
 fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     let Some(released) = test_support::released(version, "starling") else {
         return Ok(());
     };
     let has_networks = version != "0.1.0";
+    let has_claims = has_networks && version != "0.2.0";
     let story = Story::begin(&format!("a rolling upgrade from {version}"));
     let new = Daemon::starling()?;
     let new = new.binary()?;
@@ -57,6 +64,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         })?;
     }
     let containers = containers(&cluster);
+    let mut database = has_claims.then(|| Database::start(&cluster)).transpose()?;
     let writers = Writers::start(&cluster, "upgrade");
     let leader = cluster.leader()?.name().to_owned();
     // Upgrade the leader in the middle, so that each version follows a leader of the other version.
@@ -64,6 +72,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         cluster.hosts().partition(|host| host.name() == leader);
     let mut order = others;
     order.splice(1..1, leaders);
+    let first = order[0];
     let mut old_managers: BTreeSet<_> = cluster.managers().map(Host::name).collect();
     for (round, host) in (1..).zip(order) {
         story.step(&format!("upgrade {}", host.name()), || {
@@ -75,13 +84,21 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
                     !has_networks && !old_managers.is_empty(),
                     !has_networks,
                 )?;
-                if !old_managers.is_empty() {
+                if !has_claims && !old_managers.is_empty() {
                     new_features_are_refused(host)?;
                     crate::audit::is_refused_beside_older_managers(host)?;
                 }
             }
             if has_networks {
                 traffic_flows(&cluster)?;
+            }
+            if let Some(database) = &mut database {
+                // To an upgraded host under the old leader, to an old host under a new one, and back.
+                match round {
+                    1 | 5 => database.move_to(&cluster, first)?,
+                    3 => database.move_to(&cluster, cluster.host("w2"))?,
+                    _ => database.has_its_data(&cluster)?,
+                }
             }
             Ok(())
         })?;
@@ -106,6 +123,9 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     story.step("the refused features are accepted now", || {
         let manager = cluster.follower()?;
         check_feature_gates(manager, 0, false, false)?;
+        if has_claims {
+            return Ok(());
+        }
         let spec = &manager.api().get("/swarm")?["Spec"];
         ensure!(
             spec["Starling"].is_null(),
@@ -120,6 +140,48 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         manager.cli_words(TURN_CLAIMS_ON, &[]).map(drop)
     })?;
     cluster.take_down()
+}
+
+/// A service with a claimed volume, to which each of its tasks appends a line.
+struct Database {
+    host: String,
+    starts: usize,
+}
+
+impl Database {
+    fn start(cluster: &Cluster) -> Result<Database> {
+        let manager = cluster.host("m1");
+        let script = format!("echo started >>/data/starts; {RUN_UNTIL_STOPPED}");
+        let archive = cluster.dir().join("data.tar");
+        fs::write(&archive, tar_of(&[("starts", 0o644, b"imported\n")])?)?;
+        manager.cli_words(
+            "volume import --node w1 data",
+            &[&archive.to_string_lossy()],
+        )?;
+        let line = "service create -d --no-resolve-image --name db --mount src=data,dst=/data";
+        manager.cli_words(line, &[IMAGE, "sh", "-c", &script])?;
+        let (host, starts) = ("w1".into(), 1);
+        let database = Database { host, starts };
+        database.has_its_data(cluster).map(|()| database)
+    }
+
+    fn move_to(&mut self, cluster: &Cluster, target: &Host) -> Result<()> {
+        let line = format!("volume move data {}", target.name());
+        // On a busy machine a node may count as down, which fails the move.
+        eventually(&line, DEADLINE, || cluster.host("m1").cli_words(&line, &[]))?;
+        (self.host, self.starts) = (target.name().into(), self.starts + 1);
+        self.has_its_data(cluster)
+    }
+
+    fn has_its_data(&self, cluster: &Cluster) -> Result<()> {
+        let volume = cluster.host(&self.host).dir().join("data/volumes/data");
+        eventually("the task runs with all lines", DEADLINE, || {
+            let starts = fs::read_to_string(volume.join("_data/starts"))?;
+            ensure!(starts.lines().count() > self.starts, "{starts}");
+            Ok(())
+        })?;
+        serves(&cluster.host("m1").api(), "db", 1, DEADLINE).map(drop)
+    }
 }
 
 fn new_features_are_refused(manager: &Host) -> Result<()> {
