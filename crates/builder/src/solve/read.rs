@@ -211,7 +211,8 @@ impl Build<'_> {
 
     pub(super) async fn plan(&self, file: &File) -> Result<(BuildPlan, Bases)> {
         let (text, options) = (file.text.clone(), file.options.clone());
-        let parsed = blocking(move |_| Ok(Dockerfile::parse(&text))).await?;
+        let (parsed, options) =
+            blocking(move |_| Ok((Dockerfile::parse_for(&text, &options), options))).await?;
         let given = Arc::new((parsed.map_err(|error| file.refusal(error))?, options));
         let (mut bases, mut known) = (Bases::new(), dockerfile::Bases::new());
         loop {

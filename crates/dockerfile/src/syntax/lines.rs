@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::words::BLANKS;
 use super::{Body, Dockerfile, Instruction, arguments};
-use crate::{Error, Lines};
+use crate::{Error, Lines, Options};
 
 /// The maximum file size in bytes: a hundred times that of a long Dockerfile.
 const MAX_FILE: usize = 4 << 20;
@@ -16,6 +16,18 @@ const MAX_INSTRUCTIONS: usize = 10_000;
 const MAX_CHECK: usize = 1024;
 
 impl Dockerfile {
+    /// Parses the file of a build. If the build asks for another front end, the file may have any format.
+    pub fn parse_for(bytes: &[u8], options: &Options) -> Result<Self, Error> {
+        let asked = options.build_args.get("BUILDKIT_SYNTAX");
+        match asked.and_then(|text| foreign_frontend(text)) {
+            Some(name) => Err(unsupported(
+                name,
+                "build from a Dockerfile, without --build-arg BUILDKIT_SYNTAX",
+            )),
+            None => Self::parse(bytes),
+        }
+    }
+
     /// Parses the raw bytes of a file.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.is_empty() {
@@ -33,8 +45,8 @@ impl Dockerfile {
         // Report a file for another front end as such, not as a syntax error.
         let foreign = check_frontend(file.syntax.as_deref()).err();
         file.instructions = instructions(&text, directives, file.escape)
-            .map_err(|error| foreign.unwrap_or(error))?;
-        match file
+            .map_err(|error| foreign.clone().unwrap_or(error))?;
+        let checked = match file
             .instructions
             .iter()
             .find(|it| !matches!(it.body, Body::Arg(_)))
@@ -50,28 +62,35 @@ impl Dockerfile {
             None => Err(Error::new(
                 "dockerfile contains no stages to build: add a FROM",
             )),
-        }
+        };
+        checked.map_err(|error| foreign.unwrap_or(error))
     }
 }
 
 /// Accepts every version of Docker's own front end, from any registry: this crate implements them all.
 pub(crate) fn check_frontend(syntax: Option<&str>) -> Result<(), Error> {
-    let Some(name) = syntax.and_then(|text| text.split_whitespace().next()) else {
-        return Ok(());
-    };
+    let remedy = "remove the line \"# syntax=\", or pass --build-arg BUILDKIT_SYNTAX=dockerfile.v0";
+    let foreign = syntax.and_then(foreign_frontend);
+    foreign.map_or(Ok(()), |name| Err(unsupported(name, remedy)))
+}
+
+/// The name in `syntax`, unless it is that of Docker's own front end.
+fn foreign_frontend(syntax: &str) -> Option<&str> {
+    let name = syntax.split_whitespace().next()?;
     let path = notation::reference::Parts::parse(name)
         .map(|parts| parts.path)
         .unwrap_or_default();
-    if name == "dockerfile.v0"
+    let is_own = name == "dockerfile.v0"
         || format!("/{path}")
             .trim_end_matches("-upstream")
-            .ends_with("/docker/dockerfile")
-    {
-        return Ok(());
-    }
-    Err(Error::new(format!(
-        "the front end {name:?} is not supported, only docker/dockerfile is built in: remove the line \"# syntax=\", or pass --build-arg BUILDKIT_SYNTAX=dockerfile.v0"
-    )))
+            .ends_with("/docker/dockerfile");
+    (!is_own).then_some(name)
+}
+
+fn unsupported(frontend: &str, remedy: &str) -> Error {
+    Error::new(format!(
+        "the front end {frontend:?} is not supported, only docker/dockerfile is built in: {remedy}"
+    ))
 }
 
 /// Parses an entry of an image's `OnBuild` as if it were at `lines`.

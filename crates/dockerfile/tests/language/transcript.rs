@@ -63,7 +63,11 @@ pub(crate) fn read(mut text: &str) -> (Options, &str, &str) {
 
 /// Returns the plan, and the images that it requested in each round.
 pub(crate) fn solve(file: &[u8], options: &Options) -> Result<(BuildPlan, Vec<Vec<Need>>), Error> {
-    let (file, mut bases, mut rounds) = (Dockerfile::parse(file)?, Bases::new(), Vec::new());
+    let (file, mut bases, mut rounds) = (
+        Dockerfile::parse_for(file, options)?,
+        Bases::new(),
+        Vec::new(),
+    );
     loop {
         match plan(&file, options, &bases)? {
             Planned::Ready(plan) => return Ok((*plan, rounds)),
