@@ -266,10 +266,11 @@ impl Tasks {
         Ok(view.record.id.clone())
     }
 
-    /// Streams a task's log lines. In follow mode, waits for the container to be created.
+    /// Streams a task's log lines. In follow mode, waits for the container to be created. A task whose container
+    /// was removed, as by `container prune`, has no lines.
     ///
     /// # Errors
-    /// Fails if the log cannot be read, or if the container does not exist and `follow` is not set.
+    /// Fails if the log cannot be read.
     pub async fn logs(
         &self,
         task: &TaskId,
@@ -285,8 +286,12 @@ impl Tasks {
             );
         }
         let id = self.index.borrow().get(task).cloned();
-        let id = id.ok_or_else(|| FindError::NotFound(task.to_string()))?;
-        self.engine.logs(&id, options)
+        match id.map(|id| self.engine.logs(&id, options)) {
+            None | Some(Err(LogError::Find(FindError::NotFound(_)))) => {
+                Ok(Box::pin(futures_util::stream::empty()))
+            }
+            Some(lines) => lines,
+        }
     }
 
     /// Removes all task containers when this node leaves the swarm. Call it only after task preparation has stopped.

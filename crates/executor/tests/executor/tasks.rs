@@ -177,7 +177,7 @@ async fn logs_can_be_followed_before_the_container_exists() {
         stderr: true,
         ..LogOptions::default()
     };
-    assert!(tasks.logs(&id, &options).await.is_err());
+    assert_eq!(tasks.logs(&id, &options).await.unwrap().count().await, 0);
     options.follow = true;
     let reader = tokio::spawn({
         let (tasks, id) = (tasks.clone(), id.clone());
