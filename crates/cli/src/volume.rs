@@ -238,7 +238,7 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     format.write(session, &LAYOUT, volumes.iter().map(volume_row).collect())
 }
 
-fn volume_row(volume: &Volume) -> Row {
+pub(crate) fn volume_row(volume: &Volume) -> Row {
     let labels = volume.labels.clone().unwrap_or_default();
     let pairs = labels.iter().map(|(name, value)| format!("{name}={value}"));
     let (links, size) = match &volume.usage_data {

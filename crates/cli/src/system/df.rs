@@ -71,21 +71,30 @@ pub(crate) async fn df(session: &mut Session, args: &DfArgs) -> Result<()> {
         return format.write(session, &TOTALS, totals(&usage));
     }
     let now = Timestamp::now();
+    let format = args.format.as_deref().filter(|format| *format != "table");
+    // Docker's client truncates only in tables.
+    let as_docker = format.is_some() && commands::program::is_docker();
     let images: Vec<Row> = usage
         .images
         .iter()
         .flatten()
-        .map(|image| image_row(image, now))
+        .map(|image| image_row(image, as_docker, now))
         .collect();
     let volumes: Vec<Row> = usage.volumes.iter().flatten().map(volume_row).collect();
     let containers = usage.containers.into_iter().flatten().map(|mut one| {
         // The image is counted above.
         one.size_root_fs = 0;
-        container_row(&one, false, now)
+        container_row(&one, as_docker, now)
     });
     let containers: Vec<Row> = containers.collect();
-    if let Some(format) = args.format.as_deref().filter(|format| *format != "table") {
-        let cache = usage.build_cache.unwrap_or_default();
+    if let Some(format) = format {
+        let mut cache = usage.build_cache.unwrap_or_default();
+        if as_docker {
+            cache = cache::docker_rows(&cache)
+                .into_iter()
+                .map(Into::into)
+                .collect();
+        }
         let all = serde_json::json!({"Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": cache});
         return session
             .console
@@ -163,17 +172,26 @@ fn total(kind: &str, whole: Option<i64>, things: impl Iterator<Item = (bool, i64
     ])
 }
 
-fn image_row(image: &image::Summary, now: Timestamp) -> Row {
+fn image_row(image: &image::Summary, whole: bool, now: Timestamp) -> Row {
     let name = image
         .repo_tags
         .first()
         .and_then(|name| name.rsplit_once(':'));
     let (repository, tag) = name.unwrap_or(("<none>", "<none>"));
-    let age = human_duration(now.since(Timestamp::new(image.created, 0)));
+    let created = Timestamp::new(image.created, 0);
+    let age = human_duration(now.since(created));
+    let id = if whole {
+        image.id.clone()
+    } else {
+        short_id(&image.id)
+    };
     row([
         ("Repository", repository.into()),
         ("Tag", tag.into()),
-        ("ID", short_id(&image.id).into()),
+        ("ID", id.into()),
+        ("Digest", "".into()),
+        ("CreatedAt", commands::image::go_time(created).into()),
+        ("VirtualSize", size(image.size).into()),
         ("CreatedSince", format!("{age} ago").into()),
         ("Size", size(image.size).into()),
         ("SharedSize", size(image.shared_size).into()),
@@ -187,9 +205,10 @@ fn image_row(image: &image::Summary, now: Timestamp) -> Row {
 
 fn volume_row(volume: &Volume) -> Row {
     let usage = volume.usage_data.clone().unwrap_or_default();
-    row([
-        ("Name", volume.name.as_str().into()),
+    let mut fields = crate::volume::volume_row(volume);
+    fields.extend(row([
         ("Links", usage.ref_count.to_string().into()),
         ("Size", size(usage.size).into()),
-    ])
+    ]));
+    fields
 }

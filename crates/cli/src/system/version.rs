@@ -21,10 +21,9 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
     let server: Result<VersionInfo> = session.client.get("/version", &[]).await;
     let format = args.format.as_deref().filter(|format| !format.is_empty());
     // Installers compare the versions that they get from `docker` with a minimum.
-    let is_compared = program::is_docker() && format.is_some();
-    let (server, own) = match is_compared {
-        true => (server, Part::Cli.version()),
-        false => (server.map(with_own_version), env!("CARGO_PKG_VERSION")),
+    let server = match program::is_docker() {
+        true => server,
+        false => server.map(with_own_version),
     };
     let api = session
         .client
@@ -33,7 +32,7 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
         .unwrap_or_else(|_| api_types::API_VERSION.to_owned());
     let client = json!({
         "Platform": {"Name": "Starling"},
-        "Version": own,
+        "Version": Part::Cli.version(),
         "ApiVersion": api,
         "APIVersion": api,
         "DefaultAPIVersion": api_types::API_VERSION,
@@ -80,6 +79,10 @@ fn print(session: &mut Session, client: &Value, server: Option<&VersionInfo>) ->
     } else {
         format!(" (downgraded from {})", text("DefaultAPIVersion"))
     };
+    let own = match program::is_docker() {
+        true => env!("CARGO_PKG_VERSION"),
+        false => "",
+    };
     let mut lines = vec!["Client: Starling".to_owned()];
     lines.extend(fields(
         1,
@@ -87,6 +90,7 @@ fn print(session: &mut Session, client: &Value, server: Option<&VersionInfo>) ->
             ("Version", text("Version")),
             ("API version", text("ApiVersion") + &downgraded),
             ("OS/Arch", format!("{}/{}", text("Os"), text("Arch"))),
+            ("Starling", own.to_owned()),
         ],
     ));
     if let Some(server) = server {

@@ -102,6 +102,40 @@ pub fn table(records: &[Value]) -> Result<String> {
     Ok(format!("Build cache usage: {own}\n\n{table}"))
 }
 
+/// The rows of `system df -v --format` in Docker's client, which has more fields than buildx, all of them text.
+pub fn docker_rows(records: &[Value]) -> Vec<Row> {
+    let complete = |(mut fields, record): (Row, &Value)| {
+        let time = |key: &str| {
+            let time = record[key].as_str().and_then(|text| text.parse().ok());
+            time.map(crate::image::go_time).unwrap_or_default()
+        };
+        let parents = record["Parents"].as_array().into_iter().flatten();
+        let parents = Vec::from_iter(parents.filter_map(Value::as_str));
+        fields.remove("Reclaimable");
+        fields.extend(row([
+            ("Parent", parents.join(", ").into()),
+            ("CreatedAt", time("CreatedAt").into()),
+            ("LastUsedAt", time("LastUsedAt").into()),
+            (
+                "UsageCount",
+                record["UsageCount"]
+                    .as_i64()
+                    .unwrap_or(0)
+                    .to_string()
+                    .into(),
+            ),
+            ("InUse", (record["InUse"] == true).to_string().into()),
+            ("Shared", (record["Shared"] == true).to_string().into()),
+        ]));
+        fields
+    };
+    rows(records, false)
+        .into_iter()
+        .zip(records)
+        .map(complete)
+        .collect()
+}
+
 fn bytes(record: &Value) -> i64 {
     record["Size"].as_i64().unwrap_or(0)
 }

@@ -28,6 +28,7 @@ pub const HEADINGS: &[(&str, &str)] = &[
     ("Mounts", "MOUNTS"),
     ("LocalVolumes", "LOCAL VOLUMES"),
     ("Networks", "NETWORKS"),
+    ("Platform", "PLATFORM"),
 ];
 const LAYOUT: Layout = Layout {
     headings: HEADINGS,
@@ -201,6 +202,10 @@ pub fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row
                 .into(),
         ),
         ("Networks", networks.join(",").into()),
+        (
+            "Platform",
+            serde_json::json!(container.image_manifest_descriptor)["platform"].clone(),
+        ),
     ])
 }
 

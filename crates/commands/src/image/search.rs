@@ -64,7 +64,15 @@ pub async fn search(session: &mut Session, args: &SearchArgs) -> Result<()> {
         ("limit", &limit),
     ];
     let found: Vec<SearchResult> = session.client.get("/images/search", &query).await?;
-    let rows = found.iter().map(|one| result_row(one, args.no_trunc));
+    let format = args.format.as_deref().unwrap_or_default();
+    let as_docker = crate::program::is_docker() && format.contains("json");
+    let rows = found.iter().map(|one| {
+        let mut row = result_row(one, args.no_trunc);
+        if as_docker {
+            row.insert("IsOfficial".into(), one.is_official.to_string().into());
+        }
+        row
+    });
     let format = Format {
         format: args.format.clone(),
         quiet: false,

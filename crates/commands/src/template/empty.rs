@@ -62,6 +62,26 @@ const EMPTY_LISTS: &[&str] = &[
     "VirtualIPs",
     "ExternalCAs",
     "Test",
+    "Cmd",
+    "Entrypoint",
+    "OnBuild",
+    "Shell",
+    "Binds",
+    "VolumesFrom",
+    "CapAdd",
+    "CapDrop",
+    "Dns",
+    "DnsOptions",
+    "DnsSearch",
+    "ExtraHosts",
+    "GroupAdd",
+    "Links",
+    "SecurityOpt",
+    "Devices",
+    "DeviceRequests",
+    "DeviceCgroupRules",
+    "ExecIDs",
+    "DNSNames",
 ];
 const EMPTY_MAPS: &[&str] = &[
     "Sysctls",
@@ -69,6 +89,23 @@ const EMPTY_MAPS: &[&str] = &[
     "ExposedPorts",
     "Tmpfs",
     "Annotations",
+    "Labels",
+    "Attributes",
+    "Options",
+    "Volumes",
+    "PortBindings",
+    "StorageOpt",
+    "AuxiliaryAddresses",
+];
+/// Further fields that are maps if they are objects. Some of the names also belong to lists and texts.
+const OTHER_MAPS: &[&str] = &[
+    "Networks",
+    "Ports",
+    "Containers",
+    "Data",
+    "Details",
+    "Runtimes",
+    "IndexConfigs",
 ];
 /// The fields that Go prints as a nil pointer.
 const EMPTY_POINTERS: &[&str] = &[
@@ -153,6 +190,11 @@ const EMPTY_TEXTS: &[&str] = &[
     "CompletedAt",
     "StartedAt",
 ];
+
+/// Whether the keys below this field are those of a map, of which any may be absent.
+pub(super) fn is_map(name: &str) -> bool {
+    EMPTY_MAPS.contains(&name) || OTHER_MAPS.contains(&name)
+}
 
 /// Returns what Go prints for an omitted field.
 pub(super) fn print(name: &str) -> Result<String, String> {

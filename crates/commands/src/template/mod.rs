@@ -9,7 +9,14 @@ pub use notation::template::print;
 
 /// A parsed template.
 #[derive(Debug, Clone)]
-pub struct Template(notation::template::Template);
+pub struct Template {
+    parsed: notation::template::Template,
+    /// Whether to follow Docker's client even where scripts may rely on Starling's own output.
+    as_docker: bool,
+}
+
+/// What Go prints for an absent key of a map.
+const NO_VALUE: &str = "<no value>";
 
 /// How a missing field is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,9 +30,11 @@ pub enum Missing {
 impl Template {
     /// Parses a template.
     pub fn parse(text: &str) -> Result<Self> {
-        notation::template::Template::parse(text, docker::FUNCTIONS)
-            .map(Template)
-            .map_err(Error::Template)
+        let parsed = notation::template::Template::parse(text, docker::FUNCTIONS);
+        Ok(Template {
+            parsed: parsed.map_err(Error::Template)?,
+            as_docker: crate::program::is_docker(),
+        })
     }
 
     /// Renders the template.
@@ -35,8 +44,9 @@ impl Template {
             missing,
             headings: false,
             times,
+            as_docker: self.as_docker,
         };
-        self.0.render(data, &dialect).map_err(Error::Template)
+        self.parsed.render(data, &dialect).map_err(Error::Template)
     }
 
     /// Renders the headings of a table. Functions that change values leave headings unchanged.
@@ -45,8 +55,11 @@ impl Template {
             missing: Missing::Error,
             headings: true,
             times: false,
+            as_docker: self.as_docker,
         };
-        self.0.render(headings, &dialect).map_err(Error::Template)
+        self.parsed
+            .render(headings, &dialect)
+            .map_err(Error::Template)
     }
 }
 
@@ -56,6 +69,7 @@ struct Format {
     headings: bool,
     /// Whether Docker's client treats some fields of this data as timestamps instead of strings.
     times: bool,
+    as_docker: bool,
 }
 
 impl Dialect for Format {
@@ -64,7 +78,43 @@ impl Dialect for Format {
             // The text comes first: `truncate .ID 5`.
             return Ok(arguments.first().cloned().unwrap_or_default());
         }
+        if let ("json", [rows], Missing::Error, true) =
+            (name, arguments, self.missing, self.as_docker)
+        {
+            return docker::call(name, &[without_label(rows.clone())]);
+        }
         docker::call(name, arguments)
+    }
+
+    fn special(
+        &self,
+        found: &Found,
+        holder: Option<&str>,
+        name: &str,
+    ) -> Option<std::result::Result<Found, String>> {
+        if self.missing == Missing::Error {
+            return None;
+        }
+        let in_map = holder.is_some_and(empty::is_map);
+        let is_absent_key = match &found.value {
+            Value::Object(map) if map.contains_key(name) || go_field(map, name).is_some() => false,
+            // Within `with`, only the data tells: a Go struct has no field in lower case.
+            Value::Object(map) if holder.is_none() => {
+                !name.starts_with(char::is_uppercase) && map.values().all(Value::is_string)
+            }
+            Value::Object(_) => in_map,
+            Value::Null => in_map || found.absent.as_deref() == Some(NO_VALUE),
+            _ => false,
+        };
+        if is_absent_key {
+            return Some(Ok(Found {
+                value: Value::Null,
+                absent: Some(NO_VALUE.to_owned()),
+            }));
+        }
+        let holder = holder.unwrap_or_default();
+        (self.as_docker && found.value.is_null())
+            .then(|| Err(format!("nil pointer evaluating {holder}.{name}")))
     }
 
     fn missing(&self, map: &Map<String, Value>, name: &str) -> std::result::Result<Found, String> {
@@ -81,13 +131,36 @@ impl Dialect for Format {
     }
 
     fn print(&self, found: &Found, field: Option<&str>) -> std::result::Result<String, String> {
-        if let (Some(name), Missing::Empty) = (&found.absent, self.missing) {
-            return empty::print(name);
+        match (found.absent.as_deref(), field, self.missing) {
+            (Some(NO_VALUE), ..) => return Ok(NO_VALUE.to_owned()),
+            (Some(name), _, Missing::Empty) => return empty::print(name),
+            // Go prints a nil list or map as an empty one.
+            (None, Some(name), Missing::Empty) if self.as_docker && found.value.is_null() => {
+                return empty::print(name).or_else(|_| Ok(print(&found.value)));
+            }
+            _ => {}
         }
         let time = field
             .filter(|_| self.times)
             .and_then(|name| print_time(name, &found.value));
         Ok(time.unwrap_or_else(|| print(&found.value)))
+    }
+}
+
+/// Removes `Label` from all rows: in Docker's client it is a function, not a field.
+fn without_label(rows: Value) -> Value {
+    match rows {
+        Value::Array(all) => all.into_iter().map(without_label).collect(),
+        Value::Object(fields) => {
+            let kept = fields
+                .into_iter()
+                .filter(|(name, value)| name != "Label" || !value.is_object());
+            Value::Object(
+                kept.map(|(name, value)| (name, without_label(value)))
+                    .collect(),
+            )
+        }
+        other => other,
     }
 }
 

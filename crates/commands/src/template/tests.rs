@@ -311,3 +311,65 @@ fn times_of_the_clusters_objects_print_as_gos_do() {
     // A volume's time is a string, in Docker's client too.
     assert_eq!(print("{{.CreatedAt}}", json!({"CreatedAt": time})), time);
 }
+
+#[test]
+fn absent_maps_keys_and_pointers_are_treated_as_in_go() {
+    let object = json!({
+        "Actor": {"Attributes": {"driver": "local"}}, "State": {"Status": "running"},
+        "Config": {"Labels": null, "Cmd": null}, "NetworkSettings": {"Networks": {}, "Ports": {}}
+    });
+    let render = |text: &str, as_docker| {
+        let template = Template {
+            as_docker,
+            ..Template::parse(text).unwrap()
+        };
+        template.render(&object, Missing::Empty).ok()
+    };
+    for (text, expected) in [
+        ("{{.Actor.Attributes.name}}", Some("<no value>")),
+        (
+            "{{with .Actor.Attributes}}{{.name}}{{end}}",
+            Some("<no value>"),
+        ),
+        (
+            "{{.Config.Labels.x}} {{json .Config.Labels.x}}",
+            Some("<no value> null"),
+        ),
+        (
+            "{{.NetworkSettings.Networks.web.IPAddress}}",
+            Some("<no value>"),
+        ),
+        (
+            r#"{{index .Config.Labels "x"}}{{index .State.Labels "x"}}"#,
+            Some(""),
+        ),
+        (
+            r#"{{range index .NetworkSettings.Ports "80/tcp"}}x{{end}}"#,
+            Some(""),
+        ),
+        (
+            r#"{{and .State.Health (eq .State.Health.Status "a") | not}}"#,
+            Some("true"),
+        ),
+        ("{{json .State.Health}}", Some("null")),
+        (r#"{{index .Config.Lables "x"}}"#, None),
+        ("{{index .Config.Cmd 0}}", None),
+        ("{{.State.Health.Status}}", None),
+        ("{{.State.status}}", None),
+    ] {
+        for as_docker in [false, true] {
+            assert_eq!(render(text, as_docker).as_deref(), expected, "{text}");
+        }
+    }
+    for (text, own, of_docker) in [
+        ("{{json .State.Health.Status}}", "null", None),
+        (
+            "{{.Config.Labels}} {{.Config.Cmd}}",
+            "<nil> <nil>",
+            Some("map[] []"),
+        ),
+    ] {
+        assert_eq!(render(text, false).unwrap(), own);
+        assert_eq!(render(text, true).as_deref(), of_docker);
+    }
+}

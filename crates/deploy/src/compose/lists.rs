@@ -192,6 +192,7 @@ fn row_of(container: &Existing, whole: bool) -> Row {
     };
     let publisher = |it: &Port| json!({"URL": it.ip, "TargetPort": it.private_port, "PublishedPort": it.public_port, "Protocol": it.kind});
     let mut all = container_row(summary, whole, Timestamp::now());
+    all.remove("Platform");
     all.extend(row([
         ("Name", container.name().into()),
         ("Project", container.label(labels::PROJECT).into()),

@@ -76,6 +76,10 @@ impl State<'_> {
     }
 
     fn call(&self, name: &str, arguments: Vec<Found>) -> Result<Found, String> {
+        if let ("index", Some(map)) = (name, arguments.first().filter(|it| it.absent.is_some())) {
+            // An absent field that the dialect cannot print is a mistake, not an empty map.
+            self.dialect.print(map, None)?;
+        }
         if functions::NAMES.contains(&name) {
             return functions::call(name, arguments);
         }
@@ -102,6 +106,8 @@ impl State<'_> {
                 .map(|(key, value)| (key.into(), value))
                 .collect(),
             Value::Null => Vec::new(),
+            // What `index` returns for an absent key.
+            Value::String(text) if text.is_empty() => Vec::new(),
             other => {
                 return Err(format!(
                     "range can't iterate over {}",
@@ -164,10 +170,15 @@ impl State<'_> {
         let (first, rest) = command.split_first().ok_or("missing value for command")?;
         match first {
             Operand::Function(name) => {
-                let mut arguments = rest
-                    .iter()
-                    .map(|operand| self.operand(operand, dot))
-                    .collect::<Result<Vec<_>, _>>()?;
+                let mut arguments = Vec::new();
+                for operand in rest {
+                    let found = self.operand(operand, dot)?;
+                    // As in Go, these two evaluate nothing after the operand that decides.
+                    match (name.as_str(), functions::truth(&found.value)) {
+                        ("and", false) | ("or", true) => return Ok(found),
+                        _ => arguments.push(found),
+                    }
+                }
                 arguments.extend(piped);
                 self.call(name, arguments)
             }
@@ -208,9 +219,13 @@ impl State<'_> {
                     }
                     Base::Group(pipeline) => self.commands(pipeline, dot)?,
                 };
-                names
-                    .iter()
-                    .try_fold(start, |found, name| self.field(found, name))
+                let mut holder = None;
+                names.iter().try_fold(start, |found, name| {
+                    let special = self
+                        .dialect
+                        .special(&found, holder.replace(name.as_str()), name);
+                    special.unwrap_or_else(|| self.field(found, name))
+                })
             }
         }
     }

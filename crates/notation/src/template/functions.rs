@@ -177,6 +177,8 @@ fn index(values: &[Value]) -> Result<Found, String> {
                     .ok_or_else(|| format!("index out of range: {number}"))?
                     .into()
             }
+            // A nil map is an empty one.
+            (Value::Null, Value::String(_)) => Value::from("").into(),
             (Value::Null, _) => return Err("index of nil".to_owned()),
             (value, key) => {
                 return Err(format!("can't index {} with {}", kind(value), kind(key)));

@@ -59,6 +59,16 @@ pub trait Dialect {
         Err(format!("map has no entry for key {name:?}"))
     }
 
+    /// Replaces the lookup of `name` in `found`, which is the value of the field `holder` if the template names one.
+    fn special(
+        &self,
+        _found: &Found,
+        _holder: Option<&str>,
+        _name: &str,
+    ) -> Option<Result<Found, String>> {
+        None
+    }
+
     /// Formats the output of an action. The field name is passed if the action is a single field.
     fn print(&self, found: &Found, _field: Option<&str>) -> Result<String, String> {
         Ok(print(&found.value))
