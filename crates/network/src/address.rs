@@ -185,13 +185,17 @@ fn split(text: &str) -> Option<(&str, Option<u16>)> {
     }
 }
 
-/// The address of the interface of this name, if there is such an interface.
+/// The address of the interface of this name, if there is such an interface. Global addresses are preferred.
 fn named(name: &str, interfaces: &[Interface]) -> Result<Option<IpAddr>, AddressError> {
     let Some(interface) = interfaces.iter().find(|i| i.name == name) else {
         return Ok(None);
     };
+    let all = match interface.addresses.is_empty() {
+        true => &interface.scoped_addresses,
+        false => &interface.addresses,
+    };
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
-        let mut addresses = interface.addresses.iter().filter(|a| a.is_ipv4() == v4);
+        let mut addresses = all.iter().filter(|a| a.is_ipv4() == v4);
         match (addresses.next(), addresses.next()) {
             (None, _) => {}
             (Some(first), None) => return Ok(Some(*first)),
@@ -217,12 +221,15 @@ mod tests {
         let interface = |word: &str| {
             let (name, addresses) = word.split_once('=').unwrap();
             let addresses = addresses.split(',').filter(|a| !a.is_empty());
+            let addresses = addresses.map(|a| a.parse::<IpAddr>().unwrap());
+            let (scoped_addresses, addresses) = addresses.partition(IpAddr::is_loopback);
             Interface {
                 name: name.trim_start_matches('!').into(),
                 up: !name.starts_with('!'),
                 loopback: name == "lo",
                 bridge: name.contains("br"),
-                addresses: addresses.map(|a| a.parse().unwrap()).collect(),
+                addresses,
+                scoped_addresses,
             }
         };
         text.split_whitespace().map(interface).collect()
@@ -319,6 +326,13 @@ mod tests {
             "d",
             "interface d has no usable IPv4 or IPv6 address",
         );
+    }
+
+    #[test]
+    fn a_named_interface_may_have_an_address_of_host_scope() {
+        check_advertise("lo=127.0.0.1,::1 a=10.0.0.1", "", "lo", "127.0.0.1:2377");
+        check_advertise("lo=127.0.0.1,::1", "lo:5", "", "127.0.0.1:5");
+        check_advertise("lo=127.0.0.1,10.0.0.9", "", "lo", "10.0.0.9:2377");
     }
 
     #[test]

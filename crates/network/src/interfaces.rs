@@ -20,6 +20,8 @@ pub struct Interface {
     pub bridge: bool,
     /// Its addresses with global scope (neither link-local nor host-local), in the kernel's order.
     pub addresses: Vec<IpAddr>,
+    /// Its addresses with a narrower scope, such as 127.0.0.1, except those of IPv6 that need a zone.
+    pub scoped_addresses: Vec<IpAddr>,
 }
 
 /// A netlink query failed.
@@ -53,7 +55,13 @@ pub async fn interfaces() -> Result<Vec<Interface>, NetlinkError> {
         let Some(interface) = interfaces.get_mut(&message.header.index) else {
             continue;
         };
-        interface.addresses.extend(address(&message));
+        match address(&message) {
+            found if message.header.scope == AddressScope::Universe => {
+                interface.addresses.extend(found);
+            }
+            Some(IpAddr::V6(found)) if found.is_unicast_link_local() => {}
+            found => interface.scoped_addresses.extend(found),
+        }
     }
     Ok(interfaces.into_values().collect())
 }
@@ -76,15 +84,13 @@ fn link(message: LinkMessage) -> Option<(u32, Interface)> {
         loopback: flags.contains(LinkFlags::Loopback),
         bridge,
         addresses: Vec::new(),
+        scoped_addresses: Vec::new(),
     };
     Some((message.header.index, interface))
 }
 
 /// The local address: on a point-to-point link `Address` is the other end.
 fn address(message: &AddressMessage) -> Option<IpAddr> {
-    if message.header.scope != AddressScope::Universe {
-        return None;
-    }
     let mut far = None;
     for attribute in &message.attributes {
         match attribute {

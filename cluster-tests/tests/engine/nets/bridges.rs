@@ -202,6 +202,54 @@ fn network_options_control_connectivity() -> Result<()> {
     docker(host, "network connect closed two")?;
     wait_reachable(host, "two", "shut", "shut")?;
 
+    // A bridge without an address leaves both addresses of a /31 to containers.
+    for (name, option) in [
+        ("a", "inhibit_ipv4=true"),
+        ("b", "gateway_mode_ipv4=isolated"),
+    ] {
+        let flags = format!("--internal --subnet 0.0.0.0/31 -o com.docker.network.bridge.{option}");
+        docker(host, &format!("network create {flags} {name}"))?;
+        let pools = host.api().get(&format!("/networks/{name}"))?["IPAM"]["Config"].to_string();
+        ensure!(
+            pools.ends_with(r#"/31"}]"#)
+                && !pools.contains("0.0.0.0")
+                && !pools.contains("Gateway"),
+            "{pools}"
+        );
+        docker(host, &format!("network connect {name} one"))?;
+        docker(host, &format!("network connect {name} shut"))?;
+        wait_reachable(host, "shut", &format!("one.{name}"), "one")?;
+    }
+    ensure_refused(
+        host,
+        "network create --subnet 0.0.0.0/4 wide",
+        "no address pool",
+    )?;
+
+    // The neighbour answers only the chosen source address.
+    on_host(host, "ip address add 192.0.2.7/32 dev lo")?;
+    let only =
+        "nft add table ip only; nft add chain ip only in '{ type filter hook input priority 0; }'
+        nft add rule ip only in ip saddr != 192.0.2.7 tcp dport 80 drop";
+    on_host(
+        neighbour,
+        &format!("ip route add 192.0.2.7 via {}; {only}", host.address()),
+    )?;
+    let sources =
+        "-o com.docker.network.host_ipv4=192.0.2.7 -o com.docker.network.host_ipv6=2001:db8::7";
+    docker(host, &format!("network create --ipv6 {sources} chosen"))?;
+    serve(host, "chosen", "--network chosen")?;
+    wait_reachable(host, "chosen", &outside, "far")?;
+    ensure_contains(
+        on_host(host, "nft list table inet starling-local")?,
+        &["snat ip6 to 2001:db8::7"],
+    )?;
+    ensure_refused(
+        host,
+        "network create -o com.docker.network.host_ipv4=::1 wrong",
+        "an IPv4 address",
+    )?;
+
     on_host(
         host,
         "nft add table ip other; nft add chain ip other way '{ type filter hook forward priority 0; policy drop; }'",

@@ -116,6 +116,8 @@ fn pool(asked: json::IpamConfig) -> Result<Pool, ApiError> {
             .then(|| address("gateway", &asked.gateway))
             .transpose()?,
         reserved: reserved.collect::<Result<_, ApiError>>()?,
+        requested: true,
+        lacks_gateway: false,
     })
 }
 
@@ -128,7 +130,11 @@ pub(crate) fn show(network: &Network) -> json::Network {
         .map(|pool| json::IpamConfig {
             subnet: pool.subnet.to_string(),
             ip_range: text(pool.range),
-            gateway: pool.gateway().to_string(),
+            // Tools such as Terraform compare a subnet with the one that they requested.
+            gateway: match pool.requested || pool.lacks_gateway {
+                true => text(pool.gateway),
+                false => pool.gateway().to_string(),
+            },
             aux_address: pool
                 .reserved
                 .iter()

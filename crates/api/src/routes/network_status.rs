@@ -23,6 +23,12 @@ pub(super) async fn of(api: &Api, network: &Network) -> Result<Option<Status>, A
             addresses => taken.extend(addresses?),
         }
     }
+    // The configuration of a local network may not show its gateways.
+    let local = api.engine.as_ref();
+    if let Some(local) = local.and_then(|engine| engine.networks().named(&network.id)) {
+        let pools = local.pools.iter().filter(|pool| !pool.lacks_gateway);
+        taken.extend(pools.map(|pool| IpNet::from(pool.gateway())));
+    }
     let subnets = network.ipam.config.iter().flatten();
     let subnets = subnets.filter_map(|it| Some((it.subnet.clone(), count(it, &taken)?)));
     Ok(Some(Status {

@@ -77,6 +77,12 @@ pub struct Pool {
     pub gateway: Option<IpAddr>,
     /// Auxiliary addresses that no container gets, by name.
     pub reserved: BTreeMap<String, IpAddr>,
+    /// Whether a request named the subnet. It is then shown as it was requested. Always false before 0.4.0.
+    #[serde(default)]
+    pub requested: bool,
+    /// Whether no address is set aside for a gateway, because nothing would use it. Always false before 0.4.0.
+    #[serde(default)]
+    pub lacks_gateway: bool,
 }
 
 impl Pool {
@@ -87,6 +93,8 @@ impl Pool {
             range: None,
             gateway: None,
             reserved: BTreeMap::new(),
+            requested: false,
+            lacks_gateway: false,
         }
     }
 
@@ -110,6 +118,14 @@ impl Pool {
         self.gateway.or_else(first).unwrap_or(self.subnet.addr())
     }
 
+    /// Whether the pool only asks for a subnet of its size, as `0.0.0.0/24` does.
+    pub(super) fn is_only_a_size(&self) -> bool {
+        self.subnet.addr().is_unspecified()
+            && self.range.is_none()
+            && self.gateway.is_none()
+            && self.reserved.is_empty()
+    }
+
     /// The address with the subnet's prefix length, as it is assigned to a device.
     pub(super) fn with_length(&self, address: IpAddr) -> Cidr {
         Cidr(IpNet::new(address, self.subnet.prefix_len()).unwrap_or(address.into()))
@@ -127,7 +143,8 @@ impl Pool {
     }
 
     pub(super) fn is_free(&self, address: IpAddr, used: &BTreeSet<IpAddr>) -> bool {
-        !used.contains(&address) && self.is_usable(address) && address != self.gateway()
+        let is_gateway = !self.lacks_gateway && address == self.gateway();
+        !used.contains(&address) && self.is_usable(address) && !is_gateway
     }
 
     /// The lowest free address in the range, so a restarted container usually gets the same address again.
@@ -196,9 +213,11 @@ pub(super) fn any(v4: bool) -> IpAddr {
 }
 
 /// The first subnet of a family that overlaps nothing. Without an IPv6 pool, one is derived from `random` (RFC 4193).
+/// `size` replaces the prefix length of the pools' subnets.
 pub(crate) fn choose(
     pools: &[AddressPool],
     v4: bool,
+    size: Option<u8>,
     taken: &[IpNet],
     random: u64,
 ) -> Option<IpNet> {
@@ -216,7 +235,7 @@ pub(crate) fn choose(
     }
     let subnets = pools
         .iter()
-        .filter_map(|(base, size)| base.subnets(*size).ok());
+        .filter_map(|(base, usual)| base.subnets(size.unwrap_or(*usual)).ok());
     let mut subnets = subnets.flat_map(|subnets| subnets.take(MOST_SUBNETS));
     subnets.find(|subnet| !taken.iter().any(|other| overlap(subnet, other)))
 }
@@ -257,12 +276,12 @@ mod tests {
     #[test]
     fn subnets_come_from_dockers_pools_until_they_are_used_up() {
         let mut taken = vec!["172.18.3.4/24".parse().unwrap()];
-        while let Some(next) = choose(&[], true, &taken, 0) {
+        while let Some(next) = choose(&[], true, None, &taken, 0) {
             taken.push(next);
         }
         assert_eq!(taken.len(), 31);
         assert_eq!(taken[2].to_string(), "172.19.0.0/16");
-        let v6 = choose(&[], false, &taken, u64::MAX).unwrap();
+        let v6 = choose(&[], false, None, &taken, u64::MAX).unwrap();
         assert_eq!(v6.to_string(), "fdff:ffff:ffff::/64");
     }
 

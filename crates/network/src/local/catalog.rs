@@ -136,6 +136,14 @@ impl LocalNetworks {
         (network.pools, network.unused_pools) = std::mem::take(&mut network.pools)
             .into_iter()
             .partition(|pool| if pool.is_v4() { ipv4 } else { ipv6 });
+        let sizes = network.pools.extract_if(.., |pool| pool.is_only_a_size());
+        let sizes: Vec<Pool> = sizes.collect();
+        // Each size costs a search of the address pools.
+        if sizes.len() > usize::from(ipv4) + usize::from(ipv6) {
+            return Err(NetworkError::Invalid(
+                "too many subnets without an address: give one for each family, and name the others".into(),
+            ));
+        }
         network.check()?;
         if ipv6 && !sysctl::has_v6() {
             return Err(NetworkError::Invalid(
@@ -161,7 +169,14 @@ impl LocalNetworks {
         }
         network.borrows_device = self.check_device(&network).await?;
         self.check_addresses(&network).await?;
+        self.allocate_sizes(&mut network, &sizes).await?;
         self.complete(&mut network, &[]).await?;
+        let options = Options::of(&network)?;
+        let is_closed = network.driver == Driver::Bridge && network.internal;
+        for pool in &mut network.pools {
+            pool.lacks_gateway =
+                is_closed && pool.gateway.is_none() && !options.is_gateway_of(pool);
+        }
         let (path, stored) = (
             store::file(&self.0.settings.data_dir, &network.id),
             network.clone(),
@@ -238,6 +253,26 @@ impl LocalNetworks {
         others.find(|other| Options::of(other).is_ok_and(|options| options.device == device))
     }
 
+    /// Allocates a subnet with the family and the size of each of these pools.
+    async fn allocate_sizes(&self, network: &mut Network, sizes: &[Pool]) -> Result<()> {
+        for asked in sizes {
+            let mut taken = subnets_in_use(&self.0.links, &self.0.upstreams).await?;
+            taken.extend(self.subnets());
+            taken.extend(network.pools.iter().map(|pool| *pool.subnet));
+            let size = Some(asked.subnet.prefix_len()).filter(|size| *size > 0);
+            let (pools, random) = (self.address_pools(), store::random_u64());
+            let subnet = choose(pools, asked.is_v4(), size, &taken, random).ok_or_else(|| {
+                NetworkError::Invalid(format!(
+                    "no address pool has a free subnet of the size of {}: ask for a smaller one, or name a subnet",
+                    asked.subnet
+                ))
+            })?;
+            network.pools.push(Pool::of(subnet));
+            network.check()?;
+        }
+        Ok(())
+    }
+
     /// Allocates a subnet for each family that lacks one, from `preferred` if one of those is still free.
     pub(super) async fn complete(&self, network: &mut Network, preferred: &[Pool]) -> Result<()> {
         let mut taken = subnets_in_use(&self.0.links, &self.0.upstreams).await?;
@@ -252,7 +287,8 @@ impl LocalNetworks {
                 .map(|pool| *pool.subnet);
             let subnet = preferred.find(|subnet| !taken.iter().any(|other| overlap(subnet, other)));
             let pools = &self.0.settings.defaults.pools;
-            let Some(subnet) = subnet.or_else(|| choose(pools, v4, &taken, store::random_u64()))
+            let Some(subnet) =
+                subnet.or_else(|| choose(pools, v4, None, &taken, store::random_u64()))
             else {
                 return Err(NetworkError::Invalid("all predefined address pools have been fully subnetted: remove a network, specify a subnet, or set the daemon's default-address-pools".into()));
             };

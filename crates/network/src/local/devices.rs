@@ -261,6 +261,7 @@ fn bridge_rules(network: &Network) -> Result<Bridge> {
         internal: network.internal,
         icc: options.icc,
         masquerade: options.masquerade,
+        sources: options.sources,
         device: options.device,
     })
 }

@@ -5,7 +5,7 @@ use super::{Driver, Network, Pool};
 use crate::kernel::Stacked;
 use model::network::MTU;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) const NAME: &str = "com.docker.network.bridge.name";
 pub(super) const ICC: &str = "com.docker.network.bridge.enable_icc";
@@ -15,11 +15,9 @@ const INHIBIT: &str = "com.docker.network.bridge.inhibit_ipv4";
 const PREFIX: &str = "com.docker.network.container_iface_prefix";
 const MODE_V4: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 const MODE_V6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
-const NOT_BUILT: [&str; 3] = [
-    "com.docker.network.bridge.trusted_host_interfaces",
-    "com.docker.network.host_ipv4",
-    "com.docker.network.host_ipv6",
-];
+const SOURCE_V4: &str = "com.docker.network.host_ipv4";
+const SOURCE_V6: &str = "com.docker.network.host_ipv6";
+const NOT_BUILT: [&str; 1] = ["com.docker.network.bridge.trusted_host_interfaces"];
 
 /// The Ethernet MTU.
 const USUAL_MTU: u32 = 1500;
@@ -47,6 +45,8 @@ pub(super) struct Options {
     pub(super) mtu: u32,
     pub(super) icc: bool,
     pub(super) masquerade: bool,
+    /// The source addresses of outbound traffic, at most one of each family.
+    pub(super) sources: Vec<IpAddr>,
     /// The default host address for published ports.
     pub(super) binding: Option<IpAddr>,
     /// The prefix of device names in containers.
@@ -85,7 +85,15 @@ impl Options {
         let binding = read(network, BINDING, "an IP address", |text| {
             text.parse::<IpAddr>().ok()
         })?;
+        let v4 = read(network, SOURCE_V4, "an IPv4 address", |text| {
+            text.parse::<Ipv4Addr>().ok().map(IpAddr::from)
+        })?;
+        let v6 = read(network, SOURCE_V6, "an IPv6 address", |text| {
+            text.parse::<Ipv6Addr>().ok().map(IpAddr::from)
+        })?;
+        let sources = v4.into_iter().chain(v6);
         Ok(Options {
+            sources: sources.filter(|it| !it.is_unspecified()).collect(),
             has_parent: stacked.is_some() && device.is_some(),
             device: device.unwrap_or_else(|| format!("sl-{:.12}", network.id)),
             stacked,

@@ -428,6 +428,14 @@ pub(super) fn redirect(family: Family, address: u32, port: Option<u32>) -> Attri
     expression("nat", data)
 }
 
+/// Changes the source to the address in `address`.
+pub(super) fn change_source(family: Family, address: u32) -> Attributes {
+    const SOURCE: u32 = 0;
+    let data = Attributes::new().number(1, SOURCE);
+    let data = data.number(2, family.number().into());
+    expression("nat", data.number(3, word(address)))
+}
+
 /// Changes the source to the address of the outgoing device.
 pub(super) fn masquerade() -> Attributes {
     expression("masq", Attributes::new())

@@ -1,9 +1,9 @@
 //! The table for local networks: access to their bridges, outbound traffic and published ports.
 
 use super::expressions::{
-    Family, Verdict, decide, is_family, is_from, is_in_by, is_not_by_loopback, is_not_redirected,
-    is_out_by, is_redirected, is_to, is_to_local, load_destination, load_from, load_port,
-    load_protocol, masquerade, redirect,
+    Family, Verdict, change_source, decide, is_family, is_from, is_in_by, is_not_by_loopback,
+    is_not_out_by, is_not_redirected, is_out_by, is_redirected, is_to, is_to_local,
+    load_destination, load_from, load_port, load_protocol, load_value, masquerade, redirect,
 };
 use super::host::{LOOPBACK, RAW, SOURCE_NAT, add_outbound_nat, member_octets, port_key};
 use super::spread::address_kind;
@@ -30,6 +30,8 @@ pub(crate) struct Bridge {
     /// Whether its containers can reach one another.
     pub(crate) icc: bool,
     pub(crate) masquerade: bool,
+    /// The addresses that masqueraded traffic of their family gets, instead of that of the outgoing device.
+    pub(crate) sources: Vec<IpAddr>,
 }
 
 /// A host port, on one address or all of a family, that is forwarded to a container port of the same family.
@@ -95,7 +97,20 @@ fn add_bridge(table: &mut Table, bridge: &Bridge) -> Result<(), NftError> {
         [goes(), is_not_redirected(), drop()],
     );
     for subnet in bridge.subnets.iter().filter(|_| bridge.masquerade) {
-        add_outbound_nat(table, &device, subnet);
+        let family = family_of(&subnet.addr());
+        match bridge.sources.iter().find(|it| family_of(it) == family) {
+            Some(source) => table.rule(
+                "masquerade",
+                "outbound traffic from a chosen address",
+                [
+                    is_from(subnet),
+                    is_not_out_by(&device),
+                    load_value(&octets(source), 0),
+                    change_source(family, 0),
+                ],
+            ),
+            None => add_outbound_nat(table, &device, subnet),
+        }
     }
     for subnet in bridge.subnets.iter().chain([&LOOPBACK]) {
         table.rule(

@@ -81,7 +81,7 @@ impl SubnetRules {
         let mut taken = subnets_in_use(links, upstreams).await?;
         taken.extend(overlays.iter().chain(&self.taken));
         taken.extend(self.pools.is_empty().then_some(IpNet::V4(DEFAULT_BRIDGE)));
-        let chosen = choose_subnet(&self.pools, true, &taken, 0);
+        let chosen = choose_subnet(&self.pools, true, None, &taken, 0);
         chosen.and_then(v4).ok_or(PlaneError::NoSubnet)
     }
 
