@@ -1,6 +1,7 @@
 //! Conditions on real hosts: failing network shares, Docker's directories, a service manager, missing cgroup
 //! controllers. All mounts are created in the test host's mount namespace. Needs root.
 
+mod docker_names;
 mod kernel;
 mod service;
 mod storage;

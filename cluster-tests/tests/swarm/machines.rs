@@ -150,6 +150,9 @@ fn create(operator: &Operator<'_>) -> Result<()> {
         &["Uploading", "no systemd", "Initializing", "up and running"],
     )?;
 
+    let volumes = on(operator.0.host("m1"), "realpath /var/lib/docker/volumes")?;
+    assert_eq!(volumes, "/var/lib/starling/volumes");
+
     let moved = operator.create("m1", "--swarm-init --engine-opt data-root=/var/lib/other");
     operator.ends(1, &moved, &["would lose its data root"])?;
 

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::Host;
 
 /// The package's files.
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/package");
+pub(super) const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/package");
 /// Starts a container that creates `out/term` on SIGTERM, and waits until its signal handler is installed.
 const RUN_SERVER: &str = "mkdir out
     $RUN -d --name server -v $PWD/out:/out $IMAGE sh -c 'trap \"touch /out/term; exit\" TERM; touch /out/up; sleep 1000 & wait'
@@ -103,17 +103,21 @@ fn sigterm_of_systemd_stops_containers_only_at_a_shutdown() -> Result<()> {
 fn removing_the_package_stops_containers() -> Result<()> {
     on_a_host(|host| {
         let systemctl = "[ $1 = stop ] || exit 0; kill $(cat /run/starling.pid); while test -e /run/starling.pid; do sleep 0.05; done";
-        // With `readlink` and `sed` mocked, the script does not touch this machine's files.
+        // With `readlink` and `sed` mocked, and a root of its own, the script does not touch this machine's files.
         mock_systemd(
             host,
             &[("systemctl", systemctl), ("readlink", ""), ("sed", "")],
         )?;
         shell(host, RUN_SERVER)?;
+        shell(
+            host,
+            "mkdir -p usr/lib/starling; ln -s /bin/echo usr/lib/starling/docker-names",
+        )?;
         let output = shell(
             host,
-            &format!("PATH=$PWD/bin:$PATH sh {PACKAGE}/prerm remove"),
+            &format!("DPKG_ROOT=$PWD PATH=$PWD/bin:$PATH sh {PACKAGE}/prerm remove"),
         )?;
-        assert_eq!(output, "stopping containers");
+        assert_eq!(output, "stopping containers\nremove");
         ensure!(host.container_processes().is_empty());
         wait_for_success(
             host,

@@ -56,6 +56,7 @@ if [ "$user" != root ] && ! id -Gn "$user" | tr ' ' '\n' | grep -qx docker; then
 fi
 
 put 600 "$launcher" "$launcher_text"
+put 755 /usr/lib/starling/docker-names "$docker_names_text"
 if has_systemd; then
     put_units
     put 644 /etc/systemd/system/starling.service.d/10-machine.conf "[Service]
@@ -79,5 +80,7 @@ if [ -e "$outdated" ]; then
     restarted=yes
 fi
 start_daemon
+# With systemd, the unit does this.
+has_systemd || /usr/lib/starling/docker-names directories >/dev/null 2>&1 9>&- || true
 # Output ends the script if the connection is lost, so there is none while the daemon is stopped.
 echo "restarted=$restarted"

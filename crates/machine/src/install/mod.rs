@@ -33,6 +33,7 @@ const UNITS: [(&str, &str); 3] = [
     packaged!("starling-docker.socket"),
 ];
 const POSTINST: &str = packaged!("postinst").1;
+const DOCKER_NAMES: &str = packaged!("docker-names").1;
 const START: &str = include_str!("start.sh");
 const INSTALL: &str = include_str!("install.sh");
 /// Where the binary arrives: on the file system of its final name, so that a rename installs it. Each upload
@@ -161,6 +162,7 @@ pub(crate) async fn install(
         ("user", &login.user),
         ("flags", &machine.engine.flags()),
         ("launcher_text", &machine.engine.launcher()),
+        ("docker_names_text", DOCKER_NAMES),
     ];
     let said = Facts(login.run_as_root(&script(&variables)).await?);
     if !facts.has("systemd") {
