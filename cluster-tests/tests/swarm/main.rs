@@ -29,6 +29,7 @@ mod networks;
 mod new_addresses;
 mod nodes_in_full;
 mod one_replica;
+mod panels;
 mod pins;
 mod postgres;
 mod recovery;

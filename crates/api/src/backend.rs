@@ -91,6 +91,8 @@ pub struct Init {
     pub spec: ClusterSpec,
     /// The operator's own root, not checked yet.
     pub root: Option<RootCa>,
+    /// The first value of `ForceRotate`.
+    pub force_rotate: u64,
     /// This node's availability.
     pub availability: Availability,
 }
@@ -227,6 +229,10 @@ pub trait Host: Send + Sync + 'static {
     /// The generic resources configured for this host.
     fn generic_resources(&self) -> Vec<GenericResource> {
         Vec::new()
+    }
+    /// A warning about a bind mount of this path of the host.
+    fn bind_warning(&self, _source: &std::path::Path) -> Option<String> {
+        None
     }
     /// `/version`.
     fn version(&self) -> system::VersionInfo;

@@ -74,20 +74,24 @@ impl Query {
     }
 }
 
-/// The filter `until` of lists and prunes, in nanoseconds since 1970.
+/// The filter `until` of prunes, in nanoseconds since 1970.
 pub(crate) fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
-    let mut values = filters.values("until");
-    let Some(text) = values.next() else {
-        return Ok(None);
-    };
-    if values.next().is_some() {
+    if filters.values("until").nth(1).is_some() {
         return Err(ApiError::bad_request(
             "more than one until filter specified",
         ));
     }
-    let point = notation::time::point(text, Timestamp::now().unix_nanos());
-    let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
-    Ok(Some(Timestamp::new(seconds, nanos).unix_nanos()))
+    Ok(all_until(filters)?.pop())
+}
+
+/// Every value of the filter `until`, in nanoseconds since 1970.
+pub(crate) fn all_until(filters: &Filters) -> Result<Vec<i64>, ApiError> {
+    let read = |text| {
+        let point = notation::time::point(text, Timestamp::now().unix_nanos());
+        let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
+        Ok(Timestamp::new(seconds, nanos).unix_nanos())
+    };
+    filters.values("until").map(read).collect()
 }
 
 /// Decodes `%41` and `+`. Invalid UTF-8 in the result is replaced.

@@ -98,7 +98,11 @@ pub(crate) async fn route(
 
 /// Returns the first route that matches, and the value of its path parameter.
 fn resolve(peer: Peer, method: &str, uri: &Uri) -> (&'static Route, String) {
-    let segments = segments(uri);
+    let mut segments = segments(uri);
+    // Docker has this one route with a trailing slash too, because clients use it.
+    if segments == ["networks", ""] {
+        segments.pop();
+    }
     let matches = |route: &'static Route| {
         let parameter = match route.action {
             // The path is passed on as it was sent, so it is matched undecoded. A tunnel never leads to a third node.

@@ -293,6 +293,13 @@ impl ImportError {
             Self::Store(_) => ErrorKind::Internal,
             Self::Layer(source) => source.kind(),
             Self::Download(registry::RegistryError::Unreachable { .. }) => ErrorKind::Unavailable,
+            Self::Download(registry::RegistryError::Status { status, .. }) => match status {
+                400 => ErrorKind::InvalidArgument,
+                401 => ErrorKind::Unauthorized,
+                403 => ErrorKind::Forbidden,
+                404 => ErrorKind::NotFound,
+                _ => ErrorKind::Unavailable,
+            },
             Self::Parent(source) => source.kind(),
             _ => ErrorKind::InvalidArgument,
         }

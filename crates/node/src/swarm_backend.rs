@@ -94,6 +94,7 @@ impl backend::Swarm for SwarmBackend {
             data_path_addr,
             spec,
             root,
+            force_rotate,
             availability,
         } = request;
         if force_new_cluster && let Some(known) = self.swarm.addresses()? {
@@ -117,6 +118,7 @@ impl backend::Swarm for SwarmBackend {
             data_path,
             spec,
             root,
+            force_rotate,
             availability,
         };
         Ok(self.swarm.init(init).await?)

@@ -67,7 +67,12 @@ impl Registries {
             .await
             .map_err(|error| failed(crate::registries::send_failure(error)))?;
         if !answer.status().is_success() {
-            return Err(failed(format!("the server returned {}", answer.status())));
+            return Err(RegistryError::Status {
+                status: answer.status().as_u16(),
+                url: shown(&public),
+                message: answer.status().canonical_reason().unwrap_or("").to_owned(),
+                retry_after: None,
+            });
         }
         Ok(Download {
             url: shown(&public),

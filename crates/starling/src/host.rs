@@ -147,11 +147,22 @@ fn registries(insecure: &[String], mirrors: &[images::Mirror]) -> RegistryConfig
         };
         (name, index)
     };
+    let mirrors: Vec<String> = mirrors.iter().map(ToString::to_string).collect();
+    let mut index_configs: BTreeMap<_, _> = names.into_iter().map(index).collect();
+    // Go clients read this entry without checking that it exists.
+    let hub = notation::reference::DEFAULT_DOMAIN;
+    let official = IndexInfo {
+        name: hub.into(),
+        mirrors: mirrors.clone(),
+        secure: !index_configs.contains_key(hub),
+        official: true,
+    };
+    index_configs.insert(hub.into(), official);
     let always = ["::1/128", "127.0.0.0/8"].map(str::to_owned);
     RegistryConfig {
         insecure_registry_cidrs: always.into_iter().chain(networks).collect(),
-        index_configs: names.into_iter().map(index).collect(),
-        mirrors: Some(mirrors.iter().map(ToString::to_string).collect()),
+        index_configs,
+        mirrors: Some(mirrors),
     }
 }
 
@@ -262,6 +273,10 @@ impl api::backend::Host for Host {
 
     fn generic_resources(&self) -> Vec<GenericResource> {
         self.config().generic_resources.clone()
+    }
+
+    fn bind_warning(&self, source: &Path) -> Option<String> {
+        crate::dockerd::bind_warning(source, &self.config().data_root)
     }
 
     fn version(&self) -> VersionInfo {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use cluster_tests::hosts::Host;
+use hyper::Method;
 use serde_json::{Value, json};
 
 use cluster_tests::hosts::registries::{
@@ -165,6 +166,10 @@ fn filters_and_prune(host: &Host, cli: &str) -> Result<()> {
         ("-f since=b", "c d"),
         ("-f until=1h", ""),
         ("-f until=2200-01-01 b", "b"),
+        ("-f until=2200-01-01 -f until=2300-01-01 b", "b"),
+        ("-f until=2200-01-01 -f until=1h", ""),
+        ("docker.io/library/b", "b"),
+        ("-f 'reference=docker.io/library/[ac]:latest'", "a c"),
     ] {
         assert_eq!(list(flags)?, want, "{flags}");
     }
@@ -216,6 +221,9 @@ fn import_and_archives(host: &Host, cli: &str) -> Result<()> {
         format!("Imported from http://{address}/root.tgz")
     );
     refuses(host, &format!("{cli} import http://{address}/none"), "404")?;
+    let absent = format!("/images/create?fromSrc=http://{address}/none");
+    let refusal = host.api().send_json(Method::POST, &absent, &json!({}))?;
+    assert_eq!(refusal.status, 404);
     sh(host, &format!("{cli} save -o web.tar web"))?;
     refuses(
         host,

@@ -84,6 +84,8 @@ fn parameters_are_decoded() {
         ("GET", "/images/a/b%3A1/json", "image.inspect", "a/b:1"),
         ("DELETE", "/images/a/json", "image.remove", "a/json"),
         ("GET", "//volumes/a%2Fb", "volume.inspect", "a/b"),
+        ("GET", "/v1.24/networks/", "network.list", ""),
+        ("GET", "/networks/?filters=", "network.list", ""),
         ("GET", "/volumes/a/b", "system.unknown", "volumes/a/b"),
         ("PUT", "/nodes/w%31/engine/x", "node.forward", "w1"),
     ] {

@@ -44,6 +44,10 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         call.query.get("platform"),
     )?);
     warnings.extend(values::kernel_memory_warning(&request.host_config));
+    warnings.extend(config.mounts.iter().filter_map(|mount| match &mount.kind {
+        engine::MountKind::Bind { source, .. } => call.api.host.bind_warning(source),
+        _ => None,
+    }));
     if config.network == engine::NetworkMode::Host && !config.networking.ports.is_empty() {
         warnings.push("Published ports are discarded when using host network mode".into());
     }

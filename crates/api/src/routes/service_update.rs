@@ -140,6 +140,9 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
                 .and_then(model::validate::log_warning),
         );
     }
+    if old.task.container.mounts != new.task.container.mounts {
+        warnings.extend(super::services::bind_warnings(&api, &new));
+    }
     if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
         warnings.extend(super::claims::warnings(&api, &service.id, &new).await);
     }

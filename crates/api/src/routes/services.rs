@@ -140,6 +140,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
                     .and_then(model::validate::log_warning),
             );
             warnings.extend(note);
+            warnings.extend(bind_warnings(&call.api, &spec));
             warnings.extend(convert::selinux_warning(&spec));
             let answer = json_service::ServiceCreateResponse {
                 id: id.to_string(),
@@ -184,4 +185,13 @@ pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         .write(Write::RemoveService(service.id.clone()))
         .await?;
     Ok(body::empty(StatusCode::OK))
+}
+
+/// Warnings about the binds of a service. This host stands for the nodes, whose paths a manager cannot see.
+pub(super) fn bind_warnings(api: &crate::Api, spec: &model::ServiceSpec) -> Vec<String> {
+    let mounts = spec.task.container.mounts.iter();
+    let binds = mounts.filter(|mount| matches!(mount.kind, model::container::MountKind::Bind(_)));
+    binds
+        .filter_map(|bind| api.host.bind_warning(bind.source.as_ref()))
+        .collect()
 }

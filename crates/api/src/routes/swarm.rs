@@ -147,6 +147,7 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     set_autolock(&call.api, &mut spec, autolock, false);
     model::validate::cluster(&spec).map_err(wrong)?;
     let root = swarm_ca::own_root(&request.spec.ca_config)?;
+    let force_rotate = request.spec.ca_config.force_rotate;
     // A recovered cluster keeps its settings. The request overrides only the ones that it sets.
     let requested = request.force_new_cluster.then_some(request.spec);
     let init = Init {
@@ -154,6 +155,7 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
         availability: availability(&request.availability)?,
         spec,
         root,
+        force_rotate,
         listen_addr: request.listen_addr,
         advertise_addr: request.advertise_addr,
         data_path_addr: request.data_path_addr,

@@ -28,6 +28,8 @@ pub struct Init {
     pub spec: ClusterSpec,
     /// The operator's own root, not checked yet. Without it, a root is generated.
     pub root: Option<RootCa>,
+    /// The first value of `ForceRotate`.
+    pub force_rotate: u64,
     /// This node's availability.
     pub availability: Availability,
 }
@@ -121,7 +123,8 @@ impl Swarm {
         let manager = manager.expect("the founder's certificate is a manager's");
         let mut node = founding.node(request.availability, manager_status);
         let key = founding.identity.key_digest();
-        let cluster = founding.cluster(request.spec);
+        let mut cluster = founding.cluster(request.spec);
+        cluster.trust.force_rotate = request.force_rotate;
         node.certificate = Some(roots::current_record(&cluster, key));
         let founded = manager.initialize(cluster, node).await;
         let founded = founded.map_err(SwarmError::refused);

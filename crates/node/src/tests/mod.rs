@@ -134,6 +134,7 @@ fn loopback() -> Init {
         advertise: LOOPBACK,
         spec: ClusterSpec::default(),
         root: None,
+        force_rotate: 0,
         availability: Availability::default(),
         data_path: None,
     }

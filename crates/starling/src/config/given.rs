@@ -39,7 +39,8 @@ pub(super) fn add_flags(command: Command) -> Command {
     command.args(built.chain(foreign))
 }
 
-fn flag(key: &'static str, name: &'static str, short: Option<char>, kind: Kind) -> Arg {
+/// As in Go programs, the last of a repeated flag counts, and a value may start with a hyphen.
+pub(super) fn flag(key: &'static str, name: &'static str, short: Option<char>, kind: Kind) -> Arg {
     let arg = Arg::new(key).long(name).short(short);
     match kind {
         Kind::Switch => arg
@@ -49,9 +50,15 @@ fn flag(key: &'static str, name: &'static str, short: Option<char>, kind: Kind) 
             .hide_possible_values(true)
             .value_parser(BoolishValueParser::new())
             .overrides_with(key),
-        Kind::Number => arg.value_parser(value_parser!(i64)).overrides_with(key),
-        Kind::Text => arg.overrides_with(key),
-        Kind::List | Kind::Map | Kind::Ulimits => arg.action(ArgAction::Append),
+        Kind::Number => arg
+            .allow_negative_numbers(true)
+            .value_parser(value_parser!(i64))
+            .overrides_with(key),
+        Kind::Text => arg.allow_hyphen_values(true).overrides_with(key),
+        Kind::List | Kind::Map | Kind::Ulimits => arg
+            .allow_hyphen_values(true)
+            .value_delimiter((key == "dns").then_some(','))
+            .action(ArgAction::Append),
     }
 }
 
@@ -75,6 +82,9 @@ pub(super) fn of_flags(matches: &ArgMatches) -> anyhow::Result<Given> {
                 let pairs = texts().map(|text| match text.split_once('=') {
                     Some((name, value)) if !name.is_empty() => {
                         Ok((name.to_owned(), Value::from(value)))
+                    }
+                    None if key == "features" && !text.is_empty() => {
+                        Ok((text.clone(), true.into()))
                     }
                     _ => bail!("--{name} {text}: expected NAME=VALUE"),
                 });

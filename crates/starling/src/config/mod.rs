@@ -15,7 +15,7 @@ mod unused;
 mod values;
 
 use anyhow::{Context, bail};
-use clap::{Arg, ArgAction, value_parser};
+use clap::{Arg, value_parser};
 use engine::{ContainerDefaults, DnsConfig};
 use given::Given;
 use model::task::GenericResource;
@@ -155,14 +155,14 @@ pub(crate) fn command() -> clap::Command {
                 .long("config-file")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
+                .overrides_with("config-file")
                 .help(format!(
                     "Daemon configuration file, in the format of Docker's daemon.json [default: {DEFAULT_CONFIG_FILE}]"
                 )),
         )
         .arg(
-            Arg::new("validate")
-                .long("validate")
-                .action(ArgAction::SetTrue)
+            given::flag("validate", "validate", None, options::Kind::Switch)
+                .value_name("BOOL")
                 .help("Validate the daemon configuration and exit"),
         )
 }
@@ -178,7 +178,7 @@ pub(crate) fn read(args: &[OsString]) -> anyhow::Result<Command> {
         }
     };
     let config = of_matches(&matches)?;
-    if matches.get_flag("validate") {
+    if matches.get_one("validate") == Some(&true) {
         for warning in &config.warnings {
             eprintln!("starling daemon: {warning}");
         }
@@ -199,7 +199,13 @@ fn of_matches(matches: &clap::ArgMatches) -> anyhow::Result<Config> {
     let path = matches.get_one::<PathBuf>("config-file");
     let config = given::of_flags(matches)
         .and_then(|flags| given::merge(flags, read_file(path)?))
-        .and_then(understand);
+        .and_then(understand)
+        .map(|mut config| {
+            let own = path.map_or(Path::new(DEFAULT_CONFIG_FILE), PathBuf::as_path);
+            let unread = crate::dockerd::config_warning(Path::new("/"), own);
+            config.warnings.extend(unread);
+            config
+        });
     config.with_context(|| match path {
         Some(path) => refusal(path),
         None if Path::new(DEFAULT_CONFIG_FILE).exists() => refusal(Path::new(DEFAULT_CONFIG_FILE)),

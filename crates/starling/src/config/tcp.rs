@@ -40,9 +40,7 @@ pub(super) fn take(
     raw: RawTls,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<TcpConfig> {
-    let hosts: Vec<String> = hosts
-        .extract_if(.., |host| host.starts_with(SCHEME))
-        .collect();
+    let hosts: Vec<String> = hosts.extract_if(.., |host| is_tcp(host)).collect();
     let Some(first) = hosts.first() else {
         return Ok(TcpConfig::default());
     };
@@ -69,6 +67,11 @@ pub(super) fn take(
         addresses: addresses.collect::<anyhow::Result<_>>()?,
         tls,
     })
+}
+
+/// As in dockerd, an address without a scheme is TCP.
+fn is_tcp(host: &str) -> bool {
+    host.starts_with(SCHEME) || !host.is_empty() && !host.contains('/')
 }
 
 /// The directory in which dockerd looks for TLS files by default.

@@ -455,3 +455,25 @@ fn a_reload_changes_what_is_live_and_names_the_rest() {
     let same = reload(&now, now.clone());
     assert!(same.changed.is_empty() && same.later.is_empty());
 }
+
+#[test]
+fn flags_have_the_syntax_of_go_programs() {
+    let hosts = ["--tls=false", "-H", "127.0.0.1:2375", "-H=:7", "-H", ""];
+    let (config, _) = warned(&hosts, "");
+    assert_eq!(config.tcp.addresses, ["127.0.0.1:2375", "localhost:7"]);
+    assert_eq!(config.sockets, [Path::new("/run/starling.sock")]);
+    check(&["-H", "127.0.0.1:2375"], "", Err("root access"));
+    check(&["-H", "/run/a.sock"], "", Err("use unix://"));
+
+    let words =
+        "--feature cdi --oom-score-adjust -500 --dns 192.0.2.1,192.0.2.2 -Dl warn --dns-search -a";
+    let (config, said) = warned(&Vec::from_iter(words.split(' ')), "");
+    assert!(said.contains("features") && said.contains("oom-score-adjust"));
+    assert_eq!(config.defaults.dns.nameservers, ["192.0.2.1", "192.0.2.2"]);
+    assert_eq!(config.log_level, "debug");
+
+    let words = "daemon --config-file a --validate --config-file b --validate=false";
+    let matches = command().try_get_matches_from(words.split(' ')).unwrap();
+    assert_eq!(matches.get_one("config-file"), Some(&PathBuf::from("b")));
+    assert_eq!(matches.get_one("validate"), Some(&false));
+}

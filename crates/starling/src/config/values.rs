@@ -75,6 +75,7 @@ pub(super) fn peer_addr(text: &str) -> anyhow::Result<SocketAddr> {
 /// The path of a socket that the daemon creates, or `None` for the sockets that systemd passes.
 pub(super) fn socket(host: &str) -> anyhow::Result<Option<PathBuf>> {
     match host.split_once("://") {
+        None if host.is_empty() => socket("unix://"),
         Some(("unix", "")) => Ok(Some(
             super::options::HOST.trim_start_matches("unix://").into(),
         )),

@@ -5,7 +5,7 @@ use crate::ApiError;
 use crate::body::{Body, json};
 use crate::error::image_error;
 use crate::pattern::Pattern;
-use crate::query::until;
+use crate::query::all_until;
 use crate::router::Call;
 use crate::version::Version;
 use api_types::Filters;
@@ -33,7 +33,10 @@ pub(crate) fn list(call: Call) -> Result<Response<Body>, ApiError> {
             .collect::<Result<_, _>>()
             .map_err(|e| image_error(e.kind(), e.to_string()))
     };
-    let before = times("before")?.into_iter().chain(until(&filters)?).min();
+    let before = times("before")?
+        .into_iter()
+        .chain(all_until(&filters)?)
+        .min();
     let since = times("since")?.into_iter().max();
     let usage = call.query.flag("shared-size").then(|| images.usage());
     let mut records = if call.query.flag("all") {
@@ -76,12 +79,18 @@ pub(super) fn dangling(filters: &Filters) -> Result<Option<bool>, ApiError> {
         .map_err(|error| ApiError::bad_request(error.to_string()))
 }
 
-/// The names that match with or without their tag or digest.
+/// The names that match in their short or full form, with or without their tag or digest.
 fn matching(names: &[Reference], patterns: &[Pattern]) -> Vec<String> {
     let matches = |text: String| patterns.iter().any(|pattern| pattern.is_match(&text));
-    let found = names
-        .iter()
-        .filter(|name| matches(name.familiar()) || matches(name.familiar_name()));
+    let found = names.iter().filter(|name| {
+        let forms = [
+            name.familiar(),
+            name.familiar_name(),
+            name.to_string(),
+            name.name(),
+        ];
+        forms.into_iter().any(matches)
+    });
     found.map(Reference::familiar).collect()
 }
 
