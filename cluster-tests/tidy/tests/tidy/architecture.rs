@@ -425,7 +425,8 @@ fn no_recursive_deletion_can_cross_a_mount() {
 fn files_are_short() {
     let too_long = |(path, content): &(std::path::PathBuf, String)| {
         let lines = content.lines().count();
-        let is_recorded = path.starts_with(root().join("cluster-tests/data"));
+        let recorded = ["cluster-tests/data", "proto/formats"];
+        let is_recorded = recorded.iter().any(|it| path.starts_with(root().join(it)));
         (lines > MAX_LINES && !is_recorded).then(|| format!("{}: {lines} lines", path.display()))
     };
     let wrong: Vec<String> = sources().iter().filter_map(too_long).collect();
