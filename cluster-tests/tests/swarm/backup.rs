@@ -1,5 +1,6 @@
 //! `swarm backup` and `swarm restore`. Needs root, Docker's CLI and the programs `age` and `age-keygen`.
 
+mod rotation;
 mod schedule;
 
 use std::collections::BTreeSet;
@@ -10,12 +11,23 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{SERVE_PAGES, Service, force_update, ids, serves, settled};
 use cluster_tests::hosts::visitors::Visitors;
 use cluster_tests::hosts::writers::{Writers, service_names};
-use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
 const PUBLISHED: u16 = 8080;
 const WORKERS: [&str; 2] = ["w1", "w2"];
+const DEPLOY: &str = "stack deploy books --detach=true --compose-file";
+const STACK: &str = "
+services:
+  db:
+    image: IMAGE
+    init: true
+    command: [sleep, '1000000']
+    deploy:
+      placement:
+        constraints: [node.labels.runs==services]
+";
 
 /// A directory with a key that `age-keygen` made.
 struct Files {
@@ -73,6 +85,9 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
     let workers = || WORKERS.map(|name| cluster.host(name));
     let (m1, fresh) = (cluster.host("m1"), cluster.host("w3"));
     let original = m1.api().get("/swarm")?;
+    let stack = files.path("stack.yml");
+    fs::write(&stack, STACK.replace("IMAGE", IMAGE))?;
+    m1.cli_words(DEPLOY, &[&stack])?;
     let write = |prefix| Writers::start(&cluster, prefix).under_way(DEADLINE);
     let saved = story.step("a follower makes a backup while clients write", || {
         let early = write("early")?;
@@ -86,7 +101,9 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
         let before = ids(&settled(&api, "web", 2, DEADLINE)?);
         let first = before.first().context("no task")?;
         m1.cli_words("service restart --detach --task", &[first])?;
+        m1.cli_words("service scale --detach books_db=2", &[])?;
         on_workers("newer").replicas(2).create(&api)?;
+        serves(&api, "books_db", 2, DEADLINE)?;
         serves(&api, "newer", 2, DEADLINE)?;
         eventually("a newer task", DEADLINE, || {
             let now = ids(&settled(&api, "web", 2, DEADLINE)?);
@@ -154,9 +171,22 @@ fn a_swarm_is_restored_after_all_managers_are_destroyed() -> Result<()> {
         "{before:?}, then {:?}",
         containers()
     );
+    story.step("deploying the same file ends a freeze", || {
+        let why = "service books_db was scaled up after the backup, so it is frozen";
+        let says = |args: &[&str]| anyhow::Ok(String::from_utf8(fresh.try_cli(args)?.stderr)?);
+        has(&says(&["service", "ps", "books_db"])?, why)?;
+        has(&says(&["stack", "ps", "books"])?, why)?;
+        let plan = fresh.cli_words(DEPLOY, &[&stack, "--dry-run"])?;
+        has(&plan, "update service books_db: it is frozen")?;
+        fresh.cli_words(DEPLOY, &[&stack])?;
+        ensure!(says(&["service", "ps", "books_db"])?.is_empty());
+        ensure!(!warnings(fresh)?.contains("books_db"));
+        serves(&fresh.api(), "books_db", 1, DEADLINE)
+    })?;
     story.step("the recovered swarm takes changes", || {
         has(&warnings(fresh)?, "service newer was created")?;
         fresh.docker_words("service rm newer", &[])?;
+        ensure!(!warnings(fresh)?.contains("service newer"));
         force_update(&fresh.api(), "web")?;
         eventually("new containers only", DEADLINE, || {
             let mut pairs = containers().into_iter().zip(&before);

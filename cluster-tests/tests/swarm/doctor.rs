@@ -1,9 +1,11 @@
-//! `swarm doctor` finds network problems between hosts, and reports none in a healthy cluster. Needs root.
+//! `swarm doctor` finds problems between hosts, its remedies end them, and it reports none in a healthy cluster. Needs root.
 
+use std::fs;
+use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::service::{SERVE_PAGES, Service, running, settled};
+use cluster_tests::hosts::service::{SERVE_PAGES, Service, ids, running, settled};
 use cluster_tests::hosts::visitors::ask;
 use cluster_tests::hosts::{Api, Cluster, Host, Story, eventually, exit_code};
 use serde_json::{Value, json};
@@ -87,18 +89,68 @@ fn doctor_finds_network_problems_between_hosts() -> Result<()> {
             ensure_finding(leader, worker, &rule, names, "transfers", "TCP port 2378")
         })
     })?;
-    story.step("nothing is found any more", || ensure_no_findings(leader))?;
-    story.step("a host is gone", || {
+    story.step("a damaged manager is repaired as advised", || {
+        repair_manager(leader, other, worker)
+    })?;
+    story.step("nothing is found any more", || {
+        eventually("no findings", DEADLINE, || ensure_no_findings(leader))
+    })?;
+    story.step("a host is gone, and is removed as advised", || {
         worker.crash()?;
         let down = || {
             let (code, found) = doctor(leader)?;
             let problem = found["Findings"][0]["Problem"].as_str();
             ensure!(code == 1 && problem == Some("w1 is down"), "{found:#}");
-            Ok(())
+            Ok(found)
         };
-        eventually("doctor reports w1 as down", DEADLINE, down)
+        let found = eventually("doctor reports w1 as down", DEADLINE, down)?;
+        let remedy = found["Findings"][0]["Remedy"].as_str().unwrap_or_default();
+        let (_, removal) = remedy.split_once("remove it with").context("no removal")?;
+        for command in removal
+            .split('\'')
+            .filter_map(|it| it.strip_prefix("starling "))
+        {
+            leader.cli_words(command, &[])?;
+        }
+        ensure!(!cluster.nodes()?.contains_key("w1"), "{remedy}");
+        Ok(())
     })?;
     cluster.take_down()
+}
+
+/// Makes `worker` the third manager, and damages the log of `damaged`.
+fn repair_manager(leader: &Host, damaged: &Host, worker: &Host) -> Result<()> {
+    let votes = |host: &Host| {
+        eventually("the manager votes", DEADLINE, || {
+            let node = leader.api().get(&format!("/nodes/{}", host.name()))?;
+            let is_reached = node["ManagerStatus"]["Reachability"] == "reachable";
+            ensure!(is_reached && node["Status"]["State"] == "ready", "{node}");
+            host.api().get("/services/web")
+        })
+    };
+    leader.cli_words("node promote", &[worker.name()])?;
+    votes(worker)?;
+    let tasks = ids(&running(&leader.api(), "safe")?);
+    damaged.kill_daemon()?;
+    let swarm = damaged.dir().join("data/swarm");
+    let segment = swarm.join("raft/log-0000000000000000");
+    let segment = fs::File::options().write(true).open(segment)?;
+    segment.write_all_at(&[0xff; 64], 3000)?;
+    damaged.start()?;
+    eventually("only the damage is found", DEADLINE, || {
+        let (_, found) = doctor(leader)?;
+        let findings = found["Findings"].as_array().context("no findings")?;
+        let advises = |it: &Value| it.to_string().contains("starling node demote NODE");
+        ensure!(findings.len() == 1 && advises(&findings[0]), "{found:#}");
+        Ok(())
+    })?;
+    leader.cli_words("node demote", &[damaged.name()])?;
+    leader.cli_words("node promote", &[damaged.name()])?;
+    votes(damaged)?;
+    ensure!(ids(&running(&leader.api(), "safe")?) == tasks);
+    let warnings = damaged.api().get("/info")?["Swarm"]["Warnings"].to_string();
+    ensure!(warnings.contains("set-aside has a Raft log"), "{warnings}");
+    Ok(fs::remove_dir_all(swarm.join("set-aside"))?)
 }
 
 /// Runs `swarm doctor`, and returns its exit code and its report.

@@ -2,6 +2,7 @@
 
 use crate::Timestamp;
 use crate::macros::go_json;
+use std::collections::BTreeMap;
 
 go_json! {
     /// When and where the leader writes backups.
@@ -29,9 +30,13 @@ go_json! {
         schedule: Option<Schedule> = "Schedule",
         /// Absent while the schedule is paused, as it is in a clone.
         next_run: Option<Timestamp> = "NextRun" omitempty,
+        /// Present while a backup is in progress.
+        running_since: Option<Timestamp> = "RunningSince" omitempty,
         last_run: Option<Run> = "LastRun" omitempty,
         /// When a backup last succeeded, scheduled or by hand.
         last_good: Option<Timestamp> = "LastGood" omitempty,
+        /// Whether the CA was rotated after that backup, which therefore cannot recover the swarm.
+        predates_root: bool = "PredatesRoot" omitempty,
     }
 
     /// The result of a scheduled backup.
@@ -50,6 +55,8 @@ go_json! {
         /// Empty in the dry run of a clone.
         cluster_id: String = "ClusterID" omitempty,
         advertise_addr: String = "AdvertiseAddr",
+        /// The IDs of the workers that are expected to return.
+        workers: Vec<String> = "Workers" omitempty,
         /// The consequences for the operator, one sentence each.
         notes: Vec<String> = "Notes",
     }
@@ -58,6 +65,8 @@ go_json! {
     pub struct RestoreStatus {
         /// The hosts that the leader waits for before it changes any task.
         awaited: Vec<String> = "Awaited",
+        /// The hostnames of the backup's workers that have not returned, by ID, also after the wait.
+        absent: BTreeMap<String, String> = "Absent" omitempty,
         /// A sentence about each service whose tasks are left alone.
         frozen: Vec<String> = "Frozen",
     }

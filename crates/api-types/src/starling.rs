@@ -148,6 +148,8 @@ go_json! {
         canary: String = "Canary" omitempty,
         /// The ID to which the image is pinned, if it was built or loaded on a manager.
         image_id: String = "ImageID" omitempty,
+        /// Why a restore has frozen the service; absent unless it is frozen.
+        frozen: Option<String> = "Frozen" omitempty,
     }
 
     /// A revision without its spec.

@@ -12,6 +12,8 @@ mod flag_names;
 pub mod manual;
 pub mod network;
 pub mod node;
+#[cfg(test)]
+mod quoted_commands;
 mod shortcut;
 pub mod swarm;
 pub mod system;

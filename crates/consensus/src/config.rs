@@ -31,6 +31,9 @@ pub struct Config {
     pub dir: PathBuf,
     /// This node. `voter` is ignored.
     pub me: Member,
+    /// Whether this member has been in its group. It then does not start without its log, because it could vote twice
+    /// in a term, or for a candidate that lacks entries which it had acknowledged.
+    pub has_joined: bool,
     /// Encrypts the key file at first; see [`Raft::wrap_key`](crate::Raft::wrap_key).
     pub wrapping: Option<WrappingKey>,
     /// Time between heartbeats.
@@ -59,6 +62,7 @@ impl Config {
         Self {
             dir: dir.into(),
             me,
+            has_joined: false,
             wrapping: None,
             heartbeat: HEARTBEAT,
             election_min: ELECTION_MIN,

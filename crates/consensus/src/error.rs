@@ -5,6 +5,12 @@ use std::time::Duration;
 
 use crate::Member;
 
+/// How a manager that cannot use its log gets the state again.
+pub const REPAIR: &str = "on another manager, demote this node and promote it again ('starling node demote NODE', \
+    'starling node promote NODE'), and it receives the state again while its containers keep running. If the others have \
+    no leader, first run 'starling swarm init --force-new-cluster' on one of them. If this is the only manager, run \
+    'starling swarm leave --force' and 'starling swarm restore BACKUP'";
+
 /// Why a member could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -18,7 +24,7 @@ pub enum StartError {
     InUse(PathBuf),
     /// The directory belongs to another member.
     #[error(
-        "the Raft directory {dir} belongs to member {found:x}, not to {expected:x}; use the data root of this node"
+        "the Raft directory {dir} belongs to member {found:x}, not to {expected:x}; use the data root of this node, or, {REPAIR}"
     )]
     WrongMember {
         /// The directory.
@@ -30,8 +36,7 @@ pub enum StartError {
     },
     /// A file is damaged in a way that a crash cannot explain.
     #[error(
-        "{path} is damaged at byte {offset}: {what}; this manager may have lost acknowledged writes: on another manager, \
-         demote this node and promote it again, and it receives the state again while its containers keep running"
+        "{path} is damaged at byte {offset}: {what}; this manager may have lost acknowledged writes: {REPAIR}"
     )]
     Corrupt {
         /// The file.
@@ -56,10 +61,7 @@ pub enum StartError {
     #[error("{0} has no Raft log: this node was never a manager of a cluster")]
     Empty(PathBuf),
     /// The key of the log cannot be read.
-    #[error(
-        "{path} is not the key file of a Raft log; put the right one back, or, on another manager, demote this node and \
-         promote it again: it receives the state again while its containers keep running"
-    )]
+    #[error("{path} is not the key file of a Raft log; put the right one back, or, {REPAIR}")]
     Key {
         /// The file.
         path: PathBuf,

@@ -43,7 +43,7 @@ mod wal;
 
 pub use compaction::Compaction;
 pub use config::*;
-pub use error::{InitializeError, MembershipError, ProposeError, StartError};
+pub use error::{InitializeError, MembershipError, ProposeError, REPAIR, StartError};
 pub use force::force_new_group;
 pub use key_file::WrappingKey;
 pub use leadership::{Halt, Leadership};

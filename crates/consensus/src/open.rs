@@ -21,6 +21,17 @@ pub(crate) struct Opened {
 /// Opens the directory in `config`, creating it if necessary. Blocking.
 pub(crate) fn member(config: &Config, sync: wal::Syncer) -> Result<Opened, StartError> {
     let dir = &config.dir;
+    let lost = || corrupt(dir, "the log with this member's vote is missing");
+    // Checked first, so that nothing is created where the operator may put the log back.
+    let has_segments = || match segment::list(dir) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+        found => found
+            .map(|it| !it.is_empty())
+            .map_err(io_error("list", dir)),
+    };
+    if config.has_joined && !has_segments()? {
+        return Err(lost());
+    }
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -40,6 +51,10 @@ pub(crate) fn member(config: &Config, sync: wal::Syncer) -> Result<Opened, Start
             found,
             expected,
         });
+    }
+    let is_empty = opened.wal.ends().1.is_none() && opened.wal.vote().is_none();
+    if config.has_joined && is_empty && opened.snapshots.current().is_none() {
+        return Err(lost());
     }
     Ok(opened)
 }

@@ -185,9 +185,9 @@ impl Leader {
             self.propose_decision(step, vec![change]);
         }
         if (dirty.everything || dirty.cluster || !dirty.nodes.is_empty())
-            && let Some(change) = crate::rotation::advance(step.view)
+            && let Some(changes) = crate::rotation::advance(step.view)
         {
-            self.propose_decision(step, vec![change]);
+            self.propose_decision(step, changes);
         }
     }
 

@@ -3,6 +3,7 @@
 use crate::requests::cluster::new_secret;
 use crate::requests::{Planned, Rejected, RequestContext};
 use crate::requests::{in_sequence, invalid, not_found, precondition};
+use model::backup::BackupChange;
 use model::cluster::{CLUSTER_NAME, LabelledToken};
 use model::control::{ControlError, Written};
 use model::trust::{CaChange, JoinSecrets, MAX_ENDORSEMENTS, Phase, Rotation, Trust};
@@ -18,7 +19,7 @@ fn next(cluster: &Cluster) -> Box<Trust> {
 }
 
 /// Ends the present phase if no node is waited for.
-pub(crate) fn advance(view: &Store) -> Option<Change> {
+pub(crate) fn advance(view: &Store) -> Option<Vec<Change>> {
     let cluster = view.cluster()?;
     let mut rotation = cluster.trust.rotation.clone()?;
     if view.nodes().any(|node| cluster.waits_for(node).is_some()) {
@@ -39,8 +40,12 @@ pub(crate) fn advance(view: &Store) -> Option<Change> {
         }
         Phase::Reverting => None,
     };
+    // No earlier backup can recover the swarm once its nodes have dropped the old root.
+    let needs_backup = ca.is_some() && cluster.backups.schedule.iter().any(|it| !it.paused);
     let secrets = None;
-    Some(Change::SetTrust { trust, ca, secrets })
+    let mut changes = vec![Change::SetTrust { trust, ca, secrets }];
+    changes.extend(needs_backup.then_some(Change::Backup(BackupChange::RunNow)));
+    Some(changes)
 }
 
 /// Decides a client's request.

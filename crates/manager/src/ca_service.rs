@@ -40,6 +40,7 @@ impl Ca for CaService {
         Ok(Response::new(pb::RootReply {
             cert_pem: cluster.ca.cert_pem.clone(),
             endorsements: cluster.endorsements().map(Into::into).collect(),
+            cluster: cluster.id.to_string(),
         }))
     }
 

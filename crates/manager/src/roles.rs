@@ -14,6 +14,10 @@ use tokio::sync::broadcast::error::RecvError;
 /// The delay before a failed role change is retried, as in Docker.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// How long a request waits for the demotion of its node, which takes milliseconds. A request that a follower forwards
+/// must complete within 8 s.
+const DEMOTION_WAIT: Duration = Duration::from_secs(3);
+
 /// A node whose role differs from its desired role, or a worker that is still a Raft member because it was demoted
 /// while joining.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +115,37 @@ async fn settle(here: &LocalControl, me: &NodeId, mismatch: &Mismatch) -> Result
 
 fn refusal(error: MembershipError) -> ControlError {
     member_error(error).into()
+}
+
+/// Lets the demotion of a node finish before its promotion or removal. A promotion would cancel it, and a damaged
+/// manager would stay in the Raft group; a removal would be refused.
+///
+/// # Errors
+/// Fails for the promotion of an unreachable member whose demotion does not finish. That of another may be canceled.
+pub(crate) async fn await_demotion(here: &LocalControl, write: &Write) -> Result<(), ControlError> {
+    let (id, promotes) = match write {
+        Write::UpdateNode { id, spec, .. } if spec.role == Role::Manager => (id, true),
+        Write::RemoveNode { id, .. } => (id, false),
+        _ => return Ok(()),
+    };
+    let mut events = here.machine.events();
+    let demoted = || {
+        let node = here.machine.view().node(id).cloned();
+        node.filter(|node| node.spec.role == Role::Worker && node.role == Role::Manager)
+    };
+    let finished = async {
+        while demoted().is_some() && !matches!(events.recv().await, Err(RecvError::Closed)) {}
+    };
+    if tokio::time::timeout(DEMOTION_WAIT, finished).await.is_ok() || !promotes {
+        return Ok(());
+    }
+    match demoted().and_then(|node| node.manager.clone()) {
+        Some(it) if here.raft.reachability().contains(&(it.raft_id, false)) => {
+            let text = format!("node {id} is still being demoted: run the command again");
+            Err(ControlError::FailedPrecondition(text))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Refuses up front a change that [`reconcile`] could never make: a demotion that would lose the quorum.

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// The first log format with backups.
 pub const FORMAT_WITH_BACKUPS: u32 = 4;
+/// The first log format with [`Backups::predates_root`].
+pub const FORMAT_WITH_OUTDATED_BACKUPS: u32 = 5;
 /// The longest delay before a failed backup is tried again. A destination that was briefly away then costs no day.
 pub const RETRY_DELAY: Duration = Duration::from_secs(300);
 
@@ -22,6 +24,9 @@ pub struct Backups {
     pub last_run: Option<Run>,
     /// When a backup last succeeded, scheduled or by hand (leader's clock). Written by the store.
     pub last_good: Option<Timestamp>,
+    /// Whether a rotation has replaced the CA's root since the last good backup. Workers refuse a manager that is
+    /// restored from such a backup. Written by the store.
+    pub predates_root: bool,
     /// Set by `swarm restore`.
     pub recovery: Option<Recovery>,
 }
@@ -97,6 +102,19 @@ pub enum BackupChange {
 }
 
 impl Backups {
+    /// The schedule, if the leader follows it now. A recovery that still waits for its nodes has nothing new to save,
+    /// and must not prune what it came from.
+    pub fn active_schedule(&self) -> Option<&Schedule> {
+        let waits = self.recovery.iter().any(|it| !it.awaited.is_empty());
+        self.schedule.as_ref().filter(|it| !it.paused && !waits)
+    }
+
+    /// Since when a scheduled backup is in progress at `now`. The leader begins one as soon as it is due.
+    pub fn running_since(&self, now: Timestamp) -> Option<Timestamp> {
+        self.active_schedule()?;
+        Some(self.next_run()).filter(|since| *since <= now)
+    }
+
     /// When the leader next tries to make the backup that is due.
     pub fn next_run(&self) -> Timestamp {
         match (&self.schedule, &self.last_run) {
@@ -154,6 +172,19 @@ pub enum RecoveryChange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_is_in_progress_from_its_time_unless_the_schedule_rests() {
+        let mut backups = Backups {
+            schedule: Some(Schedule::default()),
+            due: Timestamp(100),
+            ..Backups::default()
+        };
+        assert_eq!(backups.running_since(Timestamp(99)), None);
+        assert_eq!(backups.running_since(Timestamp(150)), Some(Timestamp(100)));
+        backups.recovery.get_or_insert_default().awaited = ["w1".into()].into();
+        assert_eq!(backups.running_since(Timestamp(150)), None);
+    }
 
     #[test]
     fn the_schedule_keeps_its_rhythm_and_retries_soon_under_the_same_name() {

@@ -69,6 +69,8 @@ pub struct Problem {
 impl Problem {
     /// The check of overlay networks that a host could not set up.
     pub const NETWORKS: &str = "networks";
+    /// The check of a daemon that has not taken its role in the swarm.
+    pub const ROLE: &str = "node";
 
     /// A problem that breaks services now.
     pub fn severe(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {

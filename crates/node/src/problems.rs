@@ -15,6 +15,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     problems.extend(address);
     problems.extend(swarm.user_port_problem());
     problems.extend(swarm.peer_port_problem());
+    problems.extend(swarm.set_aside_problem());
     if let Some(leader) = swarm
         .manager()
         .filter(|m| m.leadership().borrow().is_leader)
@@ -33,7 +34,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     }
     if !info.error.is_empty() {
         problems.push(Problem::severe(
-            "node",
+            Problem::ROLE,
             "the daemon has not taken its role",
             info.error,
         ));

@@ -221,7 +221,8 @@ impl backend::Swarm for SwarmBackend {
         let mut warnings = address::warnings(&info.addr);
         let ports = self.swarm.user_port_problem().into_iter();
         let ports = ports.chain(self.swarm.peer_port_problem());
-        warnings.extend(ports.map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)));
+        let problems = ports.chain(self.swarm.set_aside_problem());
+        warnings.extend(problems.map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)));
         Local {
             state: info.state,
             error: info.error,

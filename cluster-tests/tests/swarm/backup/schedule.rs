@@ -81,8 +81,11 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
         has(&host.cli_refuses("swarm backup schedule run", &[])?, &dir)?;
         let warning = "the scheduled backup failed";
         has(&warnings(host)?, warning)?;
-        host.cli_words("swarm backup schedule rm", &[])?;
+        fs::create_dir(&dir)?;
+        host.cli_words("swarm backup schedule run", &[])?;
         ensure!(!warnings(host)?.contains(warning));
+        host.cli_words("swarm backup schedule rm", &[])?;
+        ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
         Ok(())
     })?;
     cluster.take_down()

@@ -184,6 +184,7 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
         rollback_to: rollback_to(service).unwrap_or(0),
         canary: service.canary_state().map_or("", |it| it.name()).into(),
         image_id: service.spec.task.pinned_id().unwrap_or_default().into(),
+        frozen: None,
     })
 }
 

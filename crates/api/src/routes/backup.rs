@@ -87,6 +87,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
             }),
         }),
         next_run: is_active.then(|| time(backups.next_run())),
+        running_since: (backups.running_since(Timestamp(call.api.host.now()))).map(time),
         last_run: backups.last_run.as_ref().map(|run| types::Run {
             due: time(run.due),
             ended_at: time(run.at),
@@ -95,6 +96,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
             error: run.error.clone(),
         }),
         last_good: backups.last_good.map(time),
+        predates_root: backups.predates_root,
     }))
 }
 
@@ -156,12 +158,14 @@ fn status(cluster: &Cluster, nodes: &[FoundNode]) -> types::RestoreStatus {
         return types::RestoreStatus::default();
     };
     let nodes = nodes.iter().map(|found| &found.node);
+    let absent = nodes.clone().filter(|it| recovery.unheard.contains(&it.id));
     let awaited = nodes.filter(|node| {
         let is_back = node.status.state == NodeState::Ready && !recovery.unheard.contains(&node.id);
         recovery.awaited.contains(&node.id) && !is_back
     });
     types::RestoreStatus {
         awaited: awaited.map(|node| node.hostname().into()).collect(),
+        absent: (absent.map(|it| (it.id.to_string(), it.hostname().into()))).collect(),
         frozen: recovery.frozen.values().cloned().collect(),
     }
 }
@@ -185,14 +189,35 @@ pub(super) fn findings(cluster: &Cluster, nodes: &[FoundNode]) -> Vec<Finding> {
     }
     if backups.schedule.as_ref().is_some_and(|it| it.paused) {
         let problem = "the schedule of backups is paused, because this swarm is a clone".into();
-        let remedy = "use `starling swarm backup schedule` to run, set or remove it";
+        let remedy = "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`";
         findings.push(finding("backup", Vec::new(), problem, remedy));
     }
-    let types::RestoreStatus { awaited, frozen } = status(cluster, nodes);
+    if backups.predates_root {
+        let problem = "the CA was rotated after the last backup, so the workers would refuse a manager that is restored from it".into();
+        let remedy = match backups.active_schedule() {
+            Some(_) => "make a new one with `starling swarm backup schedule run`",
+            None => "make a new one with `starling swarm backup --output FILE --recipient KEY`",
+        };
+        findings.push(finding("backup", Vec::new(), problem, remedy));
+    }
+    let types::RestoreStatus {
+        awaited,
+        absent,
+        frozen,
+    } = status(cluster, nodes);
+    if awaited.is_empty() && !absent.is_empty() {
+        let absent = Vec::from_iter(absent.into_values());
+        let problem = format!(
+            "these workers have not returned since the restore, and may still run their tasks: {}",
+            absent.join(", ")
+        );
+        let remedy = "see `starling info` on them, and remove those that are lost or have joined again with `starling node rm --force NODE`";
+        findings.push(finding("restore", absent, problem, remedy));
+    }
     if !awaited.is_empty() {
         let hosts = awaited.join(", ");
         let problem = format!("the restored swarm changes no task while it waits for {hosts}");
-        let remedy = "remove the nodes that are lost with `starling node rm --force`";
+        let remedy = "remove the nodes that are lost with `starling node rm --force NODE`";
         findings.push(finding("restore", awaited, problem, remedy));
     }
     for why in frozen {

@@ -37,7 +37,11 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             modes.join(", ")
         )));
     }
-    let found = call.api.swarm.query(Query::Services(Selector::All)).await?;
+    let (found, cluster) = tokio::join!(
+        call.api.swarm.query(Query::Services(Selector::All)),
+        super::swarm::cluster(&call.api)
+    );
+    let (found, cluster) = (found?, cluster?);
     let services: Vec<_> = found
         .services
         .into_iter()
@@ -55,13 +59,9 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let answer: Vec<_> = services
         .iter()
         .map(|s| {
-            convert::service(
-                s,
-                counts
-                    .as_ref()
-                    .map(|c| c.get(&s.id).copied().unwrap_or_default()),
-                false,
-            )
+            let counts = counts.as_ref();
+            let counts = counts.map(|c| c.get(&s.id).copied().unwrap_or_default());
+            with_freeze(convert::service(s, counts, false), &s.id, &cluster)
         })
         .collect();
     Ok(json(&answer))
@@ -97,8 +97,23 @@ async fn count(
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let defaults = call.query.boolean("insertDefaults")?;
-    let service = find(&call.api, id).await?;
-    Ok(json(&convert::service(&service, None, defaults)))
+    let (service, cluster) = tokio::join!(find(&call.api, id), super::swarm::cluster(&call.api));
+    let (service, cluster) = (service?, cluster?);
+    let shown = convert::service(&service, None, defaults);
+    Ok(json(&with_freeze(shown, &service.id, &cluster)))
+}
+
+/// Adds the service's freeze, which the cluster object records.
+fn with_freeze(
+    mut shown: json_service::Service,
+    id: &ServiceId,
+    cluster: &model::Cluster,
+) -> json_service::Service {
+    let recovery = cluster.backups.recovery.as_ref();
+    if let Some(why) = recovery.and_then(|it| it.frozen.get(id)) {
+        shown.starling.get_or_insert_default().frozen = Some(why.clone());
+    }
+    shown
 }
 
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {

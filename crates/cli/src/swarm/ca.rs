@@ -1,5 +1,6 @@
 //! `swarm ca`: shows the root certificate, and rotates it.
 
+use super::backup::schedule::advise_after_rotation;
 use super::{external_ca, unless_interrupted};
 use api_types::starling::CaRotation;
 use api_types::swarm::{ExternalCa, Node, Swarm, TlsInfo};
@@ -70,13 +71,26 @@ pub(super) async fn run(session: &mut Session, args: &CaArgs) -> Result<()> {
         request(session, args, swarm.clone()).await?;
     }
     if args.detach {
+        if !args.abort && !args.quiet {
+            advise_after_rotation(session).await;
+        }
         return Ok(());
     }
     if changes || args.wait {
+        let before = swarm.tls_info.trust_root;
         let (wait, doing) = (wait(session, args.quiet), "the rotation");
         swarm = unless_interrupted(wait, doing).await?;
+        let is_replaced = swarm.tls_info.trust_root != before;
+        // The operator's own root may be the present one.
+        if args.rotate && args.ca_cert.is_none() && !is_replaced {
+            let text = "the rotation was aborted meanwhile, and the root is unchanged";
+            return Err(Error::Failed(text.into()));
+        }
         if args.quiet {
             return Ok(());
+        }
+        if is_replaced {
+            advise_after_rotation(session).await;
         }
     }
     match swarm.tls_info.trust_root.trim() {

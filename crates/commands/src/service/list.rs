@@ -178,9 +178,10 @@ pub(super) async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
     let mut wanted = Filters::new();
     let mut errors = Vec::new();
     for name in &args.services {
-        match service_id(session, name).await? {
-            Some(id) => {
-                wanted.add("service", id);
+        match find_one(session, name).await? {
+            Some(service) => {
+                warn_if_frozen(session, &service);
+                wanted.add("service", service.id);
             }
             None => errors.push(format!("no such service: {name}")),
         }
@@ -194,6 +195,20 @@ pub(super) async fn ps(session: &mut Session, args: &PsArgs) -> Result<()> {
         Ok(())
     } else {
         Err(Error::Failed(errors.join("\n")))
+    }
+}
+
+/// Returns why a restore has frozen the service, if it is frozen.
+pub fn freeze(service: &Service) -> Option<&str> {
+    service.starling.as_ref()?.frozen.as_deref()
+}
+
+/// Explains why the tasks of a frozen service are not replaced, which they do not show themselves.
+pub fn warn_if_frozen(session: &Session, service: &Service) {
+    if let Some(why) = freeze(service) {
+        session.console.line_err(format!(
+            "WARNING: {why}, so it is frozen. Its tasks are neither started nor stopped until you deploy, update or remove it."
+        ));
     }
 }
 
@@ -219,7 +234,7 @@ pub async fn find_tasks(
 }
 
 /// Finds a service by ID, name, or unique ID prefix.
-async fn service_id(session: &Session, name: &str) -> Result<Option<String>> {
+async fn find_one(session: &Session, name: &str) -> Result<Option<Service>> {
     let mut found = Vec::new();
     for key in ["id", "name"] {
         let mut filters = Filters::new();
@@ -235,17 +250,13 @@ async fn service_id(session: &Session, name: &str) -> Result<Option<String>> {
         .find(|service| service.id == name)
         .or_else(|| found.iter().find(|service| service.spec.name == name))
     {
-        return Ok(Some(exact.id.clone()));
+        return Ok(Some(exact.clone()));
     }
-    let mut ids: Vec<&String> = found
-        .iter()
-        .map(|service| &service.id)
-        .filter(|id| id.starts_with(name))
-        .collect();
-    ids.dedup();
-    match ids.as_slice() {
+    found.retain(|service| service.id.starts_with(name));
+    found.dedup_by(|a, b| a.id == b.id);
+    match found.as_slice() {
         [] => Ok(None),
-        [one] => Ok(Some((*one).clone())),
+        [one] => Ok(Some(one.clone())),
         several => Err(Error::usage(format!(
             "multiple services found with provided prefix: {name} ({} of them)",
             several.len()

@@ -6,7 +6,7 @@ use api_types::Filters;
 use api_types::service::Service;
 use compose::stack::NAMESPACE;
 
-use super::{filtered, label};
+use super::{filtered, label, parts};
 use client::{Error, Result};
 use commands::listing::{Format, Layout, natural_order, row};
 use commands::service::{self, ListArgs};
@@ -47,6 +47,9 @@ pub(super) async fn tasks(session: &mut Session, stack: &str, flags: &PsFlags) -
     let mut wanted = Filters::new();
     wanted.add("label", label(stack)?);
     let found = service::list::find_tasks(session, wanted, &flags.filter).await?;
+    for service in parts::<Service>(session, "/services", stack).await? {
+        service::list::warn_if_frozen(session, &service);
+    }
     if found.is_empty() {
         return Err(Error::Failed(format!("nothing found in stack: {stack}")));
     }

@@ -9,7 +9,7 @@ use super::secrets_and_configs::SecretsAndConfigs;
 use super::{DeployArgs, images, parts, rebuilt};
 use crate::project::{self, invalid};
 use client::{Error, Result};
-use commands::service::{progress, spec};
+use commands::service::{list, progress, spec};
 use commands::session::Session;
 
 pub(super) struct Survey {
@@ -55,8 +55,11 @@ pub(super) async fn survey(
 
 /// Returns why a service cannot make progress unless it is updated again.
 async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
+    if list::freeze(service).is_some() {
+        return Ok(Some("it is frozen since the restore"));
+    }
     if service.spec.schedule().is_some() {
-        // Only a job that a restore has frozen needs an update: its next run retries a failed one.
+        // The next run retries a failed one. A daemon of 0.3.0 shows a freeze only by the lack of a next run.
         let status = service
             .starling
             .as_ref()

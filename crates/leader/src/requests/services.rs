@@ -139,6 +139,7 @@ pub(super) fn promote(context: &RequestContext<'_>, id: ServiceId, version: u64)
         return not_found("service", id.as_str());
     };
     in_sequence(service.meta.version, version)?;
+    ensure_not_frozen(context.view, &id)?;
     if let Some(why) = service.why_not_promotable() {
         return precondition(why);
     }
@@ -154,6 +155,17 @@ pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {
         return not_found("service", id.as_str());
     }
     Ok((vec![Change::RemoveService { id }], Written::Done))
+}
+
+/// Refuses a request that does not end a freeze, and would therefore have no effect.
+pub(super) fn ensure_not_frozen(view: &Store, id: &ServiceId) -> Result<(), Rejected> {
+    match view.service(id).filter(|_| view.is_frozen(id)) {
+        Some(service) => precondition(format!(
+            "service {} is frozen since the restore: deploy or update it first",
+            service.spec.name
+        )),
+        None => Ok(()),
+    }
 }
 
 fn schedule_is_valid(spec: &ServiceSpec) -> Result<(), Rejected> {

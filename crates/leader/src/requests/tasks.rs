@@ -21,6 +21,7 @@ pub(super) fn restart(context: &RequestContext<'_>, tasks: Vec<TaskId>) -> Plann
         if context.view.service(&task.service).is_none() {
             return precondition(format!("task {id} belongs to a service that was removed"));
         }
+        super::services::ensure_not_frozen(context.view, &task.service)?;
         if !task.is_wanted() || task.status.state.is_terminal() {
             let (state, desired) = (task.status.state, task.desired.name());
             return precondition(format!(
@@ -53,12 +54,14 @@ fn replicated(
     if named.is_empty() {
         let all = context.view.services();
         let replicated = all.filter(|s| matches!(s.spec.mode, Mode::Replicated { .. }));
+        let replicated = replicated.filter(|s| !context.view.is_frozen(&s.id));
         return Ok(replicated.map(|s| s.id.clone()).collect());
     }
     for id in &named {
         let Some(service) = context.view.service(id) else {
             return not_found("service", id.as_str());
         };
+        super::services::ensure_not_frozen(context.view, id)?;
         if !matches!(service.spec.mode, Mode::Replicated { .. }) {
             return precondition(format!(
                 "service {} is {}: only tasks of replicated services can be moved",

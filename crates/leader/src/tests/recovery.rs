@@ -111,6 +111,10 @@ fn newer_tasks_run_on_and_changed_services_are_frozen_until_updated() {
         "a node cannot ask for a secret"
     );
 
+    let restart = Write::RestartTasks(h.running(&scaled).into_iter().collect());
+    let refusal = h.execute(restart).unwrap_err().to_string();
+    assert!(refusal.contains("scaled is frozen"), "{refusal}");
+
     h.update(&scaled, replicated("scaled", 6)).unwrap();
     h.execute(Write::RemoveService(created.clone())).unwrap();
     h.advance(Duration::from_secs(30));

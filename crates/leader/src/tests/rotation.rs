@@ -1,6 +1,7 @@
 //! Rotations of the CA.
 
 use super::*;
+use model::backup::{BackupChange, FORMAT_WITH_OUTDATED_BACKUPS, Schedule};
 use model::trust::{CaChange, CertificateRecord, Endorsement, MAX_ENDORSEMENTS, Phase};
 
 const NODES: [&str; 2] = ["a", "b"];
@@ -99,6 +100,35 @@ fn each_phase_waits_for_all_nodes() {
         "a client's update would fail"
     );
     assert_eq!(harness.running(&web), tasks);
+}
+
+#[test]
+fn a_new_root_outdates_the_last_backup_and_makes_the_next_one_due() {
+    let newest = FORMAT_WITH_OUTDATED_BACKUPS;
+    for (format, paused) in [(newest, false), (newest, true), (newest - 1, false)] {
+        let mut harness = Harness::reporting();
+        let schedule = Schedule {
+            paused,
+            ..Schedule::default()
+        };
+        harness.write(vec![
+            Change::RaiseFormat { format },
+            Change::Backup(BackupChange::SetSchedule(Box::new(schedule))),
+            Change::Backup(BackupChange::Saved),
+        ]);
+        let before = harness.cluster_now().backups.clone();
+        harness.advance(Duration::from_secs(1));
+        harness.rotate_to("new").unwrap();
+        harness.confirm(&NODES);
+        assert_eq!(harness.cluster_now().backups, before);
+        harness.confirm(&NODES);
+        let after = harness.cluster_now().backups.clone();
+        assert_eq!(after.schedule, before.schedule);
+        assert_eq!(after.due > before.due, !paused);
+        assert_eq!(after.predates_root, format == newest);
+        harness.write(vec![Change::Backup(BackupChange::Saved)]);
+        assert!(!harness.cluster_now().backups.predates_root);
+    }
 }
 
 #[test]

@@ -60,6 +60,9 @@ impl LocalControl {
     async fn decide(&self, request: WriteRequest) -> Result<Written, ControlError> {
         // The leader's state machine checks the rights too, but the steps below come before it.
         access::admit_kind(&request.actor, &request.write)?;
+        if let Write::UpdateNode { .. } | Write::RemoveNode { .. } = &request.write {
+            Box::pin(roles::await_demotion(self, &request.write)).await?;
+        }
         if let Write::RemoveNode { id, force: true } = &request.write {
             Box::pin(self.remove_down_manager(id)).await?;
         }

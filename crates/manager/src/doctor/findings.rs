@@ -1,7 +1,7 @@
 //! Turns the responses of hosts into findings, each with a remedy.
 
 use super::paths::{FaultScope, Paths};
-use super::questions::{Host, PortKind, ProbePlan};
+use super::questions::{Absent, Host, PortKind, ProbePlan};
 use model::NodeState;
 use model::doctor::{Diagnosis, Finding, Heard, Problem, Reached, Symptoms, Tunnels};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,14 +114,21 @@ impl Evaluation<'_> {
         }
     }
 
-    fn absent(&mut self, absent: &[(String, NodeState)]) {
-        for (name, state) in absent {
-            let state = match state {
-                NodeState::Ready => "not in contact with the leader",
-                state => state.name(),
+    fn absent(&mut self, absent: &[Absent]) {
+        for node in absent {
+            let name = &node.name;
+            let (state, mut removal) = match node.state {
+                NodeState::Ready => (
+                    "not in contact with the leader",
+                    format!("'starling node rm --force {name}'"),
+                ),
+                state => (state.name(), format!("'starling node rm {name}'")),
             };
+            if node.is_member {
+                removal = format!("'starling node demote {name}' and {removal}");
+            }
             let remedy = format!(
-                "start its daemon and open TCP port 2377 from it to the managers, or remove it with 'starling node rm {name}'"
+                "start its daemon, open TCP port 2377 from it to the managers, and see 'starling info' on it; or remove it with {removal}"
             );
             let problem = format!("{name} is {state}");
             self.of_host(true, "node", name.clone(), problem, &remedy);
@@ -170,6 +177,13 @@ impl Evaluation<'_> {
         let answer = self.answers[index].iter();
         let mut problems = answer.flat_map(|answer| answer.symptoms.problems.iter().flatten());
         problems.any(|problem| problem.port == Some(port))
+    }
+
+    /// Whether the host's daemon has reported that it has not taken its role, so that no manager may listen there.
+    fn lacks_role(&self, index: usize) -> bool {
+        let answer = self.answers[index].iter();
+        let mut problems = answer.flat_map(|answer| answer.symptoms.problems.iter().flatten());
+        problems.any(|problem| problem.check == Problem::ROLE)
     }
 
     /// Returns the hosts whose tunnels have a fault.
@@ -341,6 +355,7 @@ impl Evaluation<'_> {
         for (from, symptoms) in self.symptoms() {
             for (path, reached) in plan.paths[from].iter().zip(&symptoms.connections) {
                 let ports = match path.what {
+                    PortKind::Manager if self.lacks_role(path.to) => continue,
                     PortKind::Manager => &mut managers,
                     PortKind::Presence => &mut presences,
                     PortKind::Transfers => &mut transfers,

@@ -52,6 +52,15 @@ pub(super) struct Connection {
     pub(super) what: PortKind,
 }
 
+/// A node that has no session.
+#[derive(Clone, Debug)]
+pub(super) struct Absent {
+    pub(super) name: String,
+    pub(super) state: NodeState,
+    /// Whether it is in the Raft group.
+    pub(super) is_member: bool,
+}
+
 /// The checks of one examination.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProbePlan {
@@ -61,8 +70,8 @@ pub(super) struct ProbePlan {
     pub(super) encrypted: bool,
     /// The connections that each host tries, by host index.
     pub(super) paths: Vec<Vec<Connection>>,
-    /// The names and states of unreachable nodes.
-    pub(super) absent: Vec<(String, NodeState)>,
+    /// The unreachable nodes.
+    pub(super) absent: Vec<Absent>,
     /// The skipped checks, with reasons.
     pub(super) unchecked: Vec<String>,
 }
@@ -102,7 +111,11 @@ pub(super) fn probe_plan(
         let name = names[&node.id].clone();
         let capabilities = able.get(&node.id);
         let (Some(capabilities), NodeState::Ready) = (capabilities, node.status.state) else {
-            plan.absent.push((name, node.status.state));
+            plan.absent.push(Absent {
+                name,
+                state: node.status.state,
+                is_member: node.manager.is_some(),
+            });
             continue;
         };
         match node.status.addr.parse() {

@@ -2,7 +2,7 @@
 
 use super::findings::{Answer, diagnose};
 use super::paths::{FaultScope, Paths};
-use super::questions::{Connection, Host, PortKind, ProbePlan, add_nodes};
+use super::questions::{Absent, Connection, Host, PortKind, ProbePlan, add_nodes};
 use model::doctor::{Decrypted, Diagnosis, Heard, Problem, Reached, Symptoms, Tunnels};
 use model::{NodeState, Timestamp};
 use std::net::SocketAddr;
@@ -293,12 +293,17 @@ fn published_ports() {
 #[test]
 fn unresponsive_hosts_are_findings() {
     let (mut plan, mut answers) = healthy(3);
-    plan.absent.push(("h9".into(), NodeState::Down));
+    plan.absent.push(Absent {
+        name: "h9".into(),
+        state: NodeState::Down,
+        is_member: true,
+    });
     answers[1] = None;
     symptoms(&mut answers, 2).tunnels = Err("the kernel lacks it".into());
     let diagnosis = diagnose(&plan, &answers);
     let descriptions = descriptions(&diagnosis);
     assert!(descriptions[0].starts_with("h9 is down: start its daemon"));
+    assert!(descriptions[0].ends_with("'starling node demote h9' and 'starling node rm h9'"));
     assert!(descriptions[1].starts_with("h1 did not answer"));
     assert!(
         descriptions[2].contains("h2 cannot create tunnels to other hosts (the kernel lacks it)")

@@ -2,7 +2,7 @@
 
 use super::local_node::{self, LocalNode, RETRY_DELAY};
 use super::state::Paths;
-use super::{Swarm, SwarmError};
+use super::{Swarm, SwarmError, enter};
 use manager::{Connector, Manager};
 use model::cluster::UnlockKey;
 use model::control::{ControlError, Found, Query};
@@ -18,8 +18,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// How long the manager that has made a new unlock key waits for a client to read it, before it locks with it anyway.
 /// Command lines read it within milliseconds. A crash before that must not leave only a key that nobody has seen.
 const READ_WAIT: Duration = Duration::from_secs(10);
-/// The timeout for another manager's response, which may have to wait for a leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl Swarm {
     /// Makes an unlock key for the cluster's spec.
@@ -154,29 +152,14 @@ pub(super) async fn prepare(
     managers: &[String],
 ) -> Result<(), SwarmError> {
     let connector = Connector::new(local_node::credentials(identity.clone())?);
-    let mut answer = Err(SwarmError::Refused("no manager is known".into()));
-    for manager in managers {
-        answer = ask(&connector, manager).await;
-        if answer.is_ok() {
-            break;
-        }
-    }
-    let cluster = answer?;
+    let found = enter::query(&connector, managers, &Query::Cluster).await?;
+    let cluster = cluster_of(Ok(found))?;
     let Some(key) = unlock_key(&cluster.spec)? else {
         return paths.remove_lock(None);
     };
     // Do this first: a node that is locked without a standby identity cannot keep its tasks.
     paths.issue_standby(&cluster, identity.node())?;
     paths.set_lock(&key)
-}
-
-async fn ask(connector: &Connector, manager: &str) -> Result<Arc<Cluster>, SwarmError> {
-    let channel = connector.channel(manager).await;
-    let mut client = manager::control_client(channel.map_err(SwarmError::refused)?);
-    let mut question = tonic::Request::new((&Query::Cluster).into());
-    question.set_timeout(ANSWER_TIMEOUT);
-    let answer = client.query(question).await?.into_inner().try_into();
-    cluster_of(answer.map_err(|error: wire::DecodeError| SwarmError::refused(error))?)
 }
 
 fn cluster_of(answer: Result<Found, ControlError>) -> Result<Arc<Cluster>, SwarmError> {

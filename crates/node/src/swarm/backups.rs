@@ -5,7 +5,7 @@
 use super::Swarm;
 use crate::host::unix_nanos;
 use backup::{Archive, Destination, Header, Lock, S3Settings};
-use manager::Manager;
+use manager::{EventBatch, Manager};
 use model::backup::{BackupChange, Run, Schedule};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest};
@@ -15,6 +15,7 @@ use pki::random;
 use std::sync::Arc;
 use std::time::Duration;
 use store::Event;
+use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{sleep, timeout};
 
@@ -128,35 +129,45 @@ async fn lead(manager: &Manager) {
         let cluster = manager.local(|view| view.cluster().cloned());
         let mut pause = CLOCK_CHECK;
         if let Some(cluster) = cluster
-            && let Some(schedule) = active_schedule(&cluster)
+            && let Some(schedule) = cluster.backups.active_schedule()
         {
             pause = pause.min(cluster.backups.next_run().since(Timestamp(unix_nanos())));
             if pause.is_zero() {
-                let run = run(manager, &cluster, schedule).await;
-                record(manager, run).await;
+                // The result of a run that is no longer due would be refused, and its destination may hang.
+                let is_replaced = async {
+                    let due = || manager.local(|view| view.cluster().map(|it| it.backups.due));
+                    while due() == Some(cluster.backups.due) {
+                        if !cluster_changes(&mut events).await {
+                            return false;
+                        }
+                    }
+                    true
+                };
+                tokio::select! {
+                    run = run(manager, &cluster, schedule) => record(manager, run).await,
+                    is_replaced = is_replaced => match is_replaced {
+                        true => tracing::info!("the scheduled backup was canceled by a change of the schedule"),
+                        false => return,
+                    },
+                }
                 continue;
             }
         }
-        let changed = async {
-            loop {
-                match events.recv().await {
-                    Ok(batch) if !batch.events.iter().any(|e| matches!(e, Event::Cluster(_))) => {}
-                    Ok(_) | Err(RecvError::Lagged(_)) => return true,
-                    Err(RecvError::Closed) => return false,
-                }
-            }
-        };
-        if timeout(pause, changed).await == Ok(false) {
+        if timeout(pause, cluster_changes(&mut events)).await == Ok(false) {
             return;
         }
     }
 }
 
-/// A recovery that still waits for its nodes has nothing new to save, and must not prune what it came from.
-fn active_schedule(cluster: &Cluster) -> Option<&Schedule> {
-    let backups = &cluster.backups;
-    let waits = backups.recovery.iter().any(|it| !it.awaited.is_empty());
-    backups.schedule.as_ref().filter(|it| !it.paused && !waits)
+/// Waits until the cluster object may have changed. Returns `false` when the manager stops.
+async fn cluster_changes(events: &mut Receiver<Arc<EventBatch>>) -> bool {
+    loop {
+        match events.recv().await {
+            Ok(batch) if !batch.events.iter().any(|e| matches!(e, Event::Cluster(_))) => {}
+            Ok(_) | Err(RecvError::Lagged(_)) => return true,
+            Err(RecvError::Closed) => return false,
+        }
+    }
 }
 
 async fn run(manager: &Manager, cluster: &Cluster, schedule: &Schedule) -> Run {

@@ -2,6 +2,7 @@
 
 use super::SwarmError;
 use manager::{Connector, connect_with};
+use model::control::{ControlError, Found, Query};
 use model::{Availability, Role};
 use pki::tls;
 use pki::{Identity, JoinToken, approve_key, new_key, roots, signing_request};
@@ -256,6 +257,37 @@ pub async fn until_outdated(
     }
 }
 
+/// Has the first of `managers` that can do so answer a query. The node needs a manager's certificate.
+pub(super) async fn query(
+    connector: &Connector,
+    managers: &[String],
+    query: &Query,
+) -> Result<Found, SwarmError> {
+    let mut failure = SwarmError::Refused("no manager is known".into());
+    for manager in managers {
+        match query_at(connector, manager, query).await {
+            Ok(found) => return Ok(found),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+async fn query_at(
+    connector: &Connector,
+    manager: &str,
+    query: &Query,
+) -> Result<Found, SwarmError> {
+    let channel = connector.channel(manager).await;
+    let mut client = manager::control_client(channel.map_err(SwarmError::refused)?);
+    let question = timed(wire::pb::control::QueryRequest::from(query));
+    let answer: Result<Result<Found, ControlError>, wire::DecodeError> =
+        client.query(question).await?.into_inner().try_into();
+    answer
+        .map_err(SwarmError::refused)?
+        .map_err(SwarmError::refused)
+}
+
 /// Whether a status with this code is the leader's refusal of the node, which every manager would repeat.
 pub(super) fn is_final(code: &str) -> bool {
     matches!(code, "FailedPrecondition" | "InvalidArgument")
@@ -277,7 +309,13 @@ async fn ask<T, F: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
             Err(error) => error,
         };
         // The address may belong to another swarm by now, so go on, but keep the more telling error.
-        if !matches!(&failure, SwarmError::Remote { code, .. } if is_final(code)) {
+        let weight = |error: &SwarmError| match error {
+            SwarmError::Remote { code, .. } if is_final(code) => 3,
+            SwarmError::Remote { .. } => 2,
+            SwarmError::Untrusted(_) => 1,
+            _ => 0,
+        };
+        if weight(&error) >= weight(&failure) {
             failure = error;
         }
     }
@@ -293,13 +331,18 @@ pub(super) async fn reach(identity: &Identity, manager: &str) -> Result<Channel,
         }
         Err(_) => {}
     }
-    let endorsements = unverified_root(manager).await?.endorsements;
+    let theirs = unverified_root(manager).await?;
     let roots_pem = roots::follow(
         identity.root_pem(),
-        endorsements.into_iter().map(Into::into),
+        theirs.endorsements.into_iter().map(Into::into),
     );
+    let is_untrusted = theirs.cluster == identity.cluster().as_str()
+        && roots::each(&roots_pem).all(|root| root != theirs.cert_pem);
     let channel = connect(manager, &roots_pem).await;
-    channel.map_err(SwarmError::refused)
+    channel.map_err(|error| match is_untrusted {
+        true => SwarmError::Untrusted(manager.into()),
+        false => SwarmError::refused(error),
+    })
 }
 
 #[cfg(test)]

@@ -11,6 +11,11 @@ pub enum SwarmError {
     /// The node is in the wrong state, or the operation failed. Docker returns HTTP status 503 for this.
     #[error("{0}")]
     Refused(String),
+    /// The manager at this address names this node's swarm, but has a root that the node does not trust.
+    #[error(
+        "this node refuses the manager at {0}, which has this swarm's ID but a root certificate that the node does not trust"
+    )]
+    Untrusted(String),
     /// Another manager refused. Formatted as gRPC clients print it: `rpc error: code = … desc = …`.
     #[error("rpc error: code = {code} desc = {text}")]
     Remote {
@@ -26,7 +31,7 @@ impl SwarmError {
     pub(super) const NO_SWARM: &str = r#"This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again."#;
     pub(super) const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
     pub(super) const LOCKED: &str = r#"Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it."#;
-    pub(super) const LOCK_DAMAGED: &str = "the key is right, but the file swarm/lock is damaged: put it back, or demote this node on another manager";
+    pub(super) const LOCK_DAMAGED: &str = "the key is right, but the file swarm/lock is damaged: put it back, or demote this node on another manager. After a reboot, also remove it there, run 'starling swarm leave --force' here, and join again";
     pub(super) const NOT_PART: &str = "This node is not part of a swarm";
 
     /// Includes all causes in the text, since "cannot create a file" is useless without "no space left on device".

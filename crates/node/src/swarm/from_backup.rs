@@ -102,6 +102,8 @@ impl Swarm {
         }
         let snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
         restored.notes = rewrite::notes(&snapshot, &cluster);
+        let recovery = snapshot.cluster.iter().flat_map(|it| &it.backups.recovery);
+        restored.workers = (recovery.flat_map(|it| &it.awaited).map(ToString::to_string)).collect();
         if request.dry_run {
             return Ok(restored);
         }

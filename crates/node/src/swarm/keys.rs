@@ -34,7 +34,7 @@ pub(super) struct LockFile {
 }
 
 impl Paths {
-    fn lock_file(&self) -> PathBuf {
+    pub(super) fn lock_file(&self) -> PathBuf {
         self.dir.join("lock")
     }
 

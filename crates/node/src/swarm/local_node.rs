@@ -60,11 +60,14 @@ impl LocalNode {
         let manager = match (identity.role(), &state.raft) {
             (Role::Worker, _) => None,
             (Role::Manager, None) => {
-                let text =
-                    "the state of this manager is incomplete: leave the swarm and join it again";
-                return Err(SwarmError::Refused(text.into()));
+                let repair = consensus::REPAIR;
+                let text = format!("the state of this manager is incomplete: {repair}");
+                return Err(SwarmError::Refused(text));
             }
             (Role::Manager, Some(raft)) => {
+                let mut raft_config = raft_config(config, &identity, &state.advertise_addr, raft);
+                // Whoever creates or enters a group has bound the listener first.
+                raft_config.has_joined = raft.joined && listener.is_none();
                 let listener = match listener {
                     Some(listener) => listener,
                     None => manager::listen(&state.listen_addr)
@@ -72,7 +75,7 @@ impl LocalNode {
                         .map_err(SwarmError::refused)?,
                 };
                 let config = ManagerConfig {
-                    raft: raft_config(config, &identity, &state.advertise_addr, raft),
+                    raft: raft_config,
                     listener,
                     credentials: Arc::clone(&credentials),
                     limits: config.limits,

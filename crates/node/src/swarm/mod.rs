@@ -18,6 +18,7 @@ mod locked;
 mod recover;
 mod regroup;
 mod renew;
+mod repair;
 mod requests;
 mod restore;
 mod role;

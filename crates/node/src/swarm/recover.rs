@@ -212,12 +212,12 @@ async fn majority_is_lost(
         Ok(None) | Err(_) => return Ok(()),
         Ok(Some(Response::Leader(leader))) => format!(
             "the swarm has a leader ({leader}), so most of its managers are available and nothing has to be recovered: continuing \
-             alone would only split the swarm. Remove permanently lost managers with `docker node demote` and \
-             `docker node rm`"
+             alone would only split the swarm. Remove permanently lost managers with `starling node demote` and \
+             `starling node rm`"
         ),
         Ok(Some(Response::Denied(addr))) => format!(
             "the manager at {addr} is running, and this node is no longer a manager of its swarm: run this on that manager if others are \
-             gone, and bring this node back with `docker swarm leave --force` and `docker swarm join`"
+             gone, and bring this node back with `starling swarm leave --force` and `starling swarm join`"
         ),
     };
     Err(SwarmError::Refused(text))

@@ -19,6 +19,9 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay after the first failure. It doubles up to [`RETRY_DELAY`].
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The remedy for a node that the managers cannot accept, or that cannot accept them.
+const JOIN_AGAIN: &str = "run 'starling swarm leave --force' here, which stops this node's tasks, and join the swarm again";
+
 /// The state of the renewals of one node. Whoever replaces its identity holds the lock on this.
 #[derive(Default)]
 pub(super) struct Renewals {
@@ -175,16 +178,21 @@ impl LocalNode {
         managers
     }
 
-    /// Keeps the CA's final refusal for `info`, because the agent only sees that TLS fails.
+    /// Keeps a refusal that retries do not end for `info`, and logs it once, because the agent only sees that TLS fails.
     fn note_refusal(&self, error: Option<&SwarmError>) {
         let refusal = match error {
             None => String::new(),
             Some(SwarmError::Remote { code, text }) if enter::is_final(code) => format!(
-                "the managers do not renew the certificate of this node: {text}; leave the swarm and join it again"
+                "the managers do not renew the certificate of this node: {text}; {JOIN_AGAIN}"
+            ),
+            Some(error @ SwarmError::Untrusted(_)) => format!(
+                "{error}. If the swarm was restored from a backup that is older than a rotation of its CA, {JOIN_AGAIN}"
             ),
             Some(_) => return,
         };
-        self.refusal.send_replace(refusal);
+        if self.refusal.send_replace(refusal.clone()) != refusal && !refusal.is_empty() {
+            tracing::error!("{refusal}");
+        }
     }
 
     /// Renews locally, with the CA in the manager's state. Otherwise managers that were all down until their

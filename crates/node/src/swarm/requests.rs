@@ -12,7 +12,7 @@ use pki::random;
 use std::sync::Arc;
 use tokio::io::DuplexStream;
 
-const RECOVERY_HINT: &str = "If they are permanently lost, run `docker swarm init --force-new-cluster` on a remaining manager.";
+const RECOVERY_HINT: &str = "If they are permanently lost, run `starling swarm init --force-new-cluster` on a remaining manager.";
 
 impl Swarm {
     /// This node's manager, or the reason it has none, with Docker's text where one exists.

@@ -6,11 +6,11 @@
 use super::init::with_port;
 use super::local_node::LocalNode;
 use super::restore::Found;
-use super::state::RaftState;
-use super::{Phase, PoisonError, Swarm, SwarmError, enter};
+use super::state::{RaftState, State};
+use super::{Phase, PoisonError, Swarm, SwarmError, enter, repair};
 use model::{ClusterSpec, Role};
-use pki::Identity;
 use pki::random;
+use pki::{Credentials, Identity};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -77,6 +77,7 @@ impl Swarm {
     }
 
     async fn take_role(&self, desired: Option<Role>) -> Result<(), SwarmError> {
+        self.repair_manager().await?;
         let _turn = self.inner.changing.lock().await;
         let Some(local_node) = self.local_node() else {
             return Ok(());
@@ -152,15 +153,26 @@ impl Swarm {
         Ok(())
     }
 
-    /// Switches to the worker role immediately. State that cannot be written now (the disk is full) is written later.
     async fn settle_as_worker(&self, local_node: &Arc<LocalNode>, identity: Identity) {
         let managers = local_node.other_managers();
         local_node.stop().await;
         let mut state = local_node.state().clone();
         (state.raft, state.managers) = (None, managers);
         let credentials = Arc::clone(local_node.credentials());
+        self.settle(credentials, state, identity).await;
+    }
+
+    /// Switches to the role of `identity` immediately. State that cannot be written now (the disk is full) is written
+    /// later.
+    pub(super) async fn settle(
+        &self,
+        credentials: Arc<Credentials>,
+        state: State,
+        identity: Identity,
+    ) {
+        let role = identity.role().name();
         if let Err(error) = credentials.replace(identity.clone()) {
-            tracing::error!(%error, "the new worker certificate is unusable");
+            tracing::error!(%error, "the new {role} certificate is unusable");
         }
         let mut found = Some(Found {
             credentials,
@@ -168,15 +180,33 @@ impl Swarm {
             unwritten: Some(identity),
         });
         match self.restore(&mut found).await {
-            Ok(()) => tracing::info!("this node is a worker now"),
+            Ok(()) => tracing::info!("this node is a {role} now"),
             Err(error) => {
-                tracing::error!(%error, "this node cannot become a worker yet");
+                tracing::error!(%error, "this node cannot become a {role} yet");
                 self.try_later(error.to_string(), None, found);
             }
         }
     }
 
-    /// Asks for this node's role after its removal from the group, until it is a worker or has left the swarm. A node
+    /// The node may have been promoted again before it learned of its demotion.
+    async fn take_role_after_removal(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
+        let _renewals = local_node.renewals.lock().await;
+        let identity = enter::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
+        let others = local_node.other_managers();
+        if identity.role() == Role::Manager && repair::is_left_out(&identity, &others).await? {
+            local_node.stop().await;
+            let mut found = Found::of(local_node);
+            found.state.managers = others;
+            let dir = self.inner.config.paths().raft();
+            let remove = || super::state::remove_dir(&dir);
+            return self.start_over(found, identity, remove).await;
+        }
+        must_be(&identity, Role::Worker)?;
+        self.settle_as_worker(local_node, identity).await;
+        Ok(())
+    }
+
+    /// Asks for this node's role after its removal from the group, until it has taken it or has left the swarm. A node
     /// that reaches no manager reports `reason` as an error, and keeps asking.
     pub(super) async fn follow_removal(&self, local_node: &Arc<LocalNode>, reason: String) {
         let deadline = Instant::now() + ROLE_WAIT;
@@ -192,7 +222,7 @@ impl Swarm {
                 } if Arc::ptr_eq(it, local_node) => false,
                 _ => return,
             };
-            let is_removed = match self.become_worker(local_node).await {
+            let is_removed = match self.take_role_after_removal(local_node).await {
                 Ok(()) => return,
                 Err(SwarmError::Remote { code, .. }) if code == "FailedPrecondition" => true,
                 Err(error) => {

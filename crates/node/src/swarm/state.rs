@@ -18,6 +18,7 @@ const DOCKER_FILE: &str = "docker-state.json";
 const FORMAT: u32 = 1;
 const CERTIFICATES: &str = "certificates";
 const RAFT: &str = "raft";
+const SET_ASIDE: &str = "set-aside";
 
 /// The paths below `data-root/swarm`.
 #[derive(Clone, Debug)]
@@ -34,6 +35,10 @@ impl Paths {
     }
     pub(super) fn raft(&self) -> PathBuf {
         self.dir.join(RAFT)
+    }
+    /// The directory for the Raft directories of a manager that could not run.
+    pub(super) fn set_aside(&self) -> PathBuf {
+        self.dir.join(SET_ASIDE)
     }
     fn file(&self) -> PathBuf {
         self.dir.join(FILE)

@@ -2,6 +2,7 @@
 
 mod agent;
 mod autolock;
+mod backups;
 mod certificates;
 mod cluster;
 mod failures;
@@ -11,6 +12,7 @@ mod lifecycle;
 mod logs;
 mod promotion;
 mod recovery;
+mod repair;
 mod roles;
 mod rotation;
 mod session;

@@ -44,11 +44,13 @@ impl Run<'_> {
                 ensure(run.due == backups.due, "this backup is not due any more")?;
                 backups.due = schedule.due_after(run);
                 if !run.file.is_empty() {
-                    backups.last_good = Some(self.at);
+                    (backups.last_good, backups.predates_root) = (Some(self.at), false);
                 }
                 backups.last_run = Some(run.clone());
             }
-            BackupChange::Saved => backups.last_good = Some(self.at),
+            BackupChange::Saved => {
+                (backups.last_good, backups.predates_root) = (Some(self.at), false)
+            }
         }
         self.put(cluster);
         Ok(())

@@ -51,6 +51,11 @@ impl Run<'_> {
                 new.trust.clone_from(trust);
                 if let Some(ca) = ca {
                     new.ca = ca.clone();
+                    // A restored cluster came from a backup, even if that does not record itself.
+                    let backups = &mut new.backups;
+                    let has_backup = backups.last_good.is_some() || backups.recovery.is_some();
+                    backups.predates_root =
+                        has_backup && self.format >= model::backup::FORMAT_WITH_OUTDATED_BACKUPS;
                 }
                 if let Some(secrets) = secrets {
                     version(new.meta.version, secrets.if_version)?;

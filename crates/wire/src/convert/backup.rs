@@ -16,6 +16,7 @@ pub(super) fn write_backups(backups: &Backups) -> Option<pb::Backups> {
         due: backups.due.0,
         last_run: backups.last_run.as_ref().map(Into::into),
         last_good: backups.last_good.map(|at| at.0),
+        predates_root: backups.predates_root,
         recovery: backups.recovery.as_ref().map(Into::into),
     })
 }
@@ -28,6 +29,7 @@ impl TryFrom<pb::Backups> for Backups {
             due: Timestamp(backups.due),
             last_run: backups.last_run.map(Into::into),
             last_good: backups.last_good.map(Timestamp),
+            predates_root: backups.predates_root,
             recovery: backups.recovery.map(Into::into),
         })
     }

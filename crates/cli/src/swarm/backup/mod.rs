@@ -2,7 +2,7 @@
 
 mod keys;
 pub(super) mod restore;
-mod schedule;
+pub(super) mod schedule;
 
 use backup::{Archive, Header};
 use clap::{ArgGroup, Args, Subcommand};

@@ -14,6 +14,11 @@ const PATH: &str = "/swarm/restore";
 /// How often the progress is asked for.
 const POLL: Duration = Duration::from_millis(200);
 
+const ABSENT: &str = "\
+Their tasks are replaced now, and run twice if those hosts are up. A worker still returns once it reaches this manager.
+Run 'starling info' on each: after a rotation of the CA, it must leave and join again.
+Remove those that are lost with 'starling node rm --force NODE'.";
+
 pub(in crate::swarm) const HELP: &str = "\
 Run this on a host that is not in a swarm. It becomes the only manager.
 
@@ -62,6 +67,7 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
         node_id,
         cluster_id,
         advertise_addr: addr,
+        workers,
         notes,
     } = restored;
     let outcome = match (args.dry_run, args.clone) {
@@ -81,11 +87,19 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
     if args.dry_run || args.detach || args.clone {
         return Ok(());
     }
-    let frozen = unless_interrupted(wait(session), "waiting for the workers").await?;
-    for why in &frozen {
+    let status = unless_interrupted(wait(session), "waiting for the workers").await?;
+    for why in &status.frozen {
         let advice =
             "Its tasks are neither started nor stopped until you deploy, update or remove it.";
         session.console.line(format!("WARNING: {why}. {advice}"))?;
+    }
+    let absent = workers.iter().filter_map(|id| status.absent.get(id));
+    let absent = Vec::from_iter(absent.map(String::as_str));
+    if !absent.is_empty() {
+        let hosts = absent.join(", ");
+        return Err(Error::Failed(format!(
+            "the manager is restored, but these workers have not returned: {hosts}\n{ABSENT}"
+        )));
     }
     let done = "The swarm is recovered. 'starling node ls' shows its nodes.";
     session.console.line(done)
@@ -118,13 +132,13 @@ async fn send(session: &Session, args: &RestoreArgs, archive: Vec<u8>) -> Result
     })
 }
 
-/// Waits until the leader waits for no node. Returns why services are frozen.
-async fn wait(session: &Session) -> Result<Vec<String>> {
+/// Waits until the leader waits for no node, because all are back or the time is over.
+async fn wait(session: &Session) -> Result<RestoreStatus> {
     let mut shown = Vec::new();
     loop {
         let status: RestoreStatus = session.client.get(PATH, &[]).await?;
         if status.awaited.is_empty() {
-            return Ok(status.frozen);
+            return Ok(status);
         }
         if status.awaited != shown {
             shown = status.awaited;

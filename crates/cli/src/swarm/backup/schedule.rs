@@ -153,6 +153,16 @@ async fn status(session: &Session) -> Result<ScheduleStatus> {
     session.client.get(PATH, &[]).await.map_err(unless_older)
 }
 
+/// Asks for a backup after a rotation of the CA, unless the schedule makes one. Docker's daemon has no backups.
+pub(in crate::swarm) async fn advise_after_rotation(session: &Session) {
+    if status(session).await.is_ok_and(|it| it.next_run.is_none()) {
+        session.console.line_err(
+            "Backups from before the end of a rotation cannot recover the swarm, and no schedule makes a new one: \
+             use 'starling swarm backup'.",
+        );
+    }
+}
+
 /// Waits for the run after `before`, and fails if that does.
 async fn report_run(session: &mut Session, before: Option<Run>) -> Result<()> {
     let ran = async {
@@ -183,7 +193,10 @@ fn result(run: &Run) -> String {
 
 fn describe(status: &ScheduleStatus) -> String {
     let time = |at: Timestamp| Timestamp::new(at.unix_seconds(), 0).to_string();
-    let last_good = status.last_good.map_or("never".into(), time);
+    let mut last_good = status.last_good.map_or("never".into(), time);
+    if status.predates_root {
+        last_good += " (the CA was rotated since: make a new one)";
+    }
     let Some(schedule) = &status.schedule else {
         return format!("There is no schedule.\nLast good backup: {last_good}");
     };
@@ -193,6 +206,10 @@ fn describe(status: &ScheduleStatus) -> String {
         .map(|s3| format!(" at {}", s3.endpoint));
     let last = status.last_run.as_ref();
     let last = last.map(|run| format!("{}, {}", time(run.ended_at), result(run)));
+    let next = match status.running_since {
+        Some(since) => format!("in progress since {}", time(since)),
+        None => status.next_run.map_or("paused".into(), time),
+    };
     [
         (
             "Destination",
@@ -202,7 +219,7 @@ fn describe(status: &ScheduleStatus) -> String {
         ("Keep", schedule.keep.to_string()),
         ("Recipients", schedule.recipients.join(", ")),
         ("Last run", last.unwrap_or("never".into())),
-        ("Next run", status.next_run.map_or("paused".into(), time)),
+        ("Next run", next),
         ("Last good backup", last_good),
     ]
     .map(|(label, value)| format!("{:18}{value}", format!("{label}:")))
@@ -212,6 +229,25 @@ fn describe(status: &ScheduleStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_in_progress_and_an_outdated_backup_are_shown() {
+        let text = describe(&ScheduleStatus {
+            schedule: Some(Schedule::default()),
+            running_since: Some(Timestamp::new(60, 0)),
+            last_good: Some(Timestamp::new(1, 0)),
+            predates_root: true,
+            ..ScheduleStatus::default()
+        });
+        assert!(
+            text.contains("in progress since 1970-01-01T00:01:00Z"),
+            "{text}"
+        );
+        assert!(
+            text.contains("00:00:01Z (the CA was rotated since"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn credentials_are_read_from_the_usual_files() {

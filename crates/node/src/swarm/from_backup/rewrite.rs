@@ -193,6 +193,8 @@ fn rewrite_cluster(
             schedule,
             last_run: None,
             last_good: backups.last_good.filter(|_| !target.clone),
+            // The backup that is being restored has this root.
+            predates_root: false,
             recovery: Some(recovery),
         },
         worker_token: secret(),
@@ -229,7 +231,7 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
         let nodes = state.nodes.iter().filter(|node| select(node));
         nodes.map(|node| node.hostname()).collect()
     };
-    list("Workers that reconnect by themselves", hosts(&is_awaited));
+    list("Workers that are expected to reconnect", hosts(&is_awaited));
     list(
         "Workers with starling 0.2.0 or older, which find a manager only at a former address and lose newer tasks",
         hosts(&|node| is_awaited(node) && !node.has_claims()),
@@ -257,7 +259,8 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
         frozen(false),
     );
     list(
-        "Users who have access, even if they were removed after the backup",
+        "Users who have access with the role and the key that they had at the backup, so repeat each later `user rm`, \
+         `user update` and `user renew`",
         Vec::from_iter(cluster.users.list.iter().map(|it| it.name.as_str())),
     );
     match (&saved.spec.unlock_key, &cluster.spec.unlock_key) {
@@ -428,6 +431,32 @@ mod tests {
             assert!(store.is_frozen(&"web".into()));
             assert!(clone || store.node(&"new".into()).unwrap().certificate.is_some());
         }
+    }
+
+    #[test]
+    fn the_notes_say_that_replaced_keys_of_users_count_again() {
+        let mut state = restored(false, 1).snapshot();
+        let cluster = Arc::make_mut(state.cluster.as_mut().unwrap());
+        cluster.users.list.push(model::user::User {
+            id: "u".into(),
+            name: "ann".into(),
+            grant: model::Actor::root().grant,
+            certificate: model::user::UserCertificate {
+                fingerprint: model::user::Fingerprint([0; 32]),
+                expires_at: Timestamp(0),
+                host: String::new(),
+            },
+            version: 1,
+            reductions: 0,
+            created_at: Timestamp(0),
+        });
+        let cluster = cluster.clone();
+        let notes = notes(&state, &cluster).join("\n");
+        assert!(
+            notes.contains("the key that they had at the backup"),
+            "{notes}"
+        );
+        assert!(notes.contains("`user renew`: ann."), "{notes}");
     }
 
     #[test]
