@@ -136,7 +136,7 @@ type Reading = fn(&Running) -> Option<u64>;
 
 /// The families with one whole number for each container.
 #[rustfmt::skip]
-const SINGLE: [(&str, &str, Reading); 11] = [
+const SINGLE: [(&str, &str, Reading); 13] = [
     ("container_cpu_cfs_periods_total", "Elapsed periods of the CPU quota", |it| it.totals.periods),
     ("container_cpu_cfs_throttled_periods_total", "Periods in which the quota was used up", |it| it.totals.throttled_periods),
     ("container_spec_cpu_quota", "The CPU quota in microseconds", |it| it.bandwidth.0),
@@ -145,6 +145,8 @@ const SINGLE: [(&str, &str, Reading); 11] = [
     ("container_memory_working_set_bytes", "Memory without the inactive page cache", |it| Some(it.totals.memory?.saturating_sub(it.totals.inactive_cache?))),
     ("container_memory_cache", "Bytes of page cache", |it| it.totals.cache),
     ("container_memory_rss", "Bytes of anonymous memory", |it| it.totals.anonymous),
+    ("container_memory_mapped_file", "Bytes of mapped files", |it| it.totals.mapped),
+    ("container_memory_swap", "Bytes in swap", |it| it.totals.swap),
     ("container_spec_memory_limit_bytes", "The memory limit, or 0", |it| Some(it.record.config.resources.memory_bytes)),
     ("container_oom_events_total", "Processes killed for lack of memory", |it| it.totals.oom_kills),
     ("container_start_time_seconds", "When the container was started", |it| Some(it.started_at / NANOS_PER_SECOND)),
@@ -166,6 +168,13 @@ fn write_single(page: &mut Page, all: &[Running]) {
             cpu.add_with(&it.labels, Some(("cpu", "total")), seconds);
         }
     }
+    let name = "container_cpu_cfs_throttled_seconds_total";
+    let mut throttled = page.counters(name, "Time for which the quota was used up");
+    for it in all {
+        if let Some(nanos) = it.totals.throttled {
+            throttled.add(&it.labels, nanos as f64 / NANOS_PER_SECOND as f64);
+        }
+    }
     let help = "1 if healthy, 0 if starting or unhealthy, -1 without a health check";
     let mut health = page.gauges("container_health_state", help);
     for it in all {
@@ -177,17 +186,28 @@ fn write_single(page: &mut Page, all: &[Running]) {
     all.iter().for_each(|it| seen.add(&it.labels, now));
 }
 
+/// Reads the received and the sent traffic of a device.
+type NetworkReading = fn(&[Traffic; 2]) -> u64;
+
+#[rustfmt::skip]
+const OF_NETWORKS: [(&str, &str, NetworkReading); 8] = [
+    ("container_network_receive_bytes_total", "Bytes received", |it| it[0].bytes),
+    ("container_network_transmit_bytes_total", "Bytes sent", |it| it[1].bytes),
+    ("container_network_receive_packets_total", "Packets received", |it| it[0].packets),
+    ("container_network_transmit_packets_total", "Packets sent", |it| it[1].packets),
+    ("container_network_receive_errors_total", "Errors while receiving", |it| it[0].errors),
+    ("container_network_transmit_errors_total", "Errors while sending", |it| it[1].errors),
+    ("container_network_receive_packets_dropped_total", "Packets dropped while receiving", |it| it[0].dropped),
+    ("container_network_transmit_packets_dropped_total", "Packets dropped while sending", |it| it[1].dropped),
+];
+
 fn write_networks(page: &mut Page, all: &[Running]) {
-    let directions = [
-        ("container_network_receive_bytes_total", "Bytes received"),
-        ("container_network_transmit_bytes_total", "Bytes sent"),
-    ];
-    for (direction, (name, help)) in directions.into_iter().enumerate() {
+    for (name, help, reading) in OF_NETWORKS {
         let mut family = page.counters(name, help);
         for it in all {
             for (device, traffic) in &it.networks {
                 let device = Some(("interface", device.as_str()));
-                family.add_with(&it.labels, device, traffic[direction].bytes);
+                family.add_with(&it.labels, device, reading(traffic));
             }
         }
     }

@@ -25,12 +25,18 @@ pub struct Totals {
     pub periods: Option<u64>,
     /// Periods in which it was throttled.
     pub throttled_periods: Option<u64>,
+    /// The time for which it was throttled, in nanoseconds.
+    pub throttled: Option<u64>,
     /// Bytes of memory, including the page cache.
     pub memory: Option<u64>,
     /// Bytes of page cache.
     pub cache: Option<u64>,
     /// Bytes of anonymous memory.
     pub anonymous: Option<u64>,
+    /// Bytes of mapped files.
+    pub mapped: Option<u64>,
+    /// Bytes in swap, if the kernel counts them.
+    pub swap: Option<u64>,
     /// Bytes of page cache that the kernel reclaims first.
     pub inactive_cache: Option<u64>,
     /// Processes that were killed for lack of memory.
@@ -108,20 +114,39 @@ impl TotalsReader {
             None => {}
         }
         if let Some(at) = self.cpu.as_ref().filter(|_| has_quota) {
-            [totals.periods, totals.throttled_periods] =
-                files.values(at, id, "cpu.stat", ["nr_periods", "nr_throttled"]);
+            let (time, unit) = match at.is_v1 {
+                true => ("throttled_time", 1),
+                false => ("throttled_usec", NANOS_PER_MICRO),
+            };
+            [totals.periods, totals.throttled_periods, totals.throttled] =
+                files.values(at, id, "cpu.stat", ["nr_periods", "nr_throttled", time]);
+            totals.throttled = totals.throttled.map(|time| time * unit);
         }
         if let Some(at) = &self.memory {
             let (usage, events, keys) = if at.is_v1 {
-                let keys = ["total_cache", "total_rss", "total_inactive_file"];
+                let keys = [
+                    "total_cache",
+                    "total_rss",
+                    "total_inactive_file",
+                    "total_mapped_file",
+                    "total_swap",
+                ];
                 ("memory.usage_in_bytes", "memory.oom_control", keys)
             } else {
-                let keys = ["file", "anon", "inactive_file"];
+                let keys = ["file", "anon", "inactive_file", "file_mapped", "swap"];
                 ("memory.current", "memory.events", keys)
             };
             totals.memory = files.number(at, id, usage);
-            [totals.cache, totals.anonymous, totals.inactive_cache] =
-                files.values(at, id, "memory.stat", keys);
+            [
+                totals.cache,
+                totals.anonymous,
+                totals.inactive_cache,
+                totals.mapped,
+                totals.swap,
+            ] = files.values(at, id, "memory.stat", keys);
+            if !at.is_v1 {
+                totals.swap = files.number(at, id, "memory.swap.current");
+            }
             [totals.oom_kills] = files.values(at, id, events, ["oom_kill"]);
         }
         let disks = self.disks.as_ref().and_then(|at| match at.is_v1 {
@@ -259,6 +284,9 @@ mod tests {
             cpu: Some(50_000),
             periods: Some(9),
             throttled_periods: Some(4),
+            throttled: Some(7000),
+            mapped: Some(8),
+            swap: Some(6),
             memory: Some(4096),
             cache: Some(30),
             anonymous: Some(20),
@@ -272,12 +300,15 @@ mod tests {
         };
         let v1 = [
             ("cpuacct.usage", "50000\n"),
-            ("cpu.stat", "nr_periods 9\nnr_throttled 4\n"),
+            (
+                "cpu.stat",
+                "nr_periods 9\nnr_throttled 4\nthrottled_time 7000\n",
+            ),
             ("memory.usage_in_bytes", "4096\n"),
             ("memory.oom_control", "oom_kill 2\noom_kill_disable 0\n"),
             (
                 "memory.stat",
-                "cache 1\ntotal_cache 30\ntotal_rss 20\ntotal_rss_huge 0\ntotal_inactive_file 12\n",
+                "cache 1\ntotal_cache 30\ntotal_rss 20\ntotal_rss_huge 0\ntotal_inactive_file 12\ntotal_mapped_file 8\ntotal_swap 6\n",
             ),
             (
                 "blkio.throttle.io_service_bytes_recursive",
@@ -290,9 +321,13 @@ mod tests {
         ];
         assert_eq!(read(true, &v1), expected);
         let long =
-            "other 1\n".repeat(READ_BYTES) + "anon 20\nfile 30\nfile_dirty 1\ninactive_file 12\n";
+            "other 1\n".repeat(READ_BYTES) + "anon 20\nfile 30\nfile_mapped 8\ninactive_file 12\n";
         let v2 = [
-            ("cpu.stat", "usage_usec 50\nnr_periods 9\nnr_throttled 4\n"),
+            (
+                "cpu.stat",
+                "usage_usec 50\nnr_periods 9\nnr_throttled 4\nthrottled_usec 7\n",
+            ),
+            ("memory.swap.current", "6\n"),
             ("memory.current", "4096\n"),
             ("memory.events", "oom 1\noom_kill 2\n"),
             ("memory.stat", &long),
