@@ -111,6 +111,11 @@ fn plain(service: &Service, remarks: &mut Remarks<'_>) -> Result<CreateRequest, 
         &extensions.get(crate::SCHEDULE),
         "only stacks have schedules; the container starts now",
     );
+    remarks.ignore(
+        crate::model::HOST_WAIT,
+        &extensions.get(crate::model::HOST_WAIT),
+        "only the tasks of a stack move to other hosts",
+    );
     let windows = "it is for Windows";
     remarks.ignore("credential_spec", &credential_spec, windows);
     remarks.ignore("cpu_count", &cpu_count, windows);

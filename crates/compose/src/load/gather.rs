@@ -145,6 +145,7 @@ impl Loader<'_> {
             }
             Ok::<_, Error>(())
         })?;
+        super::own_keys::check(document, &mut self.warnings)?;
         if self.options.is_stack && !is_raw {
             stack::accept_document(document, &mut self.warnings);
         }

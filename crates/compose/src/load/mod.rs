@@ -11,6 +11,7 @@ mod gather;
 mod ignored;
 mod long;
 mod merge;
+mod own_keys;
 mod short;
 mod stack;
 mod typed;

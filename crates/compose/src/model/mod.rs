@@ -26,3 +26,5 @@ pub type Variables = BTreeMap<String, Option<String>>;
 pub type Extensions = BTreeMap<String, serde_json::Value>;
 /// The service key that makes it a scheduled job.
 pub const SCHEDULE: &str = "x-schedule";
+/// The service key that corresponds to `service create --host-wait`.
+pub(crate) const HOST_WAIT: &str = "x-host-wait";

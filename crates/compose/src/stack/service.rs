@@ -8,10 +8,8 @@ use api_types::task::{ContainerSpec, DnsConfig};
 use super::{
     IMAGE, container, deploy, full_name, given, labelled, mounts, networks, secrets_and_configs,
 };
+use crate::model::HOST_WAIT;
 use crate::{Device, Error, Files, Logging, Project, Remarks, Service, Warning};
-
-/// The service key that corresponds to `service create --host-wait`.
-const HOST_WAIT: &str = "x-host-wait";
 
 /// Parses `5m` or `forever` into the API's `Starling.HostWait`.
 ///

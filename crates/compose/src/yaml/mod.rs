@@ -67,6 +67,8 @@ pub(crate) struct Node {
     pub(crate) value: Value,
     pub(crate) location: SourceLocation,
     pub(crate) tag: Tag,
+    /// Whether it was written with an anchor, so that other places may use it.
+    pub(crate) has_anchor: bool,
 }
 
 impl From<Value> for Node {
@@ -113,6 +115,7 @@ impl Node {
             value,
             location: self.location.clone(),
             tag: Tag::Merge,
+            has_anchor: false,
         }
     }
 

@@ -173,7 +173,10 @@ impl<'a> Reader<'a> {
                     .get(&anchor)
                     .ok_or_else(|| location.error("an anchor contains itself"))?;
                 account_for_copy(node, depth, &mut self.copied, &location)?;
-                return Ok(Some(node.clone()));
+                return Ok(Some(Node {
+                    has_anchor: false,
+                    ..node.clone()
+                }));
             }
             Event::Scalar(text, style, anchor, tag) => {
                 let is_text = style != ScalarStyle::Plain
@@ -216,6 +219,7 @@ impl<'a> Reader<'a> {
             value,
             location,
             tag,
+            has_anchor: anchor != 0,
         };
         if anchor != 0 {
             account_for_copy(&node, depth, &mut self.copied, &node.location)?;
