@@ -508,11 +508,11 @@ fn failures_and_removal(shell: &Shell) -> Result<()> {
     )?;
     let crashes = shell.deploy(
         "shop",
-        "services: {crash: {<<: *base, command: sh -c 'exit 7', healthcheck: {test: 'false'}}}",
+        "services: {crash: {<<: *base, command: sh -c 'echo cannot open it >&2; exit 7', healthcheck: {test: 'false'}}}",
     )?;
     ensure_contains(
         host.cli_refuses(&crashes, &["--prune", "--detach=false"])?,
-        &["shop_crash", "keep exiting", "(7)"],
+        &["shop_crash", "keep exiting", "(7)", "  | cannot open it"],
     )?;
     ensure!(
         host.cli_words("stack services shop --format {{.Name}}", &[])?

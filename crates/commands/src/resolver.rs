@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct Resolver {
     off: bool,
     services: BTreeMap<String, KnownService>,
-    nodes: BTreeMap<String, String>,
+    nodes: BTreeMap<String, Option<Node>>,
 }
 
 #[derive(Clone)]
@@ -67,19 +67,31 @@ impl Resolver {
         if self.off || id.is_empty() {
             return Ok(id.to_owned());
         }
-        if let Some(name) = self.nodes.get(id) {
-            return Ok(name.clone());
+        let node = self.known_node(session, id).await?;
+        let names = node.map(|it| [&it.spec.name, &it.description.hostname]);
+        let name = names.into_iter().flatten().find(|name| !name.is_empty());
+        Ok(name.map_or(id, String::as_str).to_owned())
+    }
+
+    /// Returns whether a node is known to be down. If resolving is off, no node is.
+    pub(crate) async fn is_down(&mut self, session: &Session, id: &str) -> Result<bool> {
+        if self.off || id.is_empty() {
+            return Ok(false);
         }
-        let found: Result<Node> = session.client.get(&object("/nodes", id, "")?, &[]).await;
-        let name = match found {
-            Ok(node) => [node.spec.name, node.description.hostname]
-                .into_iter()
-                .find(|name| !name.is_empty())
-                .unwrap_or_else(|| id.to_owned()),
-            Err(err) if err.is_not_found() => id.to_owned(),
-            Err(err) => return Err(err),
-        };
-        self.nodes.insert(id.to_owned(), name.clone());
-        Ok(name)
+        let node = self.known_node(session, id).await?;
+        Ok(node.is_some_and(|node| node.status.state == "down"))
+    }
+
+    async fn known_node(&mut self, session: &Session, id: &str) -> Result<Option<&Node>> {
+        if !self.nodes.contains_key(id) {
+            let found: Result<Node> = session.client.get(&object("/nodes", id, "")?, &[]).await;
+            let node = match found {
+                Ok(node) => Some(node),
+                Err(err) if err.is_not_found() => None,
+                Err(err) => return Err(err),
+            };
+            self.nodes.insert(id.to_owned(), node);
+        }
+        Ok(self.nodes.get(id).and_then(Option::as_ref))
     }
 }

@@ -75,6 +75,7 @@ pub async fn node_id(session: &Session, name: &str) -> Result<String> {
 struct Line {
     name: String,
     node: String,
+    is_node_down: bool,
     task: Task,
 }
 
@@ -90,7 +91,13 @@ pub async fn write(session: &mut Session, tasks: Vec<Task>, flags: &PsFlags) -> 
     for task in tasks {
         let name = slot_name(session, &mut resolver, &task).await?;
         let node = resolver.node(session, &task.node_id).await?;
-        lines.push(Line { name, node, task });
+        let is_node_down = resolver.is_down(session, &task.node_id).await?;
+        lines.push(Line {
+            name,
+            node,
+            is_node_down,
+            task,
+        });
     }
     lines.sort_by(|a, b| {
         natural_order(&a.name, &b.name)
@@ -132,6 +139,16 @@ pub async fn slot(session: &Session, resolver: &mut Resolver, task: &Task) -> Re
             .is_replicated_job(session, &task.service_id)
             .await?;
     Ok(numbered.then_some(task.slot + 1))
+}
+
+fn current_state(line: &Line, now: Timestamp) -> String {
+    let status = &line.task.status;
+    // The API has no such state, and keeps the last one that the node reported.
+    if line.is_node_down && status.state == "running" {
+        return "Unknown (node down)".to_owned();
+    }
+    let age = human_duration(now.since(status.timestamp)).to_lowercase();
+    format!("{} {age} ago", capitalized(&status.state))
 }
 
 fn task_row(line: &Line, again: bool, no_trunc: bool, now: Timestamp) -> Row {
@@ -181,15 +198,7 @@ fn task_row(line: &Line, again: bool, no_trunc: bool, now: Timestamp) -> Row {
         ),
         ("Node", line.node.clone().into()),
         ("DesiredState", capitalized(&task.desired_state).into()),
-        (
-            "CurrentState",
-            format!(
-                "{} {} ago",
-                capitalized(&task.status.state),
-                human_duration(now.since(task.status.timestamp)).to_lowercase()
-            )
-            .into(),
-        ),
+        ("CurrentState", current_state(line, now).into()),
         (
             "Error",
             if error.is_empty() {
@@ -234,8 +243,17 @@ mod tests {
         let line = Line {
             name: "web.1".into(),
             node: "h1".into(),
+            is_node_down: true,
             task,
         };
+        let mut lost = Line {
+            name: String::new(),
+            node: String::new(),
+            is_node_down: true,
+            task: line.task.clone(),
+        };
+        lost.task.status.state = "running".into();
+        assert_eq!(current_state(&lost, now), "Unknown (node down)");
         let check = |again: bool, no_trunc: bool, expected: &str| {
             let format = Format {
                 format: Some(LAYOUT.table.to_owned()),

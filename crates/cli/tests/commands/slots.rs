@@ -38,7 +38,8 @@ fn a_slot_that_stays_empty_ends_the_wait() {
     let unfiltered_queries = requests
         .iter()
         .filter(|line| line.contains(r#"/tasks?filters={"service""#));
-    assert_eq!(unfiltered_queries.count(), 4, "{requests:?}");
+    // The last one looks for a task whose output to show.
+    assert_eq!(unfiltered_queries.count(), 5, "{requests:?}");
 }
 
 #[test]

@@ -85,7 +85,7 @@ pub(super) fn reason(service: &Service, task: &Task) -> String {
     )
 }
 
-fn name(service: &Service, task: &Task) -> String {
+pub(super) fn name(service: &Service, task: &Task) -> String {
     let slot = if is_global(service) {
         short_id(&task.node_id)
     } else {

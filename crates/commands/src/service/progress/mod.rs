@@ -2,6 +2,7 @@
 
 mod crashed;
 mod given_up;
+mod last_lines;
 mod modes;
 mod nowhere;
 mod several;
@@ -139,7 +140,8 @@ pub(super) async fn wait(session: &mut Session, wait: Wait) -> Result<()> {
         Ok(end)
     });
     match end.await? {
-        Some(end) => end,
+        Some(Ok(())) => Ok(()),
+        Some(Err(error)) => Err(last_lines::add_to(error, session, &watch.wait.name).await),
         None => {
             if !watch.converged && !watch.wait.quiet {
                 print_continuing(session, &watch.wait.name)?;

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use api_types::task::Task;
 
-use super::{Snapshot, Wait, Watch, awaits_promotion, crashed, given_up, nowhere, snapshot};
+use super::{
+    Snapshot, Wait, Watch, awaits_promotion, crashed, given_up, last_lines, nowhere, snapshot,
+};
 use crate::progress_lines::ProgressLines;
 use crate::session::Session;
 use crate::wait::poll;
@@ -88,17 +90,18 @@ pub async fn wait_for_all(
     };
     let mut open: Vec<Member> = services.map(member).collect();
     let mut progress_lines = ProgressLines::default();
+    let mut is_retried = false;
     let end = poll(session, async |session: &mut Session| {
         let (mut stuck, mut can_progress, mut at) = (Vec::new(), false, 0);
         while let Some(member) = open.get_mut(at) {
             let name = member.watch.wait.name.clone();
-            let state = member.state(session).await.map_err(|err| match err {
-                Error::Failed(why) => Error::Failed(format!("{name}: {why}")),
-                other => other,
-            })?;
+            let state = match member.state(session).await {
+                Err(Error::Failed(why)) => return Ok(Some(Err(vec![(name, why)]))),
+                other => other?,
+            };
             can_progress |= matches!(state, State::InProgress(_) | State::Done(_));
             if let State::Stuck(why) = &state {
-                stuck.push(format!("{name}: {why}"));
+                stuck.push((name.clone(), why.clone()));
             }
             let text = match &state {
                 State::InProgress(text) | State::Held(text) | State::Stuck(text) => {
@@ -116,20 +119,28 @@ pub async fn wait_for_all(
             }
         }
         if !can_progress && !stuck.is_empty() {
-            return Err(Error::Failed(format!(
-                "{}\nThe swarm keeps retrying.",
-                stuck.join("\n")
-            )));
+            is_retried = true;
+            return Ok(Some(Err(stuck)));
         }
-        Ok(open.is_empty().then_some(()))
+        Ok(open.is_empty().then_some(Ok(())))
     });
-    if end.await?.is_none() {
-        session
-            .console
-            .line("Operation continuing in background.")?;
-        return Err(Error::Detached);
+    let failures = match end.await? {
+        Some(Ok(())) => return Ok(()),
+        Some(Err(failures)) => failures,
+        None => {
+            session
+                .console
+                .line("Operation continuing in background.")?;
+            return Err(Error::Detached);
+        }
+    };
+    let mut lines = Vec::new();
+    for (name, why) in failures {
+        let output = last_lines::of(session, &name).await;
+        lines.push(format!("{name}: {why}{output}"));
     }
-    Ok(())
+    lines.extend(is_retried.then(|| "The swarm keeps retrying.".to_owned()));
+    Err(Error::Failed(lines.join("\n")))
 }
 
 /// Returns whether a condition has held for at least `patience`.
