@@ -175,6 +175,73 @@ tests:
           - {labels: '{alertname="StarlingTasksFailing", service="often"}', value: 1}
           - {labels: '{alertname="StarlingUpdatePaused", service="b"}', value: 1}
           - {labels: '{alertname="StarlingUpdateSlow", service="c"}', value: 1}
+  - name: scheduled jobs fail, time out, wait for a node or never end
+    interval: 1m
+    input_series:
+      - {series: 'starling_job_last_run_state{instance="m1", service="failed", mode="replicated-job", state="failed"}', values: 1x20}
+      - {series: 'starling_service_stopped{instance="m1", service="failed", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_job_last_run_state{instance="m1", service="slow", mode="replicated-job", state="timed_out"}', values: 1x20}
+      - {series: 'starling_service_stopped{instance="m1", service="slow", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_job_last_run_state{instance="m1", service="suspended", mode="replicated-job", state="failed"}', values: 1x20}
+      - {series: 'starling_service_stopped{instance="m1", service="suspended", mode="replicated-job"}', values: 1x20}
+      - {series: 'starling_job_last_run_state{instance="m1", service="good", mode="replicated-job", state="succeeded"}', values: 1x20}
+      - {series: 'starling_service_stopped{instance="m1", service="good", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="good", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_job_last_run_state{instance="m1", service="busy", mode="replicated-job", state="running"}', values: 1x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="busy", mode="replicated-job"}', values: 1x20}
+      - {series: 'starling_job_last_run_state{instance="m1", service="waiting", mode="replicated-job", state="running"}', values: 1x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="waiting", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_job_success_due_timestamp_seconds{instance="m1", service="suspended", mode="replicated-job"}', values: 0x20}
+      - {series: 'starling_job_success_due_timestamp_seconds{instance="m1", service="good", mode="replicated-job"}', values: 120+60x20}
+      - {series: 'starling_job_success_due_timestamp_seconds{instance="m1", service="busy", mode="replicated-job"}', values: 600x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="StarlingJobFailed", service="failed"}', value: 1}
+          - {labels: '{alertname="StarlingJobFailed", service="slow"}', value: 1}
+      - expr: *firing
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="StarlingJobFailed", service="failed"}', value: 1}
+          - {labels: '{alertname="StarlingJobFailed", service="slow"}', value: 1}
+          - {labels: '{alertname="StarlingJobBlocked", service="waiting"}', value: 1}
+          - {labels: '{alertname="StarlingJobOverdue", service="busy"}', value: 1}
+  - name: an automatic rollback is reported for a day
+    interval: 5m
+    input_series:
+      - {series: 'starling_service_rollback_timestamp_seconds{instance="m1", service="web"}', values: 0 300x300}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 23h
+        exp_samples:
+          - {labels: '{alertname="StarlingUpdateRolledBack", service="web"}', value: 1}
+      - expr: *firing
+        eval_time: 25h
+        exp_samples: []
+  - name: a service is frozen, a global one matches no node, and a disk is full
+    interval: 1m
+    input_series:
+      - {series: 'starling_service_frozen{instance="m1", service="db"}', values: 1x20}
+      - {series: 'starling_service_frozen{instance="m1", service="web"}', values: 0x20}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="agent", mode="global"}', values: 0x20}
+      - {series: 'starling_service_stopped{instance="m1", service="agent", mode="global"}', values: 0x20}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="off", mode="global"}', values: 0x20}
+      - {series: 'starling_service_stopped{instance="m1", service="off", mode="global"}', values: 1x20}
+      - {series: 'starling_data_root_nearly_full{instance="m1"}', values: 0x4 1x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="StarlingServiceFrozen", service="db"}', value: 1}
+          - {labels: '{alertname="StarlingServiceWithoutNode", service="agent"}', value: 1}
+          - {labels: '{alertname="StarlingDiskFull", instance="m1"}', value: 1}
   - name: canaries may wait for a day
     interval: 5m
     input_series:

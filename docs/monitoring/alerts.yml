@@ -63,6 +63,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} cannot take part in its swarm. `starling info` there tells why."
+      - alert: StarlingDiskFull
+        expr: starling_data_root_nearly_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full, so the node gets no new tasks. `starling info` there tells how much to free."
       - alert: StarlingNetworkRepairs
         expr: increase(starling_network_repairs_total[1h]) > 10
         labels: {severity: warning}
@@ -87,6 +93,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Service {{ $labels.service }} has fewer healthy tasks than desired."
+      - alert: StarlingServiceWithoutNode
+        expr: max without (instance) (starling_service_desired_replicas{mode="global"} == 0 and starling_service_stopped == 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Global service {{ $labels.service }} has a task on no node. Check its constraints and dependencies."
+      - alert: StarlingServiceFrozen
+        expr: max without (instance) (starling_service_frozen) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} is frozen since a restore, so its tasks are not replaced. Update or remove it."
       - alert: StarlingTasksFailing
         expr: max without (instance) (changes(starling_service_last_failure_timestamp_seconds[15m])) > 3
         labels: {severity: warning}
@@ -98,6 +116,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The update of service {{ $labels.service }} has failed and is paused."
+      - alert: StarlingUpdateRolledBack
+        expr: time() - max without (instance) (starling_service_rollback_timestamp_seconds > 0) < 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The last update of service {{ $labels.service }} has failed and was rolled back."
       - alert: StarlingCanaryForgotten
         expr: max without (instance) (starling_service_update_state{state="awaiting_promotion"}) == 1
         for: 1d
@@ -110,6 +133,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The update of service {{ $labels.service }} has run for an hour."
+  - name: starling-jobs
+    rules:
+      - alert: StarlingJobFailed
+        expr: max without (instance, state) (starling_job_last_run_state{state=~"failed|timed_out"} and ignoring (state) starling_service_stopped == 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of job {{ $labels.service }} has failed or timed out."
+      - alert: StarlingJobBlocked
+        expr: max without (instance) (starling_service_running_replicas == 0 and ignoring (state) starling_job_last_run_state{state="running"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The run of job {{ $labels.service }} has no running task. `starling service ps` tells what it waits for."
+      - alert: StarlingJobOverdue
+        expr: max without (instance) (starling_job_success_due_timestamp_seconds > 0) < time()
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.service }} has not succeeded for a whole interval of its schedule."
   - name: starling-certificates
     rules:
       - alert: StarlingCertificateNotRenewed

@@ -16,6 +16,7 @@ const CLOCK_STEPS: [i64; 7] = [0, 45, 0, -50, 0, 0, -15];
 pub(super) fn schedule(overlap: Overlap) -> JobSchedule {
     JobSchedule {
         cron: CRON.into(),
+        extended_cron: false,
         time_zone: String::new(),
         overlap,
         window: Some(Duration::from_secs(15)),

@@ -16,6 +16,8 @@ use crate::hosts::{Host, eventually};
 const NO_SPACE: &str = "No space left on device";
 /// What the reason of a move says instead.
 const FULL: &str = "disk is full";
+/// The leader may learn of the disk before the copy fails.
+const NEARLY_FULL: &str = "disk nearly full";
 
 /// The steps of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +112,8 @@ impl Load<'_> {
     /// Moves the volume from `w1` to `w2`, whose disk gets full during the first copy. An import there fails too.
     pub fn full_disk_at_first_copy(&self) -> Result<()> {
         let (source, target) = self.database.source_and_target()?;
-        fill(target, 4_000_000)?;
+        // Too little for the volume, but enough for the node to take tasks.
+        fill(target, 10_000_000 + 1_250_000 * self.database.scale)?;
         let manager = self.database.cluster.follower()?;
         let refusal = manager.cli_refuses("volume move", &[VOLUME, target.name()])?;
         ensure!(refusal.contains(FULL), "{refusal}");
@@ -139,8 +142,23 @@ impl Load<'_> {
     /// The disk stays full until the database runs again.
     fn fails_for_lack_of_space(&self, source: &Host, target: &Host) -> Result<()> {
         let moved = self.outcome(source, target)?;
-        ensure!(moved["Error"].to_string().contains(FULL), "{moved}");
-        sh(target, "rm data/ballast data/ballast-rest").map(drop)
+        let error = moved["Error"].to_string();
+        ensure!(
+            error.contains(FULL) || error.contains(NEARLY_FULL),
+            "{moved}"
+        );
+        sh(target, "rm data/ballast data/ballast-rest")?;
+        eventually("the target takes tasks again", DEADLINE, || {
+            let info = self
+                .database
+                .cluster
+                .leader()?
+                .api()
+                .get("/info")?
+                .to_string();
+            ensure!(!info.contains("nearly full"), "{info}");
+            Ok(())
+        })
     }
 
     fn end_of_move(&self) -> Result<Value> {

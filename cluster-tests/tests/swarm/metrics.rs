@@ -5,7 +5,7 @@ use std::fs;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::registries::{refuses, serve, sh};
+use cluster_tests::hosts::registries::{refuses, says, serve, sh};
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::service::{self, Service, settled};
 use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually};
@@ -16,7 +16,14 @@ use test_support::DEADLINE;
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 const PROMETHEUS_PORT: u16 = 9090;
 /// The prefixes of all metric names.
-const PREFIXES: [&str; 5] = ["container_", "engine_", "process_", "starling_", "swarm_"];
+const PREFIXES: [&str; 6] = [
+    "container_",
+    "engine_",
+    "machine_",
+    "process_",
+    "starling_",
+    "swarm_",
+];
 /// What promtool says about Docker's names, which must stay as they are.
 const DOCKERS_FAULTS: &str = r#"swarm_manager_configs_total non-counter metrics should not have "_total" suffix
 swarm_manager_networks_total non-counter metrics should not have "_total" suffix
@@ -127,6 +134,9 @@ fn create_services(host: &Host) -> Result<()> {
         .runs("exit 1")
         .restarts("none")
         .create(&api)?;
+    let job = "service create -d --name dump --restart-condition none --schedule";
+    host.cli_words(job, &["CRON_TZ=Asia/Tokyo 0 0/12 29 2 *", IMAGE, "false"])?;
+    host.cli_words("service update -d --force dump", &[])?;
     settled(&api, "web", 2, DEADLINE)?;
     service::force_update(&api, "web")
 }
@@ -160,6 +170,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
             now,
         ),
         ("starling_certificate_expiry_timestamp_seconds", "node", now),
+        ("starling_job_success_due_timestamp_seconds", "dump", now),
     ] {
         exceeds(&cluster, name, labels, least)?;
     }
@@ -177,7 +188,10 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
             ("starling_service_healthy_replicas", web, 2),
             ("starling_service_desired_replicas", broken, 1),
             ("starling_service_running_replicas", broken, 0),
-            ("swarm_manager_tasks_total", "failed", 1),
+            ("starling_service_frozen", web, 0),
+            ("starling_service_rollback_timestamp_seconds", web, 0),
+            ("starling_job_last_run_state", r#"state="failed""#, 1),
+            ("swarm_manager_tasks_total", "failed", 2),
             ("swarm_manager_nodes", "ready", 4),
             ("starling_backup_interval_seconds", "", 3600),
             ("starling_backup_last_run_failed", "", 0),
@@ -315,6 +329,44 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
 }
 
 #[test]
+fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<()> {
+    let builder = Cluster::builder().workers(1).daemon_args(&scrape::FLAGS);
+    let cluster = builder.without_image().without_swarm().start()?;
+    let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
+    worker.stop_daemon()?;
+    sh(worker, "mount -t tmpfs -o size=32m tmpfs data")?;
+    worker.start()?;
+    cluster.load_image()?;
+    cluster.form_swarm()?;
+    let api = manager.api();
+    let on_worker = Service::named("db").constraint("node.hostname==w1");
+    on_worker.create(&api)?;
+    let old = service::ids(&settled(&api, "db", 1, DEADLINE)?);
+
+    sh(worker, "cat /dev/zero >data/ballast || true")?;
+    let manager_says = |command: &str, words: &str| {
+        eventually(words, DEADLINE, || {
+            says(manager, &format!("starling {command} 2>&1"), words)
+        })
+    };
+    manager_says("info", "no new tasks go to w1")?;
+    says(worker, "starling info 2>&1", "is nearly full (0B free)")?;
+    shows(worker, &[("starling_data_root_nearly_full", "", 1)])?;
+    service::force_update(&api, "db")?;
+    manager_says("service ps --no-trunc db", "disk nearly full on 1 node")?;
+    let findings = api.get("/swarm/doctor")?["Findings"].to_string();
+    ensure!(findings.contains("on w1, the disk of"), "{findings}");
+    ensure!(service::ids(&service::running(&api, "db")?) == old);
+
+    sh(worker, "rm data/ballast")?;
+    eventually("the task is replaced", DEADLINE, || {
+        ensure!(service::ids(&settled(&api, "db", 1, DEADLINE)?) != old);
+        Ok(())
+    })?;
+    shows(worker, &[("starling_data_root_nearly_full", "", 0)]).map(drop)
+}
+
+#[test]
 fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("daemon.json");
@@ -368,6 +420,7 @@ fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
     exceeds(host, "container_memory_working_set_bytes", busy, 3e6)?;
     exceeds(host, "container_cpu_usage_seconds_total", busy, 0.01)?;
     exceeds(host, "container_cpu_cfs_throttled_periods_total", busy, 0.0)?;
+    exceeds(host, "container_cpu_cfs_throttled_seconds_total", busy, 0.0)?;
     let fetch = "busybox wget -qO fetched http://$(docker inspect -f '{{.NetworkSettings.IPAddress}}' busy)/file";
     eventually("the download", DEADLINE, || {
         sh(
@@ -376,6 +429,7 @@ fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
         )
     })?;
     exceeds(host, "container_network_transmit_bytes_total", busy, 3e6)?;
+    exceeds(host, "container_network_transmit_packets_total", busy, 10.0)?;
     ensure!(Scrape::of(host)?.value("container_network_receive_bytes_total", busy)? < 1e6);
 
     let second = "starling daemon --log-format json --data-root $PWD/other --exec-root /run/other \

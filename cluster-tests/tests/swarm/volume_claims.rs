@@ -91,6 +91,9 @@ fn a_database_stays_with_its_volume() -> Result<()> {
         worker.cut()?;
         wait_for_task_error(manager, "db", "waits for volume data on host w1")?;
         wait_for_task_error(manager, "nfs_writer", "waits for host w1")?;
+        let table = manager.cli_words("service ps db", &[])?;
+        ensure!(table.contains("Unknown (node down)"), "{table}");
+        ensure!(table.contains("\"w1 is down"), "{table}");
         eventually("the cache runs on the manager", DEADLINE, || {
             manager.docker_words("volume inspect cache", &[])
         })?;
@@ -113,7 +116,7 @@ fn a_database_stays_with_its_volume() -> Result<()> {
         let output = manager.try_cli(&["node", "drain", "w1"])?;
         let warning = String::from_utf8_lossy(&output.stderr);
         ensure!(warning.contains("volume data of service db"), "{output:?}");
-        wait_for_task_error(manager, "db", "on host w1: the node is drained")
+        wait_for_task_error(manager, "db", "w1 is drained")
     })?;
     story.step("a volume that is missing or replaced is an error", || {
         fs::remove_dir_all(volume(worker))?;

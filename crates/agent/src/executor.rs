@@ -20,6 +20,10 @@ use tokio::sync::watch;
 pub trait Executor: Send + Sync + 'static {
     /// Describes this node and its resources. Called at the start of each session.
     fn describe(&self) -> NodeDescription;
+    /// Follows [`NodeDescription::disk_nearly_full`]. `None` if it never changes.
+    fn disk_nearly_full(&self) -> Option<watch::Receiver<bool>> {
+        None
+    }
     /// How long tasks keep running without this process before something else on the node stops them. `None` if
     /// nothing ever does.
     fn absence_limit(&self) -> Option<Duration> {

@@ -293,6 +293,7 @@ impl Link {
             .iter_mut()
             .for_each(watch::Receiver::mark_unchanged);
         let follows = follows(followed, outbound.clone());
+        let disk = report_disk(self.executor.disk_nearly_full(), outbound.clone());
         let beats = Heartbeats {
             outbound,
             period: asked.period.subscribe(),
@@ -320,6 +321,7 @@ impl Link {
             why = beats.run() => (None, why.into()),
             () = announce_shutdown => (None, "the agent is stopping".into()),
             () = follows => (None, "the agent is stopping".into()),
+            () = disk => (None, "the agent is stopping".into()),
         };
         tracing::info!(%why, "the session was closed");
         self.connector.note_session(None);
@@ -454,6 +456,26 @@ async fn follows(newest: Option<watch::Receiver<u64>>, outbound: mpsc::Sender<pb
     }
 }
 
+/// Tells the leader whether the disk is nearly full: at once, since that may have changed during the handshake, and at
+/// each change. Returns only when the sender is dropped.
+async fn report_disk(
+    is_full: Option<watch::Receiver<bool>>,
+    outbound: mpsc::Sender<pb::ToManager>,
+) {
+    let Some(mut is_full) = is_full else {
+        return std::future::pending().await;
+    };
+    is_full.mark_changed();
+    while is_full.changed().await.is_ok() {
+        let beat = pb::Heartbeat {
+            disk_nearly_full: Some(*is_full.borrow_and_update()),
+            ..Default::default()
+        };
+        // When the queue is closed the session ends anyway.
+        let _ = outbound.send(message(ToManager::Heartbeat(beat))).await;
+    }
+}
+
 /// Announces shutdowns to the leader. Returns only when the sender is dropped.
 async fn announce_shutdown(
     mut leave: watch::Receiver<Leave>,
@@ -469,7 +491,7 @@ async fn announce_shutdown(
         };
         let beat = pb::Heartbeat {
             leave: what.into(),
-            wants_answer: false,
+            ..Default::default()
         };
         // When the queue is full or closed the session ends anyway.
         let _ = outbound.try_send(message(ToManager::Heartbeat(beat)));

@@ -30,6 +30,8 @@ go_json! {
         /// When the latest successful run ended.
         last_success: Option<Timestamp> = "LastSuccess" omitempty,
         last_skipped: Option<SkippedRun> = "LastSkipped" omitempty,
+        /// Set if the expression keeps a meaning that a new one would not have.
+        warning: String = "Warning" omitempty,
     }
 
     /// One run of a scheduled job.

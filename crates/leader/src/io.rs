@@ -118,6 +118,15 @@ pub enum Input {
         /// The new task statuses.
         updates: Vec<(TaskId, TaskStatus)>,
     },
+    /// An agent tells whether its disk is nearly full.
+    Disk {
+        /// The node's ID.
+        node: NodeId,
+        /// The session.
+        session: SessionId,
+        /// The new value of [`NodeDescription::disk_nearly_full`].
+        is_nearly_full: bool,
+    },
     /// An agent's digest of its assignments differs from the one it was sent.
     NeedComplete {
         /// The node's ID.

@@ -11,6 +11,7 @@
 mod agenda;
 mod assign;
 mod backlog;
+mod disks;
 mod facts;
 pub mod images;
 mod io;
@@ -30,6 +31,7 @@ mod tests;
 
 pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
+pub use orchestrator::Calendar;
 pub use plan::{MAX_ROUNDS, plan};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
 
@@ -59,6 +61,8 @@ pub struct Leader {
     reports: reports::Reports,
     sessions: BTreeMap<NodeId, assign::Session>,
     liveness: liveness::Liveness,
+    /// Whether the log format has room for full disks.
+    records_disks: bool,
     leaving: leaving::Leaving,
     networks: facts::NetworkCache,
 }
@@ -89,6 +93,7 @@ impl Leader {
             reports: reports::Reports::default(),
             sessions: BTreeMap::new(),
             liveness: liveness::Liveness::default(),
+            records_disks: false,
             leaving: leaving::Leaving::default(),
             networks: facts::NetworkCache::default(),
         }
@@ -148,6 +153,7 @@ impl Leader {
                     self.settle(step, token, outcome);
                 }
                 self.correct_states(step, &events);
+                self.correct_disks(step, &events);
                 self.send_facts(step, index, &events);
                 self.hold_stops(step, index, &events);
                 self.send_assignments(step, index, &events);
@@ -198,6 +204,11 @@ impl Leader {
                 self.heard(step, &node, session);
                 self.report(step, node, session, sequence, updates);
             }
+            Input::Disk {
+                node,
+                session,
+                is_nearly_full,
+            } => self.disk_reported(step, &node, session, is_nearly_full),
             Input::NeedComplete { node, session } => {
                 self.heard(step, &node, session);
                 self.send_complete(step, &node, session, None);

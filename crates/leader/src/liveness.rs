@@ -277,10 +277,11 @@ impl Leader {
             self.probe_new_session(step, node, &hello.addr, unverified);
         }
         let mut changes = Vec::new();
-        if node.description.as_ref() != Some(&hello.description) {
+        let description = crate::disks::recordable(step.view, hello.description);
+        if node.description.as_ref() != Some(&description) {
             changes.push(Change::SetNodeDescription {
                 id: id.clone(),
-                description: Box::new(hello.description),
+                description: Box::new(description),
             });
         }
         if known.state != NodeState::Ready
@@ -613,7 +614,7 @@ impl Leader {
         }
     }
 
-    fn propose_status(&mut self, step: &mut Step<'_>, changes: Vec<Change>) {
+    pub(super) fn propose_status(&mut self, step: &mut Step<'_>, changes: Vec<Change>) {
         if !changes.is_empty() {
             self.propose(
                 step,

@@ -7,6 +7,9 @@ use crate::{Labels, Meta, NodeId, Timestamp};
 use std::net::IpAddr;
 use std::time::Duration;
 
+/// The first log format with [`NodeDescription::disk_nearly_full`].
+pub const FORMAT_WITH_FULL_DISKS: u32 = 5;
+
 /// A node in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
@@ -39,6 +42,13 @@ impl Node {
     /// See [`NodeDescription::has_claims`].
     pub fn has_claims(&self) -> bool {
         self.description.as_ref().is_some_and(|d| d.has_claims)
+    }
+
+    /// See [`NodeDescription::disk_nearly_full`].
+    pub fn disk_nearly_full(&self) -> bool {
+        self.description
+            .as_ref()
+            .is_some_and(|d| d.disk_nearly_full)
     }
 }
 
@@ -146,6 +156,8 @@ pub struct NodeDescription {
     pub lacks_ipv6: bool,
     /// Whether it checks claimed volumes. Nodes up to 0.2.0 create any missing volume.
     pub has_claims: bool,
+    /// Whether its data root has so little space that it gets no new tasks. Only this field changes during a session.
+    pub disk_nearly_full: bool,
 }
 
 /// Liveness of a node.

@@ -12,6 +12,9 @@ pub const DEFAULT_WINDOW: Duration = Duration::from_secs(3600);
 pub struct JobSchedule {
     /// Five fields as in a crontab, six with the seconds first, or a name such as `@daily`.
     pub cron: String,
+    /// Whether `cron` is read with the extensions of [`crate::cron`]. Set only if that makes a difference, so that other
+    /// schedules work with managers of 0.3.0. An expression that 0.3.0 stored keeps its meaning.
+    pub extended_cron: bool,
     /// A name of the IANA database; UTC if empty.
     pub time_zone: String,
     /// What happens if a run is due while the last one is in progress.
@@ -81,6 +84,29 @@ pub enum SkipReason {
     Missed,
     /// An earlier run was still in progress.
     Overlap,
+}
+
+impl JobSchedule {
+    /// Decides how `cron` is read: as in the `current` schedule if it is unchanged.
+    pub fn settle_syntax(&mut self, current: Option<&JobSchedule>) {
+        let is_same =
+            |it: &&JobSchedule| it.cron.split_whitespace().eq(self.cron.split_whitespace());
+        self.extended_cron = match current.filter(is_same) {
+            Some(current) => current.extended_cron,
+            None => crate::cron::is_extended(&self.cron),
+        };
+    }
+
+    /// A warning that the expression would mean other days if it were new.
+    pub fn warning(&self) -> Option<String> {
+        (!self.extended_cron && crate::cron::is_extended(&self.cron)).then(|| {
+            format!(
+                "the schedule {:?} runs on every day, as it did in Starling 0.3.0: write {:?} for the days that cron would choose, or * for both DAY and WEEKDAY",
+                self.cron,
+                crate::cron::basic(&self.cron)
+            )
+        })
+    }
 }
 
 impl Overlap {

@@ -181,6 +181,7 @@ impl Cluster {
         match (absence, rotation.phase) {
             (Some(_), _) if rotation.skips_absent => None,
             (Some(absence), _) => Some(absence),
+            (None, _) if node.disk_nearly_full() => Some("its disk is nearly full"),
             (None, Phase::Trusting) => Some("it has not stored the new root yet"),
             (None, Phase::Issuing | Phase::Reverting) => {
                 Some("it has not stored its new certificate yet")

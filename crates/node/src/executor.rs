@@ -69,6 +69,10 @@ impl Executor for EngineExecutor {
         }
     }
 
+    fn disk_nearly_full(&self) -> Option<watch::Receiver<bool>> {
+        Some(self.host.disk_space().subscribe())
+    }
+
     fn absence_limit(&self) -> Option<Duration> {
         Some(self.tasks.engine().absence_limit())
     }

@@ -13,6 +13,8 @@ pub trait Host: Send + Sync {
     fn unused_images_limit(&self, in_swarm: bool) -> Option<u64>;
     /// The description that this node sends to the managers.
     fn describe(&self) -> NodeDescription;
+    /// The free space of the data root.
+    fn disk_space(&self) -> &crate::DiskSpace;
     /// Replaces the network warnings that `info` shows.
     fn set_network_warnings(&self, warnings: Vec<String>);
 }

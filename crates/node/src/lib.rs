@@ -7,6 +7,7 @@ mod announce;
 mod ca;
 mod claims;
 mod copies;
+mod disk_space;
 pub mod events;
 mod executor;
 mod facts;
@@ -28,6 +29,7 @@ mod tests;
 mod transfers;
 mod volumes;
 
+pub use disk_space::DiskSpace;
 pub use host::{Host, HostSettings, unix_nanos};
 pub use peers::PORT as PEER_PORT;
 pub use swarm::Swarm;

@@ -306,6 +306,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     watchers.push(tokio::spawn(
         Collector::of(parts).in_swarm(managers, agent.status()),
     ));
+    watchers.push(tokio::spawn(parts.host.disk_space().clone().follow()));
     let moves = transfers.moves(parts, copies.clone());
     watchers.push(tokio::spawn(moves.follow(agent.status(), transfers.port())));
     watchers.push(tokio::spawn(

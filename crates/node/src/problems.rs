@@ -13,6 +13,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     let (mut problems, address) =
         tokio::join!(engine.network_problems(), lost_address(swarm, &info));
     problems.extend(address);
+    problems.extend(host.disk_space().problem());
     problems.extend(swarm.user_port_problem());
     problems.extend(swarm.peer_port_problem());
     problems.extend(swarm.set_aside_problem());

@@ -7,15 +7,51 @@ use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::ZonedDateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use model::Timestamp;
 use model::schedule::JobSchedule;
+use model::{Timestamp, cron};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// A parsed schedule.
 pub struct Calendar {
-    cron: Cron,
+    times: Times,
     zone: TimeZone,
+}
+
+enum Times {
+    Cron(Box<Cron>),
+    /// The multiples of so many nanoseconds since 1970. No start is stored, so every leader finds the same times.
+    Every(i64),
+}
+
+fn zone(name: &str, field: &str) -> Result<TimeZone, String> {
+    let zone = TimeZoneDatabase::bundled().get(name).ok();
+    zone.filter(|zone| !zone.is_unknown()).ok_or_else(|| {
+        format!("Starling.Schedule.{field}: the time zone {name:?} is unknown: write a name such as Europe/Berlin or UTC")
+    })
+}
+
+/// Parses an expression in the basic syntax, or says what is wrong with it.
+fn parse(text: &str) -> Result<Cron, String> {
+    let fields = text.split_whitespace().count();
+    if !matches!(fields, 5 | 6) && !text.trim().starts_with('@') {
+        return Err("needs 5 fields, or 6 with the seconds first".into());
+    }
+    let parser = CronParser::builder()
+        .year(Year::Disallowed)
+        .fixed_time_rule(FixedTimeRule::NoWildcard);
+    parser.build().parse(text).map_err(|why| match fields {
+        5 | 6 => format!("is invalid ({})", why.to_string().trim_end_matches('.')),
+        _ => "is not @hourly, @daily, @weekly, @monthly, @yearly or @every DURATION".into(),
+    })
+}
+
+fn parse_extended(text: &str) -> Result<Times, String> {
+    match cron::interval(text).map(notation::units::parse_duration) {
+        None => parse(&cron::basic(text)).map(|it| Times::Cron(it.into())),
+        Some(Ok(nanos)) if nanos > 0 && nanos % NANOS_PER_SECOND == 0 => Ok(Times::Every(nanos)),
+        Some(_) => Err("needs a duration of whole seconds, as in '@every 1h30m'".into()),
+    }
 }
 
 impl Calendar {
@@ -24,36 +60,28 @@ impl Calendar {
     /// # Errors
     /// Fails with a message for the user if the expression is invalid or never matches, or the time zone is unknown.
     pub fn of(schedule: &JobSchedule) -> Result<Calendar, String> {
-        let zone = match schedule.time_zone.as_str() {
-            "" => TimeZone::UTC,
-            name => {
-                let zone = TimeZoneDatabase::bundled().get(name).ok();
-                zone.filter(|zone| !zone.is_unknown()).ok_or_else(|| {
-                    format!("Starling.Schedule.TimeZone: {name:?} is unknown: write a name such as Europe/Berlin or UTC")
-                })?
-            }
-        };
-        let text = &schedule.cron;
+        let text = schedule.cron.as_str();
         let wrong = |why: &str| {
             format!(
                 "Starling.Schedule.Cron: {text:?} {why}: write MINUTE HOUR DAY MONTH WEEKDAY, such as '0 3 * * *', or a name such as @daily"
             )
         };
-        let fields = text.split_whitespace().count();
-        if !matches!(fields, 5 | 6) && !text.trim().starts_with('@') {
-            return Err(wrong("needs 5 fields, or 6 with the seconds first"));
-        }
-        let parser = CronParser::builder()
-            .year(Year::Disallowed)
-            .fixed_time_rule(FixedTimeRule::NoWildcard);
-        let cron = parser.build().parse(text).map_err(|why| match fields {
-            5 | 6 => wrong(&format!(
-                "is invalid ({})",
-                why.to_string().trim_end_matches('.')
-            )),
-            _ => wrong("is not @hourly, @daily, @weekly, @monthly or @yearly"),
-        })?;
-        let calendar = Calendar { cron, zone };
+        let (prefix, times) = match cron::split_zone(text) {
+            (prefix, rest) if schedule.extended_cron => (prefix, parse_extended(rest)),
+            _ => (None, parse(text).map(|it| Times::Cron(it.into()))),
+        };
+        let zone = match (prefix, schedule.time_zone.as_str()) {
+            (None, "") => TimeZone::UTC,
+            (None, name) => zone(name, "TimeZone")?,
+            (Some(name), other) if other.is_empty() || other == name => zone(name, "Cron")?,
+            (Some(name), other) => {
+                return Err(format!(
+                    "Starling.Schedule.TimeZone: {other:?} differs from {name:?} in the expression: remove one of them"
+                ));
+            }
+        };
+        let times = times.map_err(|why| wrong(&why))?;
+        let calendar = Calendar { times, zone };
         match calendar.after(Timestamp(0)) {
             Some(_) => Ok(calendar),
             None => Err(wrong("matches no date")),
@@ -67,9 +95,21 @@ impl Calendar {
 
     /// The first time that is later than `at`.
     pub fn after(&self, at: Timestamp) -> Option<Timestamp> {
-        let next = self.cron.find_next_occurrence(&self.local(at)?, false);
+        let cron = match &self.times {
+            Times::Cron(cron) => cron,
+            Times::Every(nanos) => {
+                let next = (at.0.div_euclid(*nanos) + 1).checked_mul(*nanos);
+                return next.map(Timestamp);
+            }
+        };
+        let next = cron.find_next_occurrence(&self.local(at)?, false);
         let second = next.ok()?.timestamp().as_second();
         second.checked_mul(NANOS_PER_SECOND).map(Timestamp)
+    }
+
+    /// When the first run after `since` has had all the time until the next one to succeed.
+    pub fn success_due(&self, since: Timestamp) -> Option<Timestamp> {
+        self.after(self.after(since)?)
     }
 
     /// The last time from `first`, which is one, up to `until`. It bisects, because a clock may step over years.

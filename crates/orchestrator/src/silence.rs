@@ -22,7 +22,8 @@ pub(crate) enum WaitEnd {
     Forever,
 }
 
-/// Explains to the user why a task on a down node is not replaced.
+/// Explains to the user why a task on a down node is not replaced. The cause comes first, because tables show only the
+/// beginning.
 pub fn silence_reason(view: &Store, task: &Task, now: Timestamp) -> Option<String> {
     let node = view.node(task.placed_on()?)?;
     if node.status.state != NodeState::Down || !task.may_run() {
@@ -32,16 +33,16 @@ pub fn silence_reason(view: &Store, task: &Task, now: Timestamp) -> Option<Strin
     if let Some(claim) = view.claims_held_by(task).first() {
         let volume = &claim.volume;
         return Some(format!(
-            "waits for volume {volume} on host {host}: the node is down"
+            "{host} is down (waits for volume {volume} on host {host})"
         ));
     }
     Some(match wait(view.service(&task.service)?, node, now)? {
         WaitEnd::Forever => {
-            format!("waits for host {host}, which is down, until it is back or removed")
+            format!("{host} is down (waits for host {host} until it is back or removed)")
         }
         WaitEnd::Time(end) => {
             let left = words::duration(end.since(now));
-            format!("waits for host {host}, which is down, for another {left}")
+            format!("{host} is down (waits for host {host} for another {left})")
         }
     })
 }

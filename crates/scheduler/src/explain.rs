@@ -121,6 +121,7 @@ pub(crate) fn describe_rejections(filter: Filter, count: u64) -> String {
         Filter::Platform => format!("unsupported platform on {nodes}"),
         Filter::Version => format!("starling needs an upgrade on {nodes}"),
         Filter::Policy => format!("devices and privileges not allowed on {nodes}"),
+        Filter::Disk => format!("disk nearly full on {nodes}"),
         Filter::HostPorts => format!("host-mode port already in use on {nodes}"),
         Filter::MaxReplicas => "max replicas per node limit exceed".into(),
     }

@@ -10,7 +10,7 @@ use model::task::{GenericResource, Platform, Resources, TaskSpec};
 use std::sync::Arc;
 use store::GenericUse;
 
-/// The filters, in Docker's order of evaluation. `Policy` is specific to Starling.
+/// The filters, in Docker's order of evaluation. `Version`, `Policy` and `Disk` are specific to Starling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Filter {
     Ready,
@@ -19,18 +19,20 @@ pub(crate) enum Filter {
     Platform,
     Version,
     Policy,
+    Disk,
     HostPorts,
     MaxReplicas,
 }
 
 impl Filter {
-    pub(crate) const ALL: [Filter; 8] = [
+    pub(crate) const ALL: [Filter; 9] = [
         Filter::Ready,
         Filter::Resources,
         Filter::Constraint,
         Filter::Platform,
         Filter::Version,
         Filter::Policy,
+        Filter::Disk,
         Filter::HostPorts,
         Filter::MaxReplicas,
     ];
@@ -181,6 +183,7 @@ impl<'a> Demand<'a> {
             Filter::Platform => self.runs_on(node),
             Filter::Policy => self.is_allowed_on(node),
             Filter::Version => self.is_new_enough(node),
+            Filter::Disk => !node.disk_nearly_full(),
             Filter::HostPorts => !seen.ports_taken,
             Filter::MaxReplicas => self.allows_another(seen.of_service),
         }
@@ -234,6 +237,7 @@ impl<'a> Demand<'a> {
             Filter::Ready
             | Filter::Version
             | Filter::Policy
+            | Filter::Disk
             | Filter::HostPorts
             | Filter::MaxReplicas => Vec::new(),
         }

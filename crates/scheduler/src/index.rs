@@ -46,7 +46,7 @@ impl Host {
                 ..position
             },
             class,
-            is_open: takes_tasks(node),
+            is_open: takes_tasks(node) && !node.disk_nearly_full(),
         }
     }
 

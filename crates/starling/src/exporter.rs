@@ -67,6 +67,7 @@ pub(crate) fn start(address: (String, u16), host: &Host, engine: Engine, swarm: 
         ("version", &info.server_version),
     ]);
     let (cpus, memory) = (info.ncpu, info.mem_total);
+    let disk_space = host.disk_space.clone();
     let collect = move |page: &mut metrics::Page| {
         let mut info = page.gauges("engine_daemon_engine_info", "The daemon and its host");
         info.add(&about, 1);
@@ -81,6 +82,9 @@ pub(crate) fn start(address: (String, u16), host: &Host, engine: Engine, swarm: 
             "When the daemon started",
             started,
         );
+        page.gauge("machine_cpu_cores", "The host's CPUs", cpus);
+        page.gauge("machine_memory_bytes", "The host's memory", memory);
+        disk_space.write_metrics(page);
         swarm.write_metrics(page);
         engine.write_metrics(page, &SHOWN_LABELS);
     };

@@ -11,7 +11,7 @@ use engine::host;
 use model::NodeDescription;
 use model::task::GenericResource;
 use nix::sys::utsname::uname;
-use node::{HostSettings, unix_nanos};
+use node::{DiskSpace, HostSettings, unix_nanos};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -26,6 +26,7 @@ pub(crate) struct Host {
     /// The network warnings that were most recently logged.
     network_warnings: RwLock<Vec<String>>,
     pub(crate) devices: crate::devices::Devices,
+    pub(crate) disk_space: DiskSpace,
 }
 
 impl Host {
@@ -34,6 +35,7 @@ impl Host {
         Host {
             id,
             devices: crate::devices::Devices::new(config.defaults.cdi.clone()),
+            disk_space: DiskSpace::of(config.data_root.clone()),
             config: RwLock::new(Arc::new(config)),
             network_warnings: RwLock::default(),
         }
@@ -72,6 +74,10 @@ impl node::Host for Host {
         self.config().unused_images_limit.bytes(in_swarm)
     }
 
+    fn disk_space(&self) -> &DiskSpace {
+        &self.disk_space
+    }
+
     fn set_network_warnings(&self, warnings: Vec<String>) {
         let known = self.network_warnings.write();
         let mut known = known.unwrap_or_else(PoisonError::into_inner);
@@ -96,6 +102,7 @@ impl node::Host for Host {
             has_networks: true,
             has_monitor_socket: true,
             has_claims: true,
+            disk_nearly_full: self.disk_space.is_nearly_full(),
             // These depend on the node's cluster, if any.
             unlock_fingerprint: String::new(),
             is_locked: false,
@@ -190,6 +197,7 @@ impl api::backend::Host for Host {
                 .into_iter()
                 .chain(crate::dockerd::warning(&config.data_root)),
         );
+        of_host.extend(self.disk_space.problem().map(|it| it.to_string()));
         let own = config.warnings.iter().chain(&of_host);
         let own = own.map(|text| format!("WARNING: {text}"));
         let labels = config

@@ -12,7 +12,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("model", &["notation"]),
     ("store", &["model"]),
     ("access", &["notation", "model", "store"]),
-    ("orchestrator", &["model", "store"]),
+    ("orchestrator", &["notation", "model", "store"]),
     ("allocator", &["model", "store"]),
     ("scheduler", &["model", "store"]),
     ("wire", &["model"]),

@@ -15,18 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Applies `sent` to `spec`. Omitted values come from the `current` spec, which is absent for a new service. A service
-/// that gets replicas again is no longer stopped, even if the client does not know that it was.
+/// that gets replicas again is no longer stopped, even if the client does not know that it was. Returns warnings.
 pub(crate) fn settle(
     spec: &mut ServiceSpec,
     sent: Option<json::StarlingServiceSpec>,
     current: Option<&ServiceSpec>,
-) -> Result<(), ApiError> {
+) -> Result<Vec<String>, ApiError> {
     let sent = sent.unwrap_or_default();
-    if spec.labels.contains_key(MONITOR_SOCKET_LABEL) {
-        return Err(invalid(format!(
-            "{MONITOR_SOCKET_LABEL} is a label of the container, not of the service: use --container-label, or `labels` outside of `deploy` in a stack file"
-        )));
-    }
+    let warnings = super::own_labels::check_service(spec, current)?;
     let none = ServiceSpec::default();
     let current = current.unwrap_or(&none);
     let container = &current.task.container;
@@ -40,7 +36,7 @@ pub(crate) fn settle(
         spec.stopped = None;
     }
     spec.schedule = pick(sent.schedule, &current.schedule, |sent| {
-        schedule::read(sent).map(Some)
+        schedule::read(sent, current.schedule.as_ref()).map(Some)
     })?;
     spec.auto_rebalance = pick(sent.auto_rebalance, &current.auto_rebalance, Ok)?;
     spec.depends_on = pick(sent.depends_on, &current.depends_on, |all| {
@@ -68,16 +64,11 @@ pub(crate) fn settle(
     container.privileged = privileged;
     container.monitor_socket = container.labels.get(MONITOR_SOCKET_LABEL).cloned();
     container.secret_env = secret_env;
-    Ok(())
+    Ok(warnings)
 }
 
 /// Reads the stop delay from the service's labels.
 fn stop_delay(spec: &ServiceSpec) -> Result<Option<Duration>, ApiError> {
-    if spec.task.container.labels.contains_key(STOP_DELAY_LABEL) {
-        return Err(invalid(format!(
-            "{STOP_DELAY_LABEL} is a label of the service, not of the container: use --label, or `deploy.labels` in a stack file"
-        )));
-    }
     let Some(text) = spec.labels.get(STOP_DELAY_LABEL) else {
         return Ok(None);
     };

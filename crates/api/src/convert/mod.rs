@@ -10,6 +10,7 @@ mod mount;
 mod network;
 mod objects;
 mod order;
+pub(crate) mod own_labels;
 mod plan;
 mod schedule;
 mod secret_or_config;

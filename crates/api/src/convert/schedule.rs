@@ -8,11 +8,14 @@ use model::Service;
 use model::schedule::{JobSchedule, Overlap};
 use model::service::UpdateState;
 
-pub(super) fn read(sent: json::Schedule) -> Result<JobSchedule, ApiError> {
+pub(super) fn read(
+    sent: json::Schedule,
+    current: Option<&JobSchedule>,
+) -> Result<JobSchedule, ApiError> {
     let limit = |nanos: i64, field: &str| {
         duration(nanos, field).map(|limit| (!limit.is_zero()).then_some(limit))
     };
-    Ok(JobSchedule {
+    let mut schedule = JobSchedule {
         overlap: match sent.overlap.as_str() {
             "" | json::FORBID => Overlap::Forbid,
             "replace" => Overlap::Replace,
@@ -25,8 +28,11 @@ pub(super) fn read(sent: json::Schedule) -> Result<JobSchedule, ApiError> {
         window: limit(sent.window, "Starling.Schedule.Window")?,
         timeout: limit(sent.timeout, "Starling.Schedule.Timeout")?,
         cron: sent.cron,
+        extended_cron: false,
         time_zone: sent.time_zone,
-    })
+    };
+    schedule.settle_syntax(current);
+    Ok(schedule)
 }
 
 pub(super) fn write(schedule: &JobSchedule) -> json::Schedule {
@@ -43,6 +49,12 @@ pub(super) fn status(service: &Service) -> Option<json::ScheduleStatus> {
     let job = service.job.filter(|_| service.spec.schedule.is_some())?;
     let status = &service.schedule_status;
     Some(json::ScheduleStatus {
+        warning: service
+            .spec
+            .schedule
+            .as_ref()?
+            .warning()
+            .unwrap_or_default(),
         next_run: status.next.map(timestamp),
         last_run: status.last_run.map(|run| json::JobRun {
             scheduled_at: run.due.map(timestamp),

@@ -6,6 +6,7 @@ pub(crate) use list::list;
 
 use crate::body::{Body, json, json_with, malformed, read_json, read_json_if_any};
 use crate::container::{self, signed};
+use crate::convert::own_labels::{self, Labelled};
 use crate::error::image_error;
 use crate::router::Call;
 use crate::version::values;
@@ -37,6 +38,11 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .inspect(&config.image)
         .map_err(CreateError::from)?;
     let mut warnings = config.discard_unsupported();
+    warnings.extend(own_labels::check(
+        Labelled::Container,
+        &request.config.labels,
+        None,
+    )?);
     warnings.extend(model::validate::log_warning(&config.log.asked()));
     warnings.extend(check_platform(
         &config.image,

@@ -2,6 +2,7 @@
 
 use crate::body::{self, Body, json, json_with, read_json};
 use crate::convert::local_network;
+use crate::convert::own_labels::{self, Labelled};
 use crate::events::event;
 use crate::filter::Expressions;
 use crate::router::Call;
@@ -214,6 +215,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         let text = format!("operation is not permitted on predefined {name} network ");
         return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
+    own_labels::check(Labelled::Network, &asked.labels, None)?;
     if asked.driver != OVERLAY {
         crate::scope::admins_only(
             &call.api.actor,

@@ -2,6 +2,7 @@
 
 use super::services;
 use crate::body::{self, Body, json, malformed, read_json};
+use crate::convert::own_labels::{self, Labelled};
 use crate::router::Call;
 use crate::{Api, ApiError, convert, filter};
 use api_types::Filters;
@@ -86,6 +87,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     let sent = convert::keep_unknown_of_node(sent, &printed);
     let sent: NodeSpec = api_types::from_value(sent).map_err(malformed)?;
     let spec = convert::node_spec(sent, &node.spec)?;
+    own_labels::check(Labelled::Node, &spec.labels, Some(&node.spec.labels))?;
     model::validate::node(&spec)
         .map_err(|error| ControlError::InvalidArgument(error.to_string()))?;
     let diff = dry_run.then(|| {

@@ -1,6 +1,7 @@
 //! `/secrets` and `/configs`: the same routes for both.
 
 use crate::body::{self, Body, json, json_with, read_json};
+use crate::convert::own_labels::{self, Labelled};
 use crate::router::Call;
 use crate::{Api, ApiError, convert, filter};
 use api_types::IdResponse;
@@ -76,6 +77,7 @@ pub(crate) async fn create(
     let spec = convert::secret_or_config_spec(kind, spec)?;
     model::validate::secret_or_config(kind, &spec)
         .map_err(|error| ControlError::InvalidArgument(error.to_string()))?;
+    own_labels::check(Labelled::SecretOrConfig, &spec.labels, None)?;
     let write = Write::CreateSecretOrConfig {
         kind,
         spec: Arc::new(spec),
@@ -106,6 +108,8 @@ pub(crate) async fn update(
     let spec: SecretSpec = read_json(&call.headers, call.body).await?;
     let spec = convert::secret_or_config_spec(kind, spec)?;
     let secret_or_config = find(&call.api, kind, id).await?;
+    let stored = Some(&secret_or_config.spec.labels);
+    own_labels::check(Labelled::SecretOrConfig, &spec.labels, stored)?;
     let write = Write::UpdateSecretOrConfig {
         id: secret_or_config.id.clone(),
         kind,

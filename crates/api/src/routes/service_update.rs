@@ -103,6 +103,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             (write, spec, warnings)
         }
     };
+    warnings.extend(new.schedule.as_ref().and_then(|it| it.warning()));
     if params.dry_run {
         let printed = |spec: &ServiceSpec| convert::service_spec_out(spec, false);
         let diff = convert::differences(Some(&printed(&service.spec)), &printed(&new));
@@ -162,9 +163,13 @@ fn new_spec(
     let merged = convert::keep_unknown(sent, &current, params.api_version);
     let mut sent: json_service::ServiceSpec = api_types::from_value(merged).map_err(malformed)?;
     let additions = sent.starling.clone();
-    let warnings = convert::tolerate(&mut sent);
+    let mut warnings = convert::tolerate(&mut sent);
     let mut spec = convert::service_spec(sent)?;
-    convert::settle_additions(&mut spec, additions, Some(&service.spec))?;
+    warnings.extend(convert::settle_additions(
+        &mut spec,
+        additions,
+        Some(&service.spec),
+    )?);
     convert::keep_default_mode(&mut spec, &service.spec);
     let container = &mut Arc::make_mut(&mut spec.task).container;
     convert::keep_order(container, &service.spec.task.container);

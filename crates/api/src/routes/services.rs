@@ -120,9 +120,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let auth = auth::of_service(&call.headers)?;
     let mut sent: json_service::ServiceSpec = read_json(&call.headers, call.body).await?;
     let additions = sent.starling.clone();
-    let tolerated = convert::tolerate(&mut sent);
+    let mut tolerated = convert::tolerate(&mut sent);
     let mut spec = convert::service_spec(sent)?;
-    convert::settle_additions(&mut spec, additions, None)?;
+    tolerated.extend(convert::settle_additions(&mut spec, additions, None)?);
     if let auth::SentCredentials::Auth(auth) = auth {
         spec.registry_auth = auth;
     }

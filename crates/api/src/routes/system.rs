@@ -130,6 +130,10 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                     Err(error) => info.error = error.to_string(),
                 }
             }
+            let others = nodes.nodes.iter().map(|found| &*found.node);
+            let others = others.filter(|node| node.id.as_str() != info.node_id);
+            let full = full_disks(others);
+            info.warnings.extend(full);
             let all = nodes.nodes.iter().map(|found| &*found.node);
             let rotation = cluster
                 .cluster
@@ -152,6 +156,25 @@ async fn swarm_info(call: &Call) -> swarm::Info {
         (Err(error), _) | (_, Err(error)) => info.error = error.to_string(),
     }
     info
+}
+
+/// A warning about the nodes that get no tasks for lack of space.
+fn full_disks<'a>(nodes: impl Iterator<Item = &'a model::Node>) -> Option<String> {
+    /// More names than this do not fit in a line.
+    const NAMED: usize = 5;
+    let full =
+        nodes.filter(|it| it.disk_nearly_full() && it.status.state == model::NodeState::Ready);
+    let mut names = Vec::from_iter(full.map(|node| node.hostname().to_owned()));
+    if names.len() > NAMED {
+        let more = names.split_off(NAMED).len();
+        names.push(format!("{more} more"));
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "WARNING: no new tasks go to {}, where the disk is nearly full: `starling swarm doctor` tells how much to free",
+            names.join(", ")
+        )
+    })
 }
 
 /// The timeout of cluster queries. `/info` is used to diagnose problems, so it must not wait for a response that may

@@ -2,6 +2,7 @@
 
 use crate::ApiError;
 use crate::body::{self, Body, json, json_with, malformed, read_json_if_any};
+use crate::convert::own_labels::{self, Labelled};
 use crate::filter::Expressions;
 use crate::router::Call;
 use crate::version::Version;
@@ -85,6 +86,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             request.driver
         )));
     }
+    own_labels::check(Labelled::Volume, &request.labels, None)?;
     let volume = call.api.volumes.create(request).await?;
     Ok(json_with(StatusCode::CREATED, &volume))
 }

@@ -123,10 +123,14 @@ pub(super) fn describe(sheet: &mut Sheet, service: &Service, now: Timestamp) {
         return;
     };
     let zone = match schedule.time_zone.as_str() {
-        "" => "UTC",
-        zone => zone,
+        "" if schedule.cron.contains("TZ=") => String::new(),
+        "" => " (UTC)".to_owned(),
+        zone => format!(" ({zone})"),
     };
-    sheet.line(format!(" Schedule:\t{} ({zone})", schedule.cron));
+    sheet.line(format!(" Schedule:\t{}{zone}", schedule.cron));
+    if !status.warning.is_empty() {
+        sheet.line(format!("  Warning:\t{}", status.warning));
+    }
     sheet.line(format!("  Overlap:\t{}", schedule.overlap));
     for (name, nanos) in [("Window", schedule.window), ("Timeout", schedule.timeout)] {
         if nanos > 0 {

@@ -122,7 +122,12 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         let action = match found.service(name) {
             Some(current) => {
                 warn_of_volumes(&current.spec, &spec, &mut plan.warnings);
-                action(current, &mut spec, found)?
+                let action = action(current, &mut spec, found)?;
+                // The answer to an update has the warning, if it still applies.
+                if action == Action::Keep {
+                    plan.warnings.extend(schedule_warning(current));
+                }
+                action
             }
             None => Action::Create,
         };
@@ -133,6 +138,14 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         });
     }
     Ok(plan)
+}
+
+fn schedule_warning(service: &Service) -> Option<Warning> {
+    let status = service.starling.as_ref()?.schedule.as_ref()?;
+    Some(Warning {
+        about: format!("service {}", service.spec.name),
+        message: super::given(status.warning.clone())?,
+    })
 }
 
 /// Warns about changed volume options. A node creates a volume only once, for the first task that uses it.

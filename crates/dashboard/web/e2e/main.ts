@@ -179,7 +179,7 @@ async function drain(page: Page) {
     isApplied: async () => (await field("node", host, ".Spec.Availability")) === "drain",
   });
   await go(page, "");
-  await shows(region(page, "Problems"), "db.1 waits for volume data");
+  await shows(region(page, "Problems"), "is drained (waits for volume data");
   await inspect(page, "overview after a drain");
 }
 

@@ -66,7 +66,7 @@ test("the problems are ordered by severity, causes first", () => {
   const cluster = clusterOf(
     [manager("m1", true), manager("m2", true), manager("m3", false)],
     [service("api", 1, paused), service("db", 1), service("fine", 1), service("off", 0, {}, { Starling: { Stopped: {} } })],
-    [task("api", 1, "m1"), task("db", 1, "m3", undefined, "waits for volume data on host m3: the node is down"), task("fine", 1, "m1")],
+    [task("api", 1, "m1"), task("db", 1, "m3", undefined, "m3 is down (waits for volume data on host m3)"), task("fine", 1, "m1")],
   );
   assert.deepEqual(
     problemsOf(cluster).map(({ tone, title }) => `${tone}: ${title}`),

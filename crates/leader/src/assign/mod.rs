@@ -25,6 +25,8 @@ pub(super) struct Session {
     pub(super) addr: String,
     /// How long its node lets tasks run without a daemon.
     pub(super) absence_limit: Option<std::time::Duration>,
+    /// What its node has said of itself, which the log may not have yet.
+    pub(super) description: model::NodeDescription,
     sent_states: BTreeMap<TaskId, DesiredState>,
     secrets_and_configs: SecretsAndConfigs,
     /// The networks whose facts the node has received.
@@ -52,6 +54,7 @@ impl Leader {
                 id: session,
                 addr: hello.addr.clone(),
                 absence_limit: hello.absence_limit,
+                description: hello.description.clone(),
                 sent_states: BTreeMap::new(),
                 secrets_and_configs: SecretsAndConfigs::default(),
                 networks: BTreeSet::new(),

@@ -140,7 +140,7 @@ fn a_claimed_task_waits_for_its_down_node_even_during_an_update() {
     );
     let before = harness.running(&id);
     harness.cut_off("a");
-    let waits = "waits for volume data on host host-a: the node is down";
+    let waits = "host-a is down (waits for volume data on host host-a)";
     assert_eq!(
         (harness.running(&id), harness.reason(&id).as_str()),
         (before.clone(), waits)
@@ -168,7 +168,7 @@ fn a_drain_stops_a_claimed_task_and_moves_the_others() {
         (harness.placements(&id), harness.placements(&web)),
         ("".into(), "b:3 c:3".into())
     );
-    let waits = "waits for volume data on host host-a: the node is drained";
+    let waits = "host-a is drained (waits for volume data on host host-a)";
     assert_eq!(harness.reason(&id), waits);
     harness.set_availability("a", Availability::Active);
     assert_eq!(harness.placements(&id), "a:1");
@@ -250,9 +250,7 @@ fn a_claimed_task_moves_only_after_a_release() {
     harness.execute(remove(true)).unwrap();
     harness.advance(LONG);
     assert!(
-        harness
-            .reason(&id)
-            .contains("on host host-a: the node was removed"),
+        harness.reason(&id).starts_with("the node was removed"),
         "{}",
         harness.reason(&id)
     );
@@ -344,7 +342,7 @@ fn tasks_wait_for_a_silent_host_as_configured_by_host_wait() {
     assert!(
         harness
             .reason(&brief)
-            .starts_with("waits for host host-a, which is down, for another")
+            .starts_with("host-a is down (waits for host host-a for another")
     );
     harness.advance(2 * LONG);
     let placements = [&brief, &patient, &each].map(|id| harness.placements(id));

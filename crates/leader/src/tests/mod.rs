@@ -5,6 +5,7 @@ mod audit;
 mod canary;
 mod claims;
 mod deployers;
+mod disks;
 mod facts;
 mod images;
 mod ingress;

@@ -103,7 +103,7 @@ fn the_task_runs_during_the_first_copy_and_starts_on_the_target_after_the_switch
     h.tell("b", "data", copied(Pass::First));
     assert_eq!(
         h.reason(&id),
-        "waits for volume data on host host-a: it is being moved to host-b"
+        "the volume is being moved to host-b (waits for volume data on host host-a)"
     );
     assert!(matches!(
         h.orders_of("a")[..],

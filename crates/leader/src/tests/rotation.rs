@@ -207,6 +207,16 @@ fn an_abort_keeps_the_new_root_trusted_until_its_certificates_are_gone() {
 }
 
 #[test]
+fn a_wait_for_a_full_disk_names_it() {
+    let mut harness = Harness::reporting();
+    harness.fill_disk("b");
+    harness.rotate_to("new").unwrap();
+    let b = harness.store.node(&"b".into()).unwrap();
+    let reason = harness.cluster_now().waits_for(b);
+    assert_eq!(reason, Some("its disk is nearly full"));
+}
+
+#[test]
 fn nodes_that_cannot_take_part_are_named() {
     let mut harness = Harness::new(&NODES);
     harness.confirm(&["a"]);

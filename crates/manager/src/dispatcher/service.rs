@@ -292,7 +292,14 @@ impl DispatcherService {
             let node = node.clone();
             let input = match message {
                 Some(Message::Heartbeat(beat)) => match beat.leave() {
-                    Leave::Unspecified => Input::Heartbeat { node, session },
+                    Leave::Unspecified => match beat.disk_nearly_full {
+                        None => Input::Heartbeat { node, session },
+                        Some(is_nearly_full) => Input::Disk {
+                            node,
+                            session,
+                            is_nearly_full,
+                        },
+                    },
                     Leave::Daemon => leaves(node, session, Away::Daemon),
                     Leave::Host => leaves(node, session, Away::Host),
                 },

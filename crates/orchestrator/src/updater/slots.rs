@@ -79,22 +79,31 @@ fn running_predecessor<'m>(members: &'m [Member], new: &Member) -> Option<&'m Me
     members.find(|m| m.id == *id && m.is_wanted() && m.is_running())
 }
 
-/// The task that should keep running until its successor has the image. Older managers do not support predecessors.
+/// Whether the task's node takes no successor for lack of space, so that there may be no node for one.
+fn is_on_full_disk(plan: &ServicePlan<'_>, member: &Member) -> bool {
+    plan.node(member).is_some_and(|it| it.disk_nearly_full())
+}
+
+/// The task that should keep running until its successor has a node and the image. Older managers do not support
+/// predecessors.
 fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
-    let keeps = |m: &Member| m.is_wanted() && m.is_running() && m.dirty;
+    let keeps =
+        |m: &Member| m.is_wanted() && m.is_running() && (m.dirty || is_on_full_disk(plan, m));
     let known = plan.view.format() >= FORMAT_WITH_CLAIMS;
     members.iter().position(keeps).filter(|_| known)
 }
 
 /// Whether the old task may be stopped for `new`: `new` could start immediately, or needs the old task's address.
-fn may_take_over(members: &[Member], new: &Member, now: Timestamp) -> bool {
+fn may_take_over(plan: &ServicePlan<'_>, members: &[Member], new: &Member) -> bool {
     let is_prepared = new.state() == TaskState::Ready && new.placement == PlacementState::Held;
     let has_no_address = new
         .task
         .as_ref()
         .is_some_and(|task| task.status.state == TaskState::New && !task.status.error.is_empty());
-    let is_due = new.start_after.is_none_or(|at| at <= now);
-    running_predecessor(members, new).is_none() || (is_due && (is_prepared || has_no_address))
+    let is_due = new.start_after.is_none_or(|at| at <= plan.now);
+    running_predecessor(members, new).is_none_or(|old| {
+        is_due && (is_prepared || (has_no_address && !is_on_full_disk(plan, old)))
+    })
 }
 
 /// Whether the slot belongs to a paused update, whose old and new tasks stay as they are.
@@ -159,7 +168,7 @@ pub(super) fn replace(
             // The new task was prepared, or an update with the other order created it.
             Some(new)
                 if config.order == UpdateOrder::StopFirst
-                    && may_take_over(members, &members[new], ctx.now) =>
+                    && may_take_over(plan, members, &members[new]) =>
             {
                 plan.dismiss(slot, DesiredState::Shutdown, Some(new));
             }

@@ -194,7 +194,8 @@ impl<'a> Placer<'a> {
             let host = node.map_or(claim.host.as_str(), |node| node.hostname());
             format!("volume {} on host {host}", claim.volume)
         };
-        let waits = |why: &str| format!("waits for {}: {why}", place(claim));
+        // The cause comes first, because tables show only the beginning.
+        let waits = |why: &str| format!("{why} (waits for {})", place(claim));
         if let Some(other) = claims.iter().find(|other| other.node != claim.node) {
             let why = format!("it needs {} too; release one of them", place(other));
             return Err(waits(&why));
@@ -204,7 +205,7 @@ impl<'a> Placer<'a> {
             .find(|it| it.is_paused())
             .and_then(|it| it.moving())
         {
-            return Err(waits(&format!("it is being moved to {}", it.to)));
+            return Err(waits(&format!("the volume is being moved to {}", it.to)));
         }
         let Some((no, host)) = self.host(&claim.node) else {
             return Err(waits(&format!(
@@ -212,13 +213,14 @@ impl<'a> Placer<'a> {
                 claim.volume
             )));
         };
-        let node = &host.node;
+        let (node, name) = (&host.node, host.node.hostname());
         let refused = |filter, seen: &NodeWithUsage<'_>| match (filter, node.spec.availability) {
             (Filter::Ready, _) if node.status.state != NodeState::Ready => {
-                format!("the node is {}", node.status.state.name())
+                format!("{name} is {}", node.status.state.name())
             }
-            (Filter::Ready, Availability::Pause) => "the node is paused".into(),
-            (Filter::Ready, _) => "the node is drained".into(),
+            (Filter::Ready, Availability::Pause) => format!("{name} is paused"),
+            (Filter::Ready, _) => format!("{name} is drained"),
+            (Filter::Disk, _) => format!("disk nearly full on {name}"),
             _ => refusal(filter, demand, seen),
         };
         let given = self.try_host(ties, demand, spread, (no, host), refused);

@@ -122,6 +122,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
                 .map_or_else(String::new, |addr| addr.to_string()),
             lacks_ipv6: description.lacks_ipv6,
             has_claims: description.has_claims,
+            disk_nearly_full: description.disk_nearly_full,
         }
     }
 }
@@ -150,6 +151,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             },
             lacks_ipv6: description.lacks_ipv6,
             has_claims: description.has_claims,
+            disk_nearly_full: description.disk_nearly_full,
         })
     }
 }

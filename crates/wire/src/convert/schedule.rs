@@ -11,6 +11,7 @@ impl From<&JobSchedule> for pb::JobSchedule {
     fn from(schedule: &JobSchedule) -> Self {
         pb::JobSchedule {
             cron: schedule.cron.clone(),
+            extended_cron: schedule.extended_cron,
             time_zone: schedule.time_zone.clone(),
             overlap: schedule.overlap.to_wire(),
             window: schedule.window.map(Into::into),
@@ -24,6 +25,7 @@ impl TryFrom<pb::JobSchedule> for JobSchedule {
     fn try_from(schedule: pb::JobSchedule) -> Result<Self, DecodeError> {
         Ok(JobSchedule {
             cron: schedule.cron,
+            extended_cron: schedule.extended_cron,
             time_zone: schedule.time_zone,
             overlap: Overlap::from_wire(schedule.overlap)?,
             window: maybe(schedule.window)?,

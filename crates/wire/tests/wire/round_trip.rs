@@ -393,3 +393,16 @@ fn fields_that_an_older_leader_would_skip_are_named() {
         "networks"
     );
 }
+
+#[test]
+fn a_leader_of_0_3_gets_no_schedule_that_it_would_misread() {
+    let is_refused = |cron: &str| {
+        let mut spec = model::ServiceSpec::default();
+        let schedule = spec.schedule.get_or_insert_default();
+        schedule.cron = cron.into();
+        schedule.settle_syntax(None);
+        formats::news_of_write(&Write::CreateService(spec.into()), 4).is_some()
+    };
+    assert!(is_refused("0 3 */1 * MON") && is_refused("@every 1h"));
+    assert!(!is_refused("0 3 * * MON"));
+}

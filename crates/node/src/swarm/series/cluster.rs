@@ -6,7 +6,7 @@ use manager::Manager;
 use metrics::{Labels, Page};
 use model::canary::BEHIND_PROMOTION;
 use model::replicas::Replicas;
-use model::service::UpdateState;
+use model::service::{RevisionCause, UpdateState};
 use model::{
     Cluster, Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState, Timestamp,
 };
@@ -75,6 +75,7 @@ struct Row {
     replicas: Replicas,
     /// When a task in its history last failed or was rejected, in seconds since 1970.
     last_failure: Option<i64>,
+    is_frozen: bool,
 }
 
 type Count = fn(&Replicas) -> u64;
@@ -114,6 +115,7 @@ fn write_services(page: &mut Page, manager: &Manager, nodes: &[Arc<Node>]) {
             labels: labels(&service),
             replicas: Replicas::of(&service, &tasks, |node| states.get(node).copied()),
             last_failure: failed.map(|it| it.applied_at.0 / NANOS_PER_SECOND).max(),
+            is_frozen: manager.local(|view| view.is_frozen(id)),
             service,
         });
     }
@@ -129,12 +131,22 @@ fn write_services(page: &mut Page, manager: &Manager, nodes: &[Arc<Node>]) {
 type Time = fn(&Service) -> Option<Timestamp>;
 
 #[rustfmt::skip]
-const SCHEDULE_TIMES: [(&str, &str, Time); 3] = [
+const SCHEDULE_TIMES: [(&str, &str, Time); 4] = [
     ("starling_job_last_run_timestamp_seconds", "When a scheduled job's last run started, or 0",
         |it| it.schedule_status.last_run.and(it.job).map(|job| job.last_execution)),
     ("starling_job_last_success_timestamp_seconds", "When a scheduled job last succeeded, or 0", |it| it.schedule_status.last_success),
     ("starling_job_next_run_timestamp_seconds", "When a scheduled job's next run is due, or 0", |it| it.schedule_status.next),
+    ("starling_job_success_due_timestamp_seconds", "When a scheduled job should have succeeded again, or 0", success_due),
 ];
+
+/// Unlike the state of the last run, this also reveals runs that never end, or that the next one always replaces. An
+/// update counts like a success, because it may have started the schedule.
+fn success_due(service: &Service) -> Option<Timestamp> {
+    let (spec, updated_at) = (&service.spec, service.meta.updated_at);
+    let schedule = spec.schedule.as_ref().filter(|_| spec.stopped.is_none())?;
+    let since = service.schedule_status.last_success.max(Some(updated_at))?;
+    leader::Calendar::of(schedule).ok()?.success_due(since)
+}
 
 fn write_schedules(page: &mut Page, rows: &[Row]) {
     for (name, help, time) in SCHEDULE_TIMES {
@@ -144,6 +156,29 @@ fn write_schedules(page: &mut Page, rows: &[Row]) {
             family.add(&row.labels, seconds);
         }
     }
+    let help = "1 for the state of a scheduled job's last run";
+    let mut states = page.gauges("starling_job_last_run_state", help);
+    for row in rows.iter().filter(|it| it.service.spec.schedule.is_some()) {
+        let run = row.service.schedule_status.last_run;
+        let state = run.map_or("none", |run| run.state.name()).replace(' ', "_");
+        states.add_with(&row.labels, Some(("state", state.as_str())), 1);
+    }
+}
+
+type Reading = fn(&Row) -> i64;
+
+#[rustfmt::skip]
+const CONDITIONS: [(&str, &str, Reading); 4] = [
+    ("starling_service_last_failure_timestamp_seconds", "When a task in a service's history last failed, or 0", |it| it.last_failure.unwrap_or(0)),
+    ("starling_service_rollback_timestamp_seconds", "When a service's last update was rolled back automatically, or 0", rolled_back_at),
+    ("starling_service_stopped", "Whether a service is stopped", |it| it.service.spec.stopped.is_some().into()),
+    ("starling_service_frozen", "Whether a service starts no task since a restore", |it| it.is_frozen.into()),
+];
+
+fn rolled_back_at(row: &Row) -> i64 {
+    let current = row.service.history.last();
+    let rollback = current.filter(|it| it.cause == RevisionCause::FailedUpdate);
+    rollback.map_or(0, |it| it.created_at.0 / NANOS_PER_SECOND)
 }
 
 fn labels(service: &Service) -> Labels {
@@ -177,9 +212,10 @@ fn write_rows(page: &mut Page, rows: &[Row]) {
         };
         updates.add_with(&row.labels, Some(("state", state)), 1);
     }
-    let name = "starling_service_last_failure_timestamp_seconds";
-    let mut failures = page.gauges(name, "When a task in a service's history last failed, or 0");
-    for row in rows {
-        failures.add(&row.labels, row.last_failure.unwrap_or(0));
+    for (name, help, reading) in CONDITIONS {
+        let mut family = page.gauges(name, help);
+        for row in rows {
+            family.add(&row.labels, reading(row));
+        }
     }
 }

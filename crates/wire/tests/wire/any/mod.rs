@@ -565,6 +565,7 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             data_path: d.7.2,
             lacks_ipv6: d.7.3,
             has_claims: d.7.0 != d.7.3,
+            disk_nearly_full: d.6 != d.7.3,
         })
         .boxed()
 }

@@ -10,6 +10,7 @@ pub fn job_schedule() -> BoxedStrategy<JobSchedule> {
     let overlap = select(vec![Overlap::Forbid, Overlap::Replace]);
     (text(), text(), overlap, of(duration()), of(duration()))
         .prop_map(|(cron, time_zone, overlap, window, timeout)| JobSchedule {
+            extended_cron: cron.len() % 2 == 1,
             cron,
             time_zone,
             overlap,

@@ -1,0 +1,199 @@
+//! Starling's own labels are refused where they have no effect. One that is already stored only causes a warning.
+
+use super::invalid;
+use crate::ApiError;
+use model::claim::CLAIM_LABEL;
+use model::container::{MONITOR_SOCKET_LABEL, MountKind};
+use model::image::SHARE_LABEL;
+use model::service::STOP_DELAY_LABEL;
+use model::stack::SHARED_LABEL;
+use model::{Labels, ServiceSpec};
+
+/// What carries a label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Labelled {
+    Service,
+    /// The containers of a service.
+    Task,
+    /// A volume mount of a service.
+    Mount,
+    Container,
+    Volume,
+    Network,
+    SecretOrConfig,
+    Node,
+}
+
+const ON_SERVICE: &str =
+    "a label of the service: use --label of `service create`, or `deploy.labels` in a stack file";
+
+/// Each label, where it has an effect, and that in words.
+#[rustfmt::skip]
+const OWN: [(&str, &[Labelled], &str); 5] = [
+    (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
+    (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
+    (MONITOR_SOCKET_LABEL, &[Labelled::Task],
+        "a label of a service's containers: use --container-label of `service create`, or `labels` outside of `deploy` in a stack file"),
+    (CLAIM_LABEL, &[Labelled::Mount],
+        "a label of a service's mount: use volume-label in --mount, or `labels` of the volume in a stack file"),
+    (SHARED_LABEL, &[Labelled::Network, Labelled::SecretOrConfig, Labelled::Volume, Labelled::Mount],
+        "a label of a network, secret, config or volume: set it there"),
+];
+
+/// The prefixes of the labels that Starling's commands give to services.
+const SET_BY_COMMANDS: [&str; 2] = ["starling.stack.", "starling.migrate."];
+/// Compose's label on all that it creates.
+const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+
+impl Labelled {
+    fn name(self) -> &'static str {
+        match self {
+            Labelled::Service => "the service",
+            Labelled::Task => "the container",
+            Labelled::Mount => "a mount",
+            Labelled::Container => "a standalone container",
+            Labelled::Volume => "a volume",
+            Labelled::Network => "a network",
+            Labelled::SecretOrConfig => "a secret or config",
+            Labelled::Node => "a node",
+        }
+    }
+
+    /// What carries the labels if the same file is deployed as a stack.
+    fn in_a_stack(self) -> Labelled {
+        match self {
+            Labelled::Container => Labelled::Task,
+            Labelled::Volume => Labelled::Mount,
+            other => other,
+        }
+    }
+}
+
+/// Checks the labels of an object that has the `stored` ones so far. Returns warnings.
+pub(crate) fn check(
+    what: Labelled,
+    labels: &Labels,
+    stored: Option<&Labels>,
+) -> Result<Vec<String>, ApiError> {
+    let mut warnings = Vec::new();
+    for (key, places, right) in OWN {
+        if !labels.contains_key(key) || places.contains(&what) {
+            continue;
+        }
+        let text = format!("{key} has no effect on {}. It is {right}", what.name());
+        // One file may serve both Compose and a stack.
+        let is_shared = labels.contains_key(COMPOSE_PROJECT) && places.contains(&what.in_a_stack());
+        if !is_shared && !stored.is_some_and(|it| it.contains_key(key)) {
+            return Err(invalid(text));
+        }
+        warnings.push(text);
+    }
+    Ok(warnings)
+}
+
+/// Checks all labels of a service, whose spec is `current` so far. Returns warnings, also of unknown labels.
+pub(crate) fn check_service(
+    spec: &ServiceSpec,
+    current: Option<&ServiceSpec>,
+) -> Result<Vec<String>, ApiError> {
+    let stored = current.map(labels_of);
+    let mut warnings = Vec::new();
+    for (at, (what, labels)) in labels_of(spec).into_iter().enumerate() {
+        warnings.extend(check(what, &labels, stored.as_ref().map(|it| &it[at].1))?);
+        let is_unknown = |key: &&String| {
+            OWN.iter().all(|own| own.0 != key.as_str())
+                && !SET_BY_COMMANDS.iter().any(|it| key.starts_with(it))
+        };
+        // One is enough to name, however many there are.
+        if let Some(key) = labels.keys().find(is_unknown) {
+            let known = OWN.map(|own| own.0).join(", ");
+            warnings.push(format!(
+                "the label {key} has no effect: Starling knows {known}"
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// The labels that have Starling's prefix, by what carries them.
+fn labels_of(spec: &ServiceSpec) -> [(Labelled, Labels); 3] {
+    fn own<'a>(labels: impl Iterator<Item = (&'a String, &'a String)>) -> Labels {
+        let own = labels.filter(|it| it.0.starts_with("starling."));
+        own.map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
+    }
+    let container = &spec.task.container;
+    let volumes = container.mounts.iter().filter_map(|it| match &it.kind {
+        MountKind::Volume(options) => options.as_ref(),
+        _ => None,
+    });
+    [
+        (Labelled::Service, own(spec.labels.iter())),
+        (Labelled::Task, own(container.labels.iter())),
+        (Labelled::Mount, own(volumes.flat_map(|it| &it.labels))),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    const OF_SERVICES: [Labelled; 3] = [Labelled::Service, Labelled::Task, Labelled::Mount];
+
+    fn service(what: Labelled, key: &str) -> ServiceSpec {
+        let on = |here| match here == what {
+            true => json!({key: "false"}),
+            false => Value::Null,
+        };
+        let mount = json!({"Type": "volume", "Source": "v", "Target": "/v", "VolumeOptions": {"Labels": on(Labelled::Mount)}});
+        let container = json!({"Image": "i", "Labels": on(Labelled::Task), "Mounts": [mount]});
+        let sent = json!({"Name": "w", "Labels": on(Labelled::Service), "TaskTemplate": {"ContainerSpec": container}});
+        crate::convert::service_spec(api_types::from_value(sent).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_misplaced_label_is_refused_unless_the_service_has_it_already() {
+        for (key, places, right) in OWN {
+            for what in OF_SERVICES {
+                let spec = service(what, key);
+                let (new, kept) = (
+                    check_service(&spec, None),
+                    check_service(&spec, Some(&spec)),
+                );
+                if places.contains(&what) {
+                    assert!(new.unwrap().is_empty() && kept.unwrap().is_empty());
+                } else {
+                    assert!(
+                        new.unwrap_err().to_string().contains(right),
+                        "{key} {what:?}"
+                    );
+                    assert!(kept.unwrap()[0].contains(right), "{key} {what:?}");
+                    assert!(check_service(&spec, Some(&ServiceSpec::default())).is_err());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_unknown_label_with_the_prefix_causes_a_warning() {
+        let warnings = |key| check_service(&service(Labelled::Service, key), None).unwrap();
+        assert!(warnings("starling.stopdelay")[0].contains(STOP_DELAY_LABEL));
+        assert!(warnings("starling.stack.platform").is_empty());
+    }
+
+    #[test]
+    fn compose_may_pass_on_what_is_right_for_a_stack() {
+        let labels =
+            |keys: &[&str]| Labels::from_iter(keys.iter().map(|it| ((*it).into(), "x".into())));
+        for (what, key) in [
+            (Labelled::Container, MONITOR_SOCKET_LABEL),
+            (Labelled::Volume, CLAIM_LABEL),
+        ] {
+            assert!(check(what, &labels(&[key]), None).is_err());
+            let warnings = check(what, &labels(&[key, COMPOSE_PROJECT]), None);
+            assert_eq!(warnings.unwrap().len(), 1);
+            assert!(check(what, &labels(&[STOP_DELAY_LABEL, COMPOSE_PROJECT]), None).is_err());
+        }
+    }
+}

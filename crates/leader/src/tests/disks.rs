@@ -1,0 +1,119 @@
+//! A node whose disk is nearly full keeps its tasks and gets no new ones.
+
+use super::claims::{db, harness_with_db, on};
+use super::*;
+use model::node::FORMAT_WITH_FULL_DISKS;
+
+const LONG: Duration = Duration::from_secs(20);
+
+impl Harness {
+    fn upgrade_for_disks(&mut self) {
+        let format = FORMAT_WITH_FULL_DISKS;
+        self.write(vec![Change::RaiseFormat { format }]);
+        self.settle();
+    }
+
+    pub(super) fn fill_disk(&mut self, node: &str) {
+        self.upgrade_for_disks();
+        self.report_disk(node, true);
+        self.settle();
+    }
+
+    fn report_disk(&mut self, node: &str, is_nearly_full: bool) {
+        self.step(Input::Disk {
+            node: node.into(),
+            session: self.agents[node].session.unwrap(),
+            is_nearly_full,
+        });
+    }
+
+    fn is_full(&self, node: &str) -> bool {
+        self.store.node(&node.into()).unwrap().disk_nearly_full()
+    }
+}
+
+#[test]
+fn new_tasks_avoid_a_full_disk_until_it_has_space() {
+    let mut harness = Harness::new(&["a", "b"]);
+    let old = harness.start(replicated("old", 2));
+    harness.fill_disk("a");
+    let web = harness.start(replicated("web", 4));
+    let bound = harness.start(on(&replicated("bound", 1), "a"));
+    assert_eq!(harness.placements(&old), "a:1 b:1");
+    assert_eq!(harness.placements(&web), "b:4");
+    let reason = harness.reason(&bound);
+    assert!(reason.contains("disk nearly full on 1 node"), "{reason}");
+    harness.report_disk("a", false);
+    harness.settle();
+    assert_eq!(harness.placements(&bound), "a:1");
+}
+
+#[test]
+fn no_task_is_stopped_for_a_replacement_that_a_full_disk_refuses() {
+    for mode in [Mode::default(), Mode::Global] {
+        for is_restart in [false, true] {
+            let mut harness = Harness::new(&["a"]);
+            let spec = spec("web", mode.clone());
+            let id = harness.start(spec.clone());
+            let old = harness.running(&id);
+            harness.fill_disk("a");
+            let answer = match is_restart {
+                true => harness.execute(Write::RestartTasks(old.iter().cloned().collect())),
+                false => harness.update(&id, changed(&spec, |task| task.force_update = 1)),
+            };
+            answer.unwrap();
+            harness.advance(LONG);
+            assert_eq!(harness.running(&id), old, "{mode:?} {is_restart}");
+            assert!(harness.reason(&id).contains("disk nearly full"));
+            harness.report_disk("a", false);
+            harness.advance(LONG);
+            let new = harness.running(&id);
+            assert!(new.len() == 1 && new != old, "{mode:?} {is_restart}");
+        }
+    }
+}
+
+#[test]
+fn a_task_with_a_claim_names_the_full_disk_first() {
+    let (mut harness, id) = harness_with_db();
+    let old = harness.running(&id);
+    harness.fill_disk("a");
+    let spec = changed(&db(1), |task| task.force_update = 1);
+    harness.update(&id, spec).unwrap();
+    harness.advance(LONG);
+    assert_eq!(harness.running(&id), old);
+    let reason = harness.reason(&id);
+    assert!(reason.starts_with("disk nearly full on host-a"), "{reason}");
+}
+
+#[test]
+fn a_full_disk_is_recorded_only_when_all_managers_know_of_such() {
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.report_disk("a", true);
+    harness.step(Input::SessionOpened {
+        node: "b".into(),
+        session: SessionId(1000),
+        description: NodeDescription {
+            disk_nearly_full: true,
+            ..description("b")
+        },
+        addr: harness.addr.into(),
+        absence_limit: None,
+        presence_port: None,
+        held: None,
+    });
+    harness.settle();
+    assert!(!harness.is_full("a") && !harness.is_full("b"));
+    harness.upgrade_for_disks();
+    assert!(harness.is_full("a") && harness.is_full("b"));
+}
+
+#[test]
+fn the_last_report_counts_although_an_earlier_one_is_in_flight() {
+    let mut harness = Harness::new(&["a"]);
+    harness.upgrade_for_disks();
+    harness.report_disk("a", true);
+    harness.report_disk("a", false);
+    harness.settle();
+    assert!(!harness.is_full("a"));
+}
