@@ -1,7 +1,7 @@
 //! `userns-remap`: a container's root is unprivileged on the host, and owns the container's files.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::settled;
@@ -67,6 +67,33 @@ fn root_inside_is_not_root_outside() -> Result<()> {
         host.docker_words("commit c kept", &[])?;
         let owner = host.docker_words("run --rm --userns host kept stat -c %u:%g /new", &[])?;
         assert_eq!(owner, "5:6");
+        Ok(())
+    })?;
+    story.step("the host's accounts reach no volume", || {
+        let write = "echo text >/v/f; chmod 644 /v/f";
+        run("--userns host -v plain:/v", write)?;
+        let data_root = host.dir().join("data");
+        // The directories above the data root must not be the reason.
+        let read = format!(
+            "cd {} && setpriv --reuid 65534 --regid 65534 --clear-groups cat volumes/plain/_data/f",
+            data_root.display()
+        );
+        let is_closed = || -> Result<()> {
+            let said = String::from_utf8(host.exec(&["sh", "-c", &read])?.stderr)?;
+            ensure!(said.contains("Permission denied"), "{said}");
+            assert_eq!(fs::metadata(&data_root)?.mode() & 0o077, 0);
+            Ok(())
+        };
+        is_closed()?;
+        host.stop_daemon()?;
+        // The modes of 0.3.0.
+        for (path, mode) in [(".", 0o711), ("volumes", 0o755)] {
+            fs::set_permissions(data_root.join(path), fs::Permissions::from_mode(mode))?;
+        }
+        assert_eq!(host.exec(&["sh", "-c", &read])?.stdout, b"text\n");
+        host.start()?;
+        is_closed()?;
+        assert_eq!(exec("-u 5 c", "echo more >>/data/f; cat /data/f")?, "more");
         Ok(())
     })?;
     story.step("the host's files are not writable", || {

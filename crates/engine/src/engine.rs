@@ -215,6 +215,10 @@ impl Engine {
                 source,
             })?;
         }
+        // It may be a link or a mount that the host's accounts reach without passing the data root.
+        if let Err(error) = files::set_mode(&paths.volumes(), files::PRIVATE) {
+            tracing::warn!(%error, "cannot keep the host's other accounts out of the directory of volumes");
+        }
         paths.spread();
         // A full disk must not keep the daemon from starting.
         if let Err(error) = paths.make_mount_points() {

@@ -33,7 +33,6 @@ use node::membership::{self, Parts};
 use node::swarm::SwarmConfig;
 use notation::error::with_causes;
 use std::ffi::OsString;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -98,15 +97,6 @@ fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
     result
 }
 
-/// Creates a directory that only its owner can list.
-fn private_dir(path: &Path) -> anyhow::Result<()> {
-    let made = std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o711)
-        .create(path);
-    made.with_context(|| format!("cannot create the directory {}", path.display()))
-}
-
 async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     let mut ends = Signals::listen()?;
@@ -115,8 +105,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     if let Some(warning) = dockerd::warning(&config.data_root) {
         tracing::warn!("{warning}");
     }
-    private_dir(&config.data_root)?;
-    private_dir(&config.exec_root)?;
+    crate::roots::prepare(&config.data_root, &config.exec_root, &config.sockets)?;
     let _lock = DataLock::take(&config.data_root)?;
     // Do this before opening anything, so that a socket in use stops the daemon before it has changed any state.
     let mut own_sockets = ApiSockets::claim(&config)?;

@@ -14,6 +14,7 @@ mod lock;
 mod log;
 mod notify;
 mod reload;
+mod roots;
 mod socket;
 mod tcp;
 mod user_port;
