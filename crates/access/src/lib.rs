@@ -4,6 +4,7 @@
 //! until it has a rule here. A write that has no rule is for admins only.
 #![forbid(unsafe_code)]
 
+mod aliases;
 mod container;
 mod names;
 mod objects;

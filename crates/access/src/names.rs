@@ -2,12 +2,8 @@
 
 use crate::{Verdict, only_if, require};
 use model::actor::{Grant, STACK_LABEL};
-use model::stack::{self, SHARED_LABEL};
-use model::{Labels, SecretOrConfigKind};
+use model::{Labels, SecretOrConfigKind, stack};
 use store::Store;
-
-/// Compose selects its containers, volumes and networks by labels with this prefix.
-const COMPOSE_LABELS: &str = "com.docker.compose.";
 
 /// Checks the labels of an object or container of `stack`.
 pub(crate) fn labels(stack: &str, labels: &Labels) -> Verdict {
@@ -19,8 +15,7 @@ pub(crate) fn labels(stack: &str, labels: &Labels) -> Verdict {
 pub(crate) fn label(stack: &str, key: &str, value: &str) -> Verdict {
     let is_allowed = match key {
         STACK_LABEL => value == stack,
-        SHARED_LABEL => false,
-        _ => !key.starts_with(COMPOSE_LABELS),
+        _ => !stack::is_reserved_label(key),
     };
     only_if(is_allowed, format_args!("the label {key}={value}"))
 }
@@ -59,14 +54,4 @@ pub(crate) fn new(view: &Store, grant: &Grant, stack: &str, name: &str) -> Verdi
         )),
         None => Ok(()),
     }
-}
-
-/// Checks an alias or host name. A proxy on the networks of several stacks could resolve it instead of the service.
-pub(crate) fn alias(view: &Store, grant: &Grant, alias: &str) -> Verdict {
-    let name = alias.strip_prefix("tasks.").unwrap_or(alias);
-    let labels = view.service_by_name(name).map(|it| &it.spec.labels);
-    let is_foreign = labels.is_some_and(|it| stack::of(it).is_some() && !grant.owns(it));
-    require(!is_foreign, || {
-        format!("the alias or host name {alias} is a service of another stack: choose another")
-    })
 }

@@ -1,6 +1,8 @@
 //! Services: the spec that a deployer sends, and the one that it replaces.
 
-use crate::{Verdict, container, names, only_if, own_stack, owned, references, require, volumes};
+use crate::{
+    Verdict, aliases, container, names, only_if, own_stack, owned, references, require, volumes,
+};
 use model::actor::Grant;
 use model::network::{FREE_PORTS, Port};
 use model::service::EndpointSpec;
@@ -12,6 +14,7 @@ use store::Store;
 pub(crate) fn create(view: &Store, grant: &Grant, spec: &mut Arc<ServiceSpec>) -> Verdict {
     let stack = check(view, grant, spec)?;
     names::new(view, grant, stack, &spec.name)?;
+    aliases::check(view, grant, None, spec)?;
     settle(view, grant, stack, None, spec)
 }
 
@@ -26,6 +29,7 @@ pub(crate) fn update(
     let stays = stack == own_stack(grant, &old.spec.labels)?;
     only_if(stays, "moving a service to another stack")?;
     credentials(old, spec)?;
+    aliases::check(view, grant, Some(&old.spec), spec)?;
     settle(view, grant, stack, Some(&old.spec.task), spec)
 }
 
@@ -41,6 +45,7 @@ pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u6
     let Some(target) = target else { return Ok(()) };
     let in_target = |why| format!("in the spec to roll back to, {why}");
     let stack = check(view, grant, &target).map_err(in_target)?;
+    aliases::check(view, grant, Some(&old.spec), &target).map_err(in_target)?;
     let later = old.history.iter();
     let later = later.filter(|it| to.is_some_and(|number| it.number > number));
     for since in later.map(|it| &it.spec).chain([&old.spec]) {
@@ -205,10 +210,6 @@ fn settle(
     let is_new = |source: &&str| old.is_none_or(|old| volumes::named(old).all(|it| it != *source));
     for source in volumes::named(&task).filter(is_new) {
         volumes::new(view, grant, stack, &spec.name, source)?;
-    }
-    let aliases = task.networks.iter().flat_map(|it| &it.aliases);
-    for alias in aliases.chain([&task.container.hostname]) {
-        names::alias(view, grant, alias)?;
     }
     // The request may be decided again later, when the name could refer to another network.
     for network in &mut task.networks {

@@ -7,7 +7,7 @@ use model::{Driver, ServiceSpec, TaskSpec, stack};
 use store::Store;
 
 /// The placeholders whose values a deployer cannot choose.
-const PLACEHOLDERS: [&str; 5] = [
+pub(crate) const PLACEHOLDERS: [&str; 5] = [
     ".Task.Slot",
     ".Task.ID",
     ".Node.ID",
@@ -50,23 +50,28 @@ pub(crate) fn check(
 
 /// A volume's name with the service's name filled in, and `*` for the other placeholders.
 fn pattern(service: &str, source: &str) -> Verdict<String> {
-    let mut parts = source.split("{{");
-    let mut name = parts.next().unwrap_or_default().to_owned();
+    let name = fill(source, |placeholder| match placeholder {
+        ".Service.Name" => Some(service),
+        other => PLACEHOLDERS.contains(&other).then_some("*"),
+    });
+    name.ok_or_else(|| {
+        format!(
+            "the template in the name of volume {source} is not allowed: use .Service.Name or one of {}",
+            PLACEHOLDERS.join(", ")
+        )
+    })
+}
+
+/// Replaces each `{{PLACEHOLDER}}` with its value. Returns `None` if one has none.
+pub(crate) fn fill<'a>(template: &str, value: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+    let mut parts = template.split("{{");
+    let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (placeholder, rest) = part.split_once("}}").unwrap_or((part, ""));
-        name += match placeholder.trim() {
-            ".Service.Name" => service,
-            known if PLACEHOLDERS.contains(&known) => "*",
-            _ => {
-                return Err(format!(
-                    "the template in the name of volume {source} is not allowed: use .Service.Name or one of {}",
-                    PLACEHOLDERS.join(", ")
-                ));
-            }
-        };
-        name += rest;
+        text += value(placeholder.trim())?;
+        text += rest;
     }
-    Ok(name)
+    Some(text)
 }
 
 /// The sources of a task's named volumes.
@@ -89,6 +94,10 @@ pub(crate) fn new(
 ) -> Verdict {
     let name = pattern(service, source)?;
     names::new(view, grant, stack, &name)?;
+    let example = fill(source, |_| Some("0")).unwrap_or_default();
+    require(model::validate::is_volume_name(&example), || {
+        format!("{source} is not a valid volume name: use letters, digits, '_', '.' and '-'")
+    })?;
     let would_create = |other: &ServiceSpec| {
         let is_same = |source: &str| {
             pattern(&other.name, source).is_ok_and(|theirs| may_be_equal(&name, &theirs))

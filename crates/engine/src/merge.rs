@@ -29,6 +29,10 @@ pub(crate) fn merge(
         (name, _) => name.to_owned(),
     };
     let mut labels = image.labels.clone();
+    if config.managed {
+        // A deployer chooses its images, so they must not put its task into another stack or a Compose project.
+        labels.retain(|key, _| !model::stack::is_reserved_label(key));
+    }
     labels.extend(config.labels.clone());
     let with_own_shell = (!config.shell.is_empty()).then(|| ImageConfig {
         shell: Some(config.shell.clone()),
@@ -178,6 +182,29 @@ mod tests {
         assert_eq!(process.args(), words("mine -z"));
         let nothing = merge("c0ffee", &ContainerConfig::default(), &image("", ""), "h");
         assert_eq!(nothing.unwrap_err().to_string(), "no command specified");
+    }
+
+    #[test]
+    fn a_task_inherits_no_label_that_assigns_it_to_a_stack_or_project() {
+        let reserved = [
+            "com.docker.compose.project",
+            "com.docker.stack.namespace",
+            "starling.shared-with",
+        ];
+        let all = reserved.into_iter().chain(["version"]);
+        let image = ImageConfig {
+            labels: all.map(|key| (key.into(), "image".into())).collect(),
+            ..image("", "sh")
+        };
+        let labels = |managed| {
+            let config = ContainerConfig {
+                managed,
+                ..ContainerConfig::default()
+            };
+            merge("c", &config, &image, "h").unwrap().labels
+        };
+        assert_eq!(Vec::from_iter(labels(true).into_keys()), ["version"]);
+        assert_eq!(labels(false), image.labels);
     }
 
     #[test]

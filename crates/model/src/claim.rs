@@ -83,7 +83,8 @@ impl LocalVolume {
             Mode::Replicated { .. } => service.replicas() == 1,
             _ => service.completions().is_some_and(|(_, total)| total == 1),
         };
-        self.writable && (single || self.per_slot)
+        // A template can yield any text. The node rejects such a task, and its claim would stay.
+        self.writable && (single || self.per_slot) && crate::validate::is_volume_name(&self.name)
     }
 }
 
@@ -241,6 +242,7 @@ mod tests {
                 Some(("db-1", true)),
             ),
             ("{{.Service.Name}}", replicas(3), Some(("db", false))),
+            ("{{.Task.Slot}}/../v", replicas(1), Some(("1/../v", false))),
             ("v-{{.Task.ID}}", replicas(1), None),
             ("v-{{.Node.Hostname}}", replicas(1), None),
         ] {

@@ -7,6 +7,15 @@ use crate::actor::STACK_LABEL;
 /// separated by commas, or is `*` for all.
 pub const SHARED_LABEL: &str = "starling.shared-with";
 
+/// Compose selects its containers, volumes and networks by labels with this prefix.
+const COMPOSE_LABELS: &str = "com.docker.compose.";
+
+/// Whether a label assigns its object to a stack or a Compose project, or shares it. Neither a deployer nor an image
+/// may choose these freely.
+pub fn is_reserved_label(key: &str) -> bool {
+    [STACK_LABEL, SHARED_LABEL].contains(&key) || key.starts_with(COMPOSE_LABELS)
+}
+
 /// The stack of an object with these labels.
 pub fn of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)

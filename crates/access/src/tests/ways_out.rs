@@ -297,15 +297,63 @@ fn volume_name_that_a_shorter_stack_uses() {
 
 #[test]
 fn alias_that_shadows_another_stack() {
-    let world = World::new();
-    refused(
-        world.create(web(|s| join(s, "shop_own", &["BANK_db"]))),
-        "service of another stack",
-    );
-    refused(
-        world.create(web(|s| container(s).hostname = "bank_db".into())),
-        "service of another stack",
-    );
+    let world = World::with([service("bank", "db2", |_| {})]);
+    let named = |name: &str| web(|s| container(s).hostname = name.into());
+    for name in [
+        "BANK_db",
+        "ban\u{212a}_db",
+        "bank_db.",
+        "TASKS.bank_db",
+        "1.bank_db",
+        "bank_db.proxy",
+        "bank_db.1.task",
+        "db.bank_own",
+    ] {
+        let with_alias = web(|s| join(s, "shop_own", &[name]));
+        for spec in [with_alias, named(name)] {
+            refused(world.create(spec.clone()), "service of another stack");
+            let rolled_back = World::with([spec, web(|_| {})]).roll_back(None);
+            refused(rolled_back, "service of another stack");
+        }
+    }
+    for template in [
+        "bank_db{{.Task.Slot}}",
+        "{{.Task.Slot}}.bank_db",
+        "bank_db.{{.Node.Hostname}}",
+    ] {
+        refused(world.create(named(template)), "service of another stack");
+    }
+    for template in [r#"{{"bank_db"}}"#, "{{.Service.Labels.name}}"] {
+        refused(world.create(named(template)), "template in the host name");
+    }
+    for name in [
+        "db",
+        "bank.example.com",
+        "{{.Node.Hostname}}",
+        "{{.Task.Name}}",
+        "{{.Service.Name}}-{{ .Task.Slot }}",
+    ] {
+        world.create(named(name)).unwrap();
+    }
+}
+
+#[test]
+fn stored_host_name_template_whose_result_changes() {
+    let labelled = |name: &str| {
+        web(|s| {
+            container(s).hostname = "{{.Service.Labels.name}}".into();
+            s.labels.insert("name".into(), name.into());
+        })
+    };
+    let world = World::with([labelled("web")]);
+    world.update(labelled("web")).unwrap();
+    refused(world.update(labelled("bank_db")), "template in the host");
+}
+
+#[test]
+fn volume_template_that_yields_a_path() {
+    let spec = web(|s| volume(s, "shop_{{.Task.Slot}}/../bank_data"));
+    refused(World::new().create(spec), "not a valid volume name");
 }
 
 fn from(image: &str, auth: &str) -> Arc<ServiceSpec> {

@@ -26,7 +26,7 @@ impl Engine {
     /// # Errors
     /// When its directory cannot be read.
     pub fn volume_mark(&self, name: &str) -> io::Result<VolumeMark> {
-        let directory = self.0.paths.volumes().join(name);
+        let directory = self.0.volumes.directory(name)?;
         if !directory.join("_data").try_exists()? {
             return Ok(VolumeMark::Missing);
         }
@@ -42,7 +42,7 @@ impl Engine {
     /// # Errors
     /// When its directory cannot be written.
     pub fn mark_volume(&self, name: &str, mark: &str) -> io::Result<()> {
-        let directory = self.0.paths.volumes().join(name);
+        let directory = self.0.volumes.directory(name)?;
         for (path, mode) in [
             (&directory, MODE),
             (&directory.join("_data"), files::PUBLIC),

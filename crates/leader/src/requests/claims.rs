@@ -53,6 +53,9 @@ pub(super) fn create(
     node: NodeId,
     mark: model::TaskId,
 ) -> Planned {
+    if !model::validate::is_volume_name(&volume) {
+        return super::invalid(format!("{volume:?} is not a valid volume name"));
+    }
     let Some(host) = context.view.node(&node).map(|node| node.hostname().into()) else {
         return not_found("node", node.as_str());
     };

@@ -26,6 +26,7 @@ pub use limits::CAPABILITIES;
 pub use log::{
     LOG_DRIVERS, LogSettings, LogTiming, MAX_LOG_FILES, log_settings, log_warning, unbuilt_log,
 };
+pub use mount::is_volume_name;
 pub use name::{MAX_NAME_LEN, secret_or_config_name, service_name};
 pub use network::network;
 pub use secret_or_config::secret_or_config;

@@ -145,9 +145,13 @@ fn volume(source: &str, options: Option<&VolumeOptions>) -> Result<(), Invalid> 
     Ok(())
 }
 
-fn is_volume_name(name: &str) -> bool {
+/// The kernel's limit of a file name, in bytes.
+const MAX_VOLUME_NAME: usize = 255;
+
+/// Whether a node can create a local volume with this name: `[a-zA-Z0-9][a-zA-Z0-9_.-]+`.
+pub fn is_volume_name(name: &str) -> bool {
     let bytes = name.as_bytes();
-    bytes.len() > 1
+    (2..=MAX_VOLUME_NAME).contains(&bytes.len())
         && bytes[0].is_ascii_alphanumeric()
         && bytes
             .iter()

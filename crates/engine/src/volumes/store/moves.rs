@@ -54,7 +54,8 @@ fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> io::Result<(
 }
 
 impl Store {
-    fn directory(&self, name: &str) -> io::Result<PathBuf> {
+    /// The directory of a volume. Fails if the name could lead elsewhere.
+    pub(crate) fn directory(&self, name: &str) -> io::Result<PathBuf> {
         check_name(name).map_err(io::Error::other)?;
         Ok(self.paths.volumes().join(name))
     }
