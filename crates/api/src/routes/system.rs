@@ -73,6 +73,7 @@ pub(crate) async fn info(call: Call) -> Result<Response<Body>, ApiError> {
         }
     }
     info.swarm = swarm_info(&call).await;
+    crate::scope::trim_info(&call.api.actor, &mut info);
     Ok(json(&info))
 }
 

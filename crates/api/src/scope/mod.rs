@@ -6,6 +6,7 @@ mod volumes;
 
 use crate::{Api, ApiError};
 use api_types::events::Event;
+use api_types::system::Info;
 use model::Actor;
 use model::actor::UserRole;
 use std::sync::Arc;
@@ -37,6 +38,30 @@ pub(crate) fn admins_only(actor: &Actor, what: &str) -> Result<(), ApiError> {
     match is_deployer(actor) {
         true => Err(access::denied(actor, &format!("only an admin may {what}")).into()),
         false => Ok(()),
+    }
+}
+
+/// Keeps only those texts of `/info` that the caller may read. Warnings and errors are for operators, and name backups,
+/// networks and the services of all stacks.
+pub(crate) fn trim_info(actor: &Actor, info: &mut Info) {
+    if !is_deployer(actor) {
+        return;
+    }
+    info.warnings = None;
+    let all = std::mem::take(&mut info.swarm);
+    info.swarm = api_types::swarm::Info {
+        node_id: all.node_id,
+        node_addr: all.node_addr,
+        local_node_state: all.local_node_state,
+        control_available: all.control_available,
+        remote_managers: all.remote_managers,
+        nodes: all.nodes,
+        managers: all.managers,
+        cluster: all.cluster,
+        ..Default::default()
+    };
+    if !all.error.is_empty() {
+        info.swarm.error = "the swarm has a problem: ask an admin to run 'starling info'".into();
     }
 }
 

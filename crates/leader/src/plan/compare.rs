@@ -94,7 +94,7 @@ pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: Option<&
 }
 
 /// The prefix of notes about a service's update.
-fn update_of(name: &str) -> String {
+pub(super) fn update_of(name: &str) -> String {
     format!("the update of {name} would")
 }
 

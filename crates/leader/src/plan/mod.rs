@@ -8,6 +8,7 @@ use super::Limits;
 use super::loops::{self, Decided};
 use super::requests::{self, Rejected, RequestContext};
 use crate::agenda::Agenda;
+use model::actor::{Grant, UserRole};
 use model::control::{ControlError, Write};
 use model::id::ID_BYTES;
 use model::plan::WritePlan;
@@ -31,6 +32,20 @@ const SHOWN_RUNS: usize = 3;
 /// # Errors
 /// Fails if the write itself would fail, or if its kind cannot be planned.
 pub fn plan(
+    state: Store,
+    now: Timestamp,
+    limits: &Limits,
+    write: Write,
+) -> Result<WritePlan, ControlError> {
+    plan_as(&Grant::of(UserRole::Admin), state, now, limits, write)
+}
+
+/// Like [`plan`], but its refusals and notes name only the services that `grant` may see.
+///
+/// # Errors
+/// As [`plan`].
+pub fn plan_as(
+    grant: &Grant,
     mut state: Store,
     now: Timestamp,
     limits: &Limits,
@@ -43,6 +58,7 @@ pub fn plan(
         now,
         view: &state,
         ids: &mut ids,
+        grant,
     };
     let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
@@ -60,6 +76,12 @@ pub fn plan(
     let came_to_rest = world.run();
     let mut plan = compare::compare(&before, &state);
     compare::leave_out(&mut plan, &without, subject.service(&before));
+    if grant.role == UserRole::Deployer {
+        let own = state.services().filter(|it| grant.owns(&it.spec.labels));
+        let own = Vec::from_iter(own.map(|it| compare::update_of(&it.spec.name)));
+        plan.notes
+            .retain(|note| own.iter().any(|start| note.starts_with(start)));
+    }
     plan.version = subject.version(&before);
     let is_failure = |note: &String| !note.contains(compare::WOULD_AWAIT_PROMOTION);
     plan.fails = !plan.unplaced.is_empty() || plan.notes.iter().any(is_failure);

@@ -14,9 +14,10 @@ mod users;
 
 use super::io::{Output, ProposalToken, RequestToken};
 use super::{Leader, Step};
+use model::actor::{Grant, UserRole};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
-use model::{Change, IdSource, Proposal, Refusal, Timestamp, validate};
+use model::{Change, IdSource, Proposal, Refusal, Service, Timestamp, validate};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -116,7 +117,19 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) now: Timestamp,
     pub(crate) view: &'a Store,
     pub(crate) ids: &'a mut dyn IdSource,
+    /// The rights of the caller, which limit what a refusal may name.
+    pub(crate) grant: &'a Grant,
 }
+
+impl RequestContext<'_> {
+    /// Whether a text for the caller may name the service.
+    pub(crate) fn may_name(&self, service: &Service) -> bool {
+        self.grant.role != UserRole::Deployer || self.grant.owns(&service.spec.labels)
+    }
+}
+
+/// What a refusal says instead of a service that it may not name.
+const FOREIGN_SERVICE: &str = "a service outside of your stacks";
 
 impl Leader {
     pub(super) fn request(
@@ -158,10 +171,12 @@ impl Leader {
             reply(step, token, Ok(written));
             return;
         }
+        let actor = std::sync::Arc::clone(&asked.actor);
         let mut context = RequestContext {
             now: step.now,
             view: step.view,
             ids: step.ids,
+            grant: &actor.grant,
         };
         let again = names_no_version(&asked.write).then(|| asked.clone());
         let releases_claim = matches!(asked.write, Write::ReleaseClaim(_));

@@ -1,7 +1,8 @@
 //! Networks (`swarmkit/manager/controlapi/network.go`), and the network requirements of services.
 
-use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
+use super::{FOREIGN_SERVICE, Planned, Rejected, RequestContext, invalid, not_found, precondition};
 use allocator::NetworkError;
+use model::actor::UserRole;
 use model::control::{ControlError, Written};
 use model::network::{Port, Protocol, PublishMode};
 use model::{
@@ -88,6 +89,9 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
     };
     if let Some(service) = context.view.services().find(uses) {
         return precondition(match network.spec.ingress {
+            _ if !context.may_name(service) => {
+                format!("network {id} is in use by {FOREIGN_SERVICE}")
+            }
             true => format!(
                 "ingress network cannot be removed because service {} depends on it",
                 service.id
@@ -111,7 +115,10 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
                 is_up.then(|| format!("container {container:.12} on node {}", node.id))
             }
         });
-    if let Some(holder) = holders.next() {
+    if let Some(mut holder) = holders.next() {
+        if context.grant.role == UserRole::Deployer {
+            holder = "a task or a container".into();
+        }
         return precondition(format!("network {id} is in use by {holder}"));
     }
     Ok((vec![Change::RemoveNetwork { id }], Written::Done))
@@ -243,6 +250,12 @@ pub(super) fn ports_are_free(
                     && (taken.mode == PublishMode::Ingress || port.mode == PublishMode::Ingress)
             });
             if let Some(taken) = taken {
+                if !context.may_name(other) {
+                    return invalid(format!(
+                        "port '{}' is already in use by {FOREIGN_SERVICE}: publish another one",
+                        port.published
+                    ));
+                }
                 let kind = match taken.mode {
                     PublishMode::Ingress => "an ingress port",
                     PublishMode::Host => "a host-published port",

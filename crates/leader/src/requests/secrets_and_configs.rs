@@ -71,7 +71,10 @@ pub(super) fn remove(
     let users: Vec<&str> = context
         .view
         .services_using(&id)
-        .map(|service| service.spec.name.as_str())
+        .map(|service| match context.may_name(service) {
+            true => service.spec.name.as_str(),
+            false => super::FOREIGN_SERVICE,
+        })
         .collect();
     if !users.is_empty() {
         let services = if users.len() == 1 {

@@ -3,10 +3,12 @@
 use super::*;
 use model::actor::{Actor, Grant, STACK_LABEL, UserRole};
 use model::container::{Mount, MountKind};
-use model::network::OVERLAY;
+use model::network::{OVERLAY, Port, Protocol, PublishMode};
+use model::secret_or_config::{ConfigRef, FileTarget};
+use model::service::EndpointSpec;
 use model::stack::SHARED_LABEL;
 use model::task::NetworkAttachment;
-use model::{Driver, NetworkSpec};
+use model::{Driver, NetworkSpec, SecretOrConfigKind, SecretOrConfigSpec};
 
 /// Creates the service `shop_web` as a deployer of `shop`.
 fn deploy(
@@ -15,17 +17,27 @@ fn deploy(
 ) -> Result<Written, ControlError> {
     let mut spec = changed(&replicated("shop_web", 1), change);
     spec.labels.insert(STACK_LABEL.into(), "shop".into());
+    ask(harness, Write::CreateService(Arc::new(spec)))
+}
+
+fn shop() -> Grant {
     let mut grant = Grant::of(UserRole::Deployer);
     grant.stacks.insert("shop".into());
+    grant.ports.push(8100..=8100);
+    grant
+}
+
+/// Sends a write as a deployer of `shop`.
+fn ask(harness: &mut Harness, write: Write) -> Result<Written, ControlError> {
     harness.last_request += 1;
     let token = RequestToken(harness.last_request);
     let request = WriteRequest {
         id: RequestId(harness.last_request.into()),
         actor: Arc::new(Actor {
             name: "ci".into(),
-            grant,
+            grant: shop(),
         }),
-        write: Write::CreateService(Arc::new(spec)),
+        write,
         retry_after: None,
     };
     harness.step(Input::Request { token, request });
@@ -43,6 +55,82 @@ fn a_refused_request_changes_nothing() {
         "{refusal:?}"
     );
     assert_eq!(harness.store.index(), index);
+}
+
+#[test]
+fn refusals_name_no_service_of_another_stack() {
+    let mut harness = Harness::new(&["a"]);
+    let of_shop = model::Labels::from([(STACK_LABEL.into(), "shop".into())]);
+    let network = NetworkSpec {
+        name: "shop_net".into(),
+        labels: of_shop.clone(),
+        driver: Driver {
+            name: OVERLAY.into(),
+            ..Driver::default()
+        },
+        ..NetworkSpec::default()
+    };
+    let created = harness.execute(Write::CreateNetwork(Arc::new(network)));
+    let Ok(Written::Network(network)) = created else {
+        panic!("{created:?}")
+    };
+    let (kind, name) = (SecretOrConfigKind::Config, String::from("shop_site"));
+    let spec = Arc::new(SecretOrConfigSpec {
+        name: name.clone(),
+        labels: of_shop.clone(),
+        data: model::secret_or_config::SecretOrConfigData(b"text".to_vec().into()),
+        ..SecretOrConfigSpec::default()
+    });
+    let create = Write::CreateSecretOrConfig { kind, spec };
+    harness.execute(create).unwrap();
+    let config = harness.store.secrets_and_configs(kind).next().unwrap();
+    let config = config.id.clone();
+    let publishing = |name| ServiceSpec {
+        endpoint: Some(EndpointSpec {
+            mode: None,
+            ports: vec![Port {
+                name: String::new(),
+                protocol: Protocol::Tcp,
+                target: 80,
+                published: 8100,
+                mode: PublishMode::Ingress,
+                address: None,
+            }],
+        }),
+        ..replicated(name, 1)
+    };
+    let foreign = harness.create(changed(&publishing("blog_web"), |task| {
+        task.networks.push(NetworkAttachment {
+            target: network.to_string(),
+            ..Default::default()
+        });
+        let file = Some(FileTarget {
+            name: "/site".into(),
+            uid: "0".into(),
+            gid: "0".into(),
+            mode: 0o444,
+        });
+        let id = config.clone();
+        task.container.configs.push(ConfigRef { id, name, file });
+    }));
+    harness.settle();
+    let publish = Write::CreateService(Arc::new(ServiceSpec {
+        labels: of_shop,
+        ..publishing("shop_web")
+    }));
+    let (state, limits) = (harness.store.clone(), Limits::default());
+    let dry_run = crate::plan_as(&shop(), state, harness.now, &limits, publish.clone());
+    let names_it = |text: &str| text.contains("blog") || text.contains(foreign.as_str());
+    assert!(!names_it(&dry_run.unwrap_err().to_string()));
+    for write in [
+        publish,
+        Write::RemoveNetwork(network),
+        Write::RemoveSecretOrConfig { id: config, kind },
+    ] {
+        let text = ask(&mut harness, write.clone()).unwrap_err().to_string();
+        assert!(text.contains("in use") && !names_it(&text), "{text}");
+        assert!(names_it(&harness.execute(write).unwrap_err().to_string()));
+    }
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::machine::Machine;
 use crate::membership::member_error;
 use crate::roles;
 use consensus::{MembershipError, Raft};
-use leader::plan;
+use leader::plan_as;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::{Change, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl LocalControl {
         self.raft.read_barrier().await.map_err(unavailable)?;
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
-            return self.plan(&write).await;
+            return self.plan(actor.grant.clone(), &write).await;
         }
         if let Query::Replicas(ids) = query {
             return Ok(self.count(ids).await);
@@ -158,12 +158,13 @@ impl LocalControl {
     }
 
     /// Runs the loops on a copy of the state. This uses a blocking thread, because it may take seconds.
-    async fn plan(&self, write: &Write) -> Result<Found, ControlError> {
+    async fn plan(&self, grant: model::actor::Grant, write: &Write) -> Result<Found, ControlError> {
         let state = self.machine.view().clone();
         let common_format = *self.raft.common_format().borrow();
         older::is_known(write, state.format().max(common_format))?;
         let (limits, write) = (self.driver.limits(), write.clone());
-        let plan = tokio::task::spawn_blocking(move || plan(state, wall(), &limits, write));
+        let plan =
+            tokio::task::spawn_blocking(move || plan_as(&grant, state, wall(), &limits, write));
         let ended = |_| ControlError::Unavailable("this manager is shutting down".into());
         let plan = plan.await.map_err(ended)??;
         Ok(Found {
