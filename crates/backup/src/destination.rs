@@ -23,7 +23,9 @@ pub struct DestinationError(pub(crate) String);
 
 type Result<T> = std::result::Result<T, DestinationError>;
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| DestinationError(error.to_string()))
 }
@@ -66,7 +68,7 @@ impl Destination {
     pub async fn probe(&self, cluster: &str) -> Result<()> {
         let name = format!("{PROBE}{cluster}");
         self.put(&name, name.clone().into_bytes()).await?;
-        let (read, listed) = (self.get(&name).await, self.list(PROBE).await);
+        let (read, listed) = (self.get(&name, name.len()).await, self.list(PROBE).await);
         self.delete(&name).await?;
         match read? == name.as_bytes() && listed?.contains(&name) {
             true => Ok(()),
@@ -83,8 +85,9 @@ impl Destination {
     pub async fn store(&self, name: &str, mut lock: Lock, archive: Vec<u8>) -> Result<()> {
         let key = lock.add_temporary_key();
         let file = blocking(move || lock.encrypt(&archive)).await?;
+        let size = file.len();
         self.put(name, file).await?;
-        let read = self.get(name).await?;
+        let read = self.get(name, size).await?;
         // The key exists only for this file, so a file that it opens is the one that was written.
         let verify = move || {
             let archive = key.decrypt(&read);
@@ -123,9 +126,9 @@ impl Destination {
         }
     }
 
-    async fn get(&self, name: &str) -> Result<Vec<u8>> {
+    async fn get(&self, name: &str, size: usize) -> Result<Vec<u8>> {
         match &self.0 {
-            Kind::S3(folder) => folder.get(name).await,
+            Kind::S3(folder) => folder.get(name, size).await,
             Kind::Directory(dir) => on_disk("read", dir.join(name), |it| std::fs::read(it)).await,
         }
     }

@@ -1,8 +1,9 @@
 //! Encryption in the format of age, so that the program `age` opens a backup too. All of it blocks.
 
+use age::armor::ArmoredReader;
 use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, pq, scrypt, x25519};
-use std::io::{Read, Write};
+use std::io::{BufRead, Read, Write};
 
 /// The work factor of a passphrase, as in the program `age`: about a second and 256 MiB.
 const WORK_FACTOR: u8 = 18;
@@ -180,11 +181,13 @@ pub fn needs_passphrase(file: &[u8]) -> Result<bool, KeyError> {
     Ok(open(file)?.is_scrypt())
 }
 
-fn open(file: &[u8]) -> Result<Decryptor<&[u8]>, KeyError> {
-    if !file.starts_with(b"age-encryption.org/") {
+/// Opens either form of age: binary, or the text of `age --armor`.
+fn open(file: &[u8]) -> Result<Decryptor<impl BufRead>, KeyError> {
+    let starts = ["age-encryption.org/", "-----BEGIN AGE ENCRYPTED FILE-----"];
+    if !starts.iter().any(|it| file.starts_with(it.as_bytes())) {
         return refuse("it is not a backup of a swarm, because it is not encrypted with age");
     }
-    Decryptor::new_buffered(file).map_err(explain)
+    Decryptor::new_buffered(ArmoredReader::new(file)).map_err(explain)
 }
 
 fn explain(error: DecryptError) -> KeyError {
@@ -228,6 +231,19 @@ mod tests {
             changed[at] ^= 1;
             assert!(key.decrypt(&changed).is_err(), "changed at {at}");
         }
+    }
+
+    #[test]
+    fn an_armored_file_opens() {
+        let (public, private) = pair();
+        let recipient: x25519::Recipient = public.parse().unwrap();
+        let text = age::encrypt_and_armor(&recipient, b"state").unwrap();
+        let key = Key::identities(&private).unwrap();
+        for text in [text.clone(), text.replace('\n', "\r\n")] {
+            assert_eq!(needs_passphrase(text.as_bytes()), Ok(false));
+            assert_eq!(key.decrypt(text.as_bytes()).unwrap(), b"state");
+        }
+        assert!(key.decrypt(&text.as_bytes()[..text.len() - 50]).is_err());
     }
 
     #[test]

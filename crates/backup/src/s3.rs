@@ -1,8 +1,14 @@
 //! A folder of an S3 bucket, addressed in path style.
 
-use crate::{DestinationError, MAX_BYTES};
-use reqwest::{Certificate, Client, RequestBuilder, Url, redirect};
-use rusty_s3::actions::ListObjectsV2;
+mod answer;
+#[cfg(test)]
+mod tests;
+
+use crate::DestinationError;
+use answer::Page;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use md5::{Digest, Md5};
+use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url, redirect};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use std::time::Duration;
 
@@ -10,8 +16,16 @@ use std::time::Duration;
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(900);
 /// A server that is up accepts a connection within a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest error code that is quoted. Those of S3 have up to 50 letters.
-const MAX_CODE_LEN: usize = 64;
+/// How often a request is sent while the server is overloaded or failing, as S3 is now and then.
+const ATTEMPTS: u32 = 4;
+/// The pause before the second attempt. It doubles each time, so all pauses take 3.5 s.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+/// How much is read of an error, or of the answer to a write. Those of S3 have under 4 KiB.
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
+/// The size of all pages of a list. A backup takes about 400 bytes there, so this fits 80,000 of them.
+const MAX_LIST_BYTES: usize = 32 << 20;
+/// The pages of a list. S3 puts 1,000 files on each, so only a server that never ends its list reaches this.
+const MAX_PAGES: usize = 1000;
 
 /// How to reach an S3 server.
 pub struct S3Settings<'a> {
@@ -33,6 +47,7 @@ pub(crate) struct S3Folder {
     credentials: Credentials,
     /// Empty, or ends with a slash.
     folder: String,
+    first_pause: Duration,
 }
 
 type Result<T> = std::result::Result<T, DestinationError>;
@@ -65,77 +80,114 @@ impl S3Folder {
             bucket: bucket.map_err(|error| wrong(&format!("the bucket is invalid: {error}")))?,
             credentials: Credentials::new(settings.access_key, settings.secret_key),
             folder: parts.flat_map(|part| [part, "/"]).collect(),
+            first_pause: FIRST_PAUSE,
         })
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         let key = format!("{}{name}", self.folder);
-        let action = self.bucket.put_object(Some(&self.credentials), &key);
-        let request = self.client.put(action.sign(SIGNATURE_VALIDITY)).body(bytes);
-        self.send("write", &key, request).await.map(drop)
+        let digest = move || (BASE64_STANDARD.encode(Md5::digest(&bytes)), bytes);
+        let (md5, bytes) = crate::destination::blocking(digest).await?;
+        let mut action = self.bucket.put_object(Some(&self.credentials), &key);
+        // A bucket with Object Lock refuses a write without a checksum.
+        action.headers_mut().insert("content-md5", md5.clone());
+        let request = self.client.put(action.sign(SIGNATURE_VALIDITY));
+        let request = request.header("content-md5", md5).body(bytes);
+        let sent = self.send("write", &key, request, MAX_MESSAGE_BYTES).await;
+        sent.map(drop)
     }
 
-    pub(crate) async fn get(&self, name: &str) -> Result<Vec<u8>> {
+    /// Reads a file that should have `size` bytes. Of a longer one, it returns one byte more.
+    pub(crate) async fn get(&self, name: &str, size: usize) -> Result<Vec<u8>> {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.get_object(Some(&self.credentials), &key);
         let request = self.client.get(action.sign(SIGNATURE_VALIDITY));
-        self.send("read", &key, request).await
+        self.send("read", &key, request, size + 1).await
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.delete_object(Some(&self.credentials), &key);
         let request = self.client.delete(action.sign(SIGNATURE_VALIDITY));
-        self.send("delete", &key, request).await.map(drop)
+        let sent = self.send("delete", &key, request, MAX_MESSAGE_BYTES).await;
+        sent.map(drop)
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
-        let (mut names, mut next) = (Vec::new(), None::<String>);
-        loop {
+        let (mut names, mut next, mut room) = (Vec::new(), None::<String>, MAX_LIST_BYTES);
+        for _ in 0..MAX_PAGES {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+            // Servers differ in how they apply this encoding, and XML can carry the names as they are.
+            action.query_mut().remove("encoding-type");
             action.with_prefix(format!("{}{prefix}", self.folder));
             if let Some(token) = next {
                 action.with_continuation_token(token);
             }
             let request = self.client.get(action.sign(SIGNATURE_VALIDITY));
-            let page = self.send("list", &self.folder, request).await?;
-            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&page));
-            let page = page.map_err(|_| wrong("the server's list of files is not that of S3"))?;
-            let keys = page.contents.iter();
-            let keys = keys.filter_map(|object| object.key.strip_prefix(&self.folder));
+            let page = self.send("list", &self.folder, request, room).await?;
+            room -= page.len();
+            if room == 0 {
+                break;
+            }
+            let page = Page::parse(&String::from_utf8_lossy(&page));
+            let page = page.ok_or_else(|| wrong("the server's list of files is not that of S3"))?;
+            let keys = page.keys.iter();
+            let keys = keys.filter_map(|key| key.strip_prefix(&self.folder));
             names.extend(keys.map(str::to_owned));
-            next = page.next_continuation_token;
+            next = page.next;
             if next.is_none() {
                 return Ok(names);
             }
         }
+        Err(wrong(&format!(
+            "the server's list of files has more than {MAX_PAGES} pages or {} MiB: delete old backups, or use another folder",
+            MAX_LIST_BYTES >> 20
+        )))
     }
 
-    /// Errors quote neither the URL nor the server's text, because both contain the access key.
-    async fn send(&self, verb: &str, key: &str, request: RequestBuilder) -> Result<Vec<u8>> {
+    /// Returns the first `limit` bytes of the answer. Errors quote neither the URL nor the server's text, because both
+    /// contain the access key.
+    async fn send(
+        &self,
+        verb: &str,
+        key: &str,
+        request: RequestBuilder,
+        limit: usize,
+    ) -> Result<Vec<u8>> {
         let bucket = self.bucket.name();
         let failed = |why: &str| wrong(&format!("cannot {verb} s3://{bucket}/{key}: {why}"));
         let broken = |e: reqwest::Error| failed(&notation::error::with_causes(&e.without_url()));
-        let mut response = request.send().await.map_err(broken)?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(broken)? {
-            if body.len() + chunk.len() > MAX_BYTES {
-                return Err(failed("the answer is too large"));
+        let mut attempt = 1;
+        loop {
+            let copy = request.try_clone();
+            let copy = copy.ok_or_else(|| failed("the request is invalid"))?;
+            let response = copy.send().await.map_err(broken)?;
+            let status = response.status();
+            if status.is_success() {
+                return read(response, limit).await.map_err(broken);
             }
-            body.extend_from_slice(&chunk);
+            let may_pass = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+            if !may_pass || attempt == ATTEMPTS {
+                let headers = response.headers().clone();
+                let body = read(response, MAX_MESSAGE_BYTES).await.map_err(broken)?;
+                let (body, region) = (String::from_utf8_lossy(&body), self.bucket.region());
+                return Err(failed(&answer::refusal(status, &headers, &body, region)));
+            }
+            drop(response);
+            tokio::time::sleep(self.first_pause * (1 << (attempt - 1))).await;
+            attempt += 1;
         }
-        let status = response.status();
-        if status.is_success() {
-            return Ok(body);
-        }
-        let body = String::from_utf8_lossy(&body);
-        let code = body.split_once("<Code>").map_or("", |(_, rest)| rest);
-        let code = code.chars().take_while(char::is_ascii_alphanumeric);
-        let code: String = code.take(MAX_CODE_LEN).collect();
-        Err(failed(
-            format!("the server answers {status} {code}").trim_end(),
-        ))
     }
+}
+
+async fn read(mut response: Response, limit: usize) -> reqwest::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    while body.len() < limit
+        && let Some(chunk) = response.chunk().await?
+    {
+        body.extend_from_slice(&chunk[..chunk.len().min(limit - body.len())]);
+    }
+    Ok(body)
 }
 
 fn client(is_tls: bool, ca_pem: &str) -> Result<Client> {

@@ -16,6 +16,9 @@ const PATH: &str = "/swarm/backup/schedule";
 /// How often the result of a run is asked for.
 const POLL: Duration = Duration::from_millis(200);
 
+/// The region that servers without regions expect.
+const DEFAULT_REGION: &str = "us-east-1";
+
 const SET_HELP: &str = "\
 The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
 
@@ -59,14 +62,9 @@ pub(super) struct SetArgs {
     /// The URL of the S3 server
     #[arg(long, value_name = "URL")]
     s3_endpoint: Option<String>,
-    /// The region of the bucket
-    #[arg(
-        long,
-        value_name = "REGION",
-        default_value = "us-east-1",
-        requires = "s3_endpoint"
-    )]
-    s3_region: String,
+    /// The region of the bucket (default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1)
+    #[arg(long, value_name = "REGION", requires = "s3_endpoint")]
+    s3_region: Option<String>,
     /// Trust only the authorities in this PEM file for the S3 server
     #[arg(long, value_name = "FILE", requires = "s3_endpoint")]
     s3_ca: Option<PathBuf>,
@@ -78,25 +76,49 @@ pub(super) struct SetArgs {
 impl SetArgs {
     fn s3(&self, endpoint: &str) -> Result<S3> {
         let file = self.s3_credentials_file.as_deref().map(read_text);
-        let file = file.transpose()?;
-        let credential = |name: &str| match &file {
-            Some(text) => only_value(text, name).ok_or_else(|| {
-                Error::usage(format!(
-                    "--s3-credentials-file must have one line {name}=..."
-                ))
-            }),
-            None => std::env::var(name)
-                .map_err(|_| Error::usage(format!("set {name}, or use --s3-credentials-file"))),
-        };
+        let variable = |name: &str| std::env::var(name).ok();
+        let region = self.s3_region.clone();
         let ca_cert = self.s3_ca.as_deref().map(read_text).transpose()?;
         Ok(S3 {
             endpoint: endpoint.into(),
-            region: self.s3_region.clone(),
             ca_cert: ca_cert.unwrap_or_default(),
-            access_key: credential("AWS_ACCESS_KEY_ID")?,
-            secret_key: credential("AWS_SECRET_ACCESS_KEY")?,
+            ..account(file.transpose()?.as_deref(), &variable, region)?
         })
     }
+}
+
+/// The keys and the region. They come from the text of a credentials file if there is one, or else from variables.
+fn account(
+    file: Option<&str>,
+    variable: &dyn Fn(&str) -> Option<String>,
+    region: Option<String>,
+) -> Result<S3> {
+    let setting = |name: &str| {
+        let value = file.map_or_else(|| variable(name), |text| only_value(text, name));
+        value.filter(|it| !it.is_empty())
+    };
+    let credential = |name: &str| {
+        setting(name).ok_or_else(|| {
+            Error::usage(match file {
+                Some(_) => format!("--s3-credentials-file must have one line {name}=..."),
+                None => format!("set {name}, or use --s3-credentials-file"),
+            })
+        })
+    };
+    if setting("AWS_SESSION_TOKEN").is_some() {
+        return Err(Error::usage(
+            "credentials with an AWS_SESSION_TOKEN expire, and the schedule would then fail: use a permanent access key, without that token",
+        ));
+    }
+    let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+    let in_file = || only_value(file?, "region");
+    let region = region.or_else(|| regions.into_iter().find_map(setting).or_else(in_file));
+    Ok(S3 {
+        region: region.unwrap_or_else(|| DEFAULT_REGION.into()),
+        access_key: credential("AWS_ACCESS_KEY_ID")?,
+        secret_key: credential("AWS_SECRET_ACCESS_KEY")?,
+        ..S3::default()
+    })
 }
 
 /// The value of `name` in an environment file or a credentials file of AWS, unless several profiles have one.
@@ -260,5 +282,24 @@ mod tests {
         }
         let two = "[a]\naws_access_key_id=1\n[b]\naws_access_key_id=2";
         assert_eq!(only_value(two, name), None);
+    }
+
+    #[test]
+    fn the_region_comes_with_the_keys_and_a_session_token_is_refused() {
+        let keys = "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\n";
+        let region = |more: &str, flag: Option<&str>| {
+            let (text, flag) = (format!("{keys}{more}"), flag.map(String::from));
+            let of_variables = account(None, &|name| only_value(&text, name), flag.clone());
+            let of_file = account(Some(&text), &|_| Some("other".into()), flag);
+            let [first, second] = [of_variables, of_file]
+                .map(|s3| s3.map_or_else(|error| error.to_string(), |s3| s3.region));
+            assert_eq!(first, second);
+            first
+        };
+        assert_eq!(region("AWS_REGION=\nAWS_SESSION_TOKEN=", None), "us-east-1");
+        assert_eq!(region("AWS_DEFAULT_REGION=b", None), "b");
+        assert_eq!(region("AWS_DEFAULT_REGION=b\nAWS_REGION=a", None), "a");
+        assert_eq!(region("AWS_REGION=a", Some("flag")), "flag");
+        assert!(region("AWS_SESSION_TOKEN=t", None).contains("expire"));
     }
 }

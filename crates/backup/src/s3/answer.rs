@@ -1,0 +1,88 @@
+//! The XML of an S3 server. Servers differ in their namespaces and elements, so only the needed ones are read.
+
+use reqwest::StatusCode;
+use reqwest::header::HeaderMap;
+
+/// The longest error code or region that is quoted. Those of S3 have up to 50 letters.
+const MAX_WORD_LEN: usize = 64;
+
+/// A page of a list of files.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Page {
+    pub(super) keys: Vec<String>,
+    /// The token of the next page.
+    pub(super) next: Option<String>,
+}
+
+impl Page {
+    /// Returns `None` for another document, and for a list whose rest cannot be requested.
+    pub(super) fn parse(xml: &str) -> Option<Page> {
+        let (_, list) = xml.split_once("<ListBucketResult")?;
+        let token = elements(list, "NextContinuationToken").find(|it| !it.is_empty());
+        let next = match elements(list, "IsTruncated").next().as_deref() {
+            Some("false") => None,
+            Some(_) => Some(token?),
+            None => token,
+        };
+        let keys = elements(list, "Key").collect();
+        Some(Page { keys, next })
+    }
+}
+
+/// Describes an answer that is not a success. `region` is the one that the request was signed for.
+pub(super) fn refusal(status: StatusCode, headers: &HeaderMap, xml: &str, region: &str) -> String {
+    let is_word = |text: &String| {
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
+        (1..=MAX_WORD_LEN).contains(&text.len()) && text.chars().all(is_plain)
+    };
+    let mut text = format!("the server answers {status}");
+    if let Some(code) = elements(xml, "Code").find(is_word) {
+        text += &format!(" {code}");
+    }
+    if [StatusCode::MOVED_PERMANENTLY, StatusCode::BAD_REQUEST].contains(&status) {
+        let header = headers.get("x-amz-bucket-region");
+        let header = header.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        let mut named = header.into_iter().chain(elements(xml, "Region"));
+        text += &match named.find(is_word) {
+            Some(right) if right == region => String::new(),
+            Some(right) => format!(
+                ", because the request was signed for the region {region}: use --s3-region {right}, and the endpoint of that region"
+            ),
+            None => format!(
+                "; the request was signed for the region {region}: if the bucket is in another, name it with --s3-region"
+            ),
+        };
+    }
+    text
+}
+
+/// The texts of the elements `<NAME>`.
+fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = String> {
+    let tags = xml.split('<').filter_map(|tag| tag.split_once('>'));
+    tags.filter(move |(tag, _)| *tag == name)
+        .map(|(_, text)| unescaped(text))
+}
+
+fn unescaped(text: &str) -> String {
+    let letter = |entity: &str| match entity {
+        "amp" => Some('&'),
+        "lt" => Some('<'),
+        "gt" => Some('>'),
+        "quot" => Some('"'),
+        "apos" => Some('\''),
+        _ => char::from_u32(match entity.strip_prefix("#x") {
+            Some(hex) => u32::from_str_radix(hex, 16).ok()?,
+            None => entity.strip_prefix('#')?.parse().ok()?,
+        }),
+    };
+    let mut parts = text.split('&');
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let known = part.split_once(';');
+        let known = known.and_then(|(entity, rest)| Some((letter(entity)?, rest)));
+        let (first, rest) = known.unwrap_or(('&', part));
+        plain.push(first);
+        plain += rest;
+    }
+    plain
+}

@@ -1,0 +1,142 @@
+//! The client against the answers of several servers.
+
+use super::*;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Instant;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+const PAUSE: Duration = Duration::from_millis(5);
+/// At the end of an answer, this makes the server send spaces until the client leaves.
+const ENDLESS: &str = "...";
+
+/// A folder on a server that gives `answers` in turn and repeats the last. Also returns the heads of its requests.
+async fn served(answers: &[&str]) -> (S3Folder, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let settings = S3Settings {
+        endpoint: &format!("http://{}", listener.local_addr().unwrap()),
+        region: "us-east-1",
+        ca_pem: "",
+        access_key: "ACCESS",
+        secret_key: "secret",
+    };
+    let mut folder = S3Folder::new("bucket/a&b", &settings).unwrap();
+    folder.first_pause = PAUSE;
+    let answers = Vec::from_iter(answers.iter().map(|it| format!("HTTP/1.0 {it}")));
+    let (heads, seen) = channel();
+    tokio::spawn(async move {
+        for answer in answers.iter().chain(answers.last().into_iter().cycle()) {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
+            }
+            let length = head.split_once("content-length: ");
+            let length = length.and_then(|(_, rest)| rest.lines().next()?.parse().ok());
+            let mut body = vec![0; length.unwrap_or(0)];
+            stream.read_exact(&mut body).await.unwrap();
+            let _ = heads.send(head);
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            while answer.ends_with(ENDLESS) && stream.write_all(&[b' '; 1 << 16]).await.is_ok() {}
+        }
+    });
+    (folder, seen)
+}
+
+#[tokio::test]
+async fn lists_are_read_in_any_namespace() {
+    let (folder, seen) = served(&[
+        "200 OK\r\n\r\n<?xml version='1.0' encoding='UTF-8'?>\
+         <ListBucketResult xmlns='http://doc.s3.amazonaws.com/2006-03-01'><Name>bucket</Name>\
+         <NextContinuationToken>t&#43;1</NextContinuationToken><KeyCount>1</KeyCount><IsTruncated>true</IsTruncated>\
+         <Contents><Key>a&amp;b/one</Key><Generation>1</Generation></Contents></ListBucketResult>",
+        "200 OK\r\n\r\n<ListBucketResult><Contents><Key>a&#x26;b/two</Key></Contents></ListBucketResult>",
+    ])
+    .await;
+    assert_eq!(folder.list("").await.unwrap(), ["one", "two"]);
+    let second = seen.try_iter().nth(1).unwrap();
+    assert!(second.contains("continuation-token=t%2B1"), "{second}");
+    let cut = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
+    for wrong in ["<html></html>", cut] {
+        assert_eq!(Page::parse(wrong), None);
+    }
+}
+
+#[tokio::test]
+async fn a_write_has_a_signed_checksum() {
+    let (folder, seen) = served(&["200 OK\r\n\r\n"]).await;
+    folder.put("one", b"abc".to_vec()).await.unwrap();
+    let head = seen.try_recv().unwrap();
+    for part in [
+        "content-md5: kAFQmDzST7DWlj99KOF/cg==\r\n",
+        "X-Amz-SignedHeaders=content-md5%3Bhost",
+    ] {
+        assert!(head.contains(part), "{head}");
+    }
+}
+
+#[tokio::test]
+async fn only_failures_of_the_server_are_repeated_with_growing_pauses() {
+    let busy = "503 Slow Down\r\n\r\n<Error><Code>SlowDown</Code></Error>";
+    let (folder, seen) = served(&[busy, "500 Error\r\n\r\n", "200 OK\r\n\r\n"]).await;
+    folder.put("one", b"abc".to_vec()).await.unwrap();
+    let has_body = |head: &String| head.contains("content-length: 3");
+    assert_eq!(seen.try_iter().filter(has_body).count(), 3);
+
+    let (folder, seen) = served(&[busy]).await;
+    let start = Instant::now();
+    let error = folder.delete("one").await.unwrap_err().0;
+    assert!(
+        error.ends_with("503 Service Unavailable SlowDown"),
+        "{error}"
+    );
+    assert_eq!(seen.try_iter().count(), 4);
+    assert!(start.elapsed() >= PAUSE * (1 + 2 + 4));
+
+    let (folder, seen) = served(&["403 Forbidden\r\n\r\n"]).await;
+    folder.delete("one").await.unwrap_err();
+    assert_eq!(seen.try_iter().count(), 1);
+}
+
+#[tokio::test]
+async fn a_wrong_region_is_named() {
+    for (answer, remedy) in [
+        (
+            "400 Bad\r\n\r\n<Error><Code>MissingFields</Code><Message>ACCESS</Message></Error>",
+            "name it with --s3-region",
+        ),
+        (
+            "400 Bad\r\n\r\n<Error><Region>eu-west-1</Region></Error>",
+            "--s3-region eu-west-1",
+        ),
+        (
+            "301 Moved\r\nx-amz-bucket-region: eu-west-2\r\n\r\n",
+            "--s3-region eu-west-2",
+        ),
+    ] {
+        let error = served(&[answer]).await.0.delete("one").await.unwrap_err().0;
+        assert!(error.contains("region us-east-1"), "{error}");
+        assert!(
+            error.contains(remedy) && !error.contains("ACCESS"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn no_answer_is_read_without_a_limit() {
+    let (folder, _) = served(&["200 OK\r\n\r\n..."]).await;
+    folder.put("one", b"abc".to_vec()).await.unwrap();
+    folder.delete("one").await.unwrap();
+    assert_eq!(folder.get("one", 3).await.unwrap().len(), 4);
+    assert!(folder.list("").await.unwrap_err().0.contains("32 MiB"));
+
+    let (folder, _) = served(&["403 Forbidden\r\n\r\n<Code>AccessDenied</Code>..."]).await;
+    let error = folder.get("one", usize::MAX - 1).await.unwrap_err().0;
+    assert!(error.ends_with("AccessDenied"), "{error}");
+
+    let page = "200 OK\r\n\r\n<ListBucketResult><NextContinuationToken>t</NextContinuationToken>";
+    let (folder, seen) = served(&[page]).await;
+    assert!(folder.list("").await.unwrap_err().0.contains("1000 pages"));
+    assert_eq!(seen.try_iter().count(), MAX_PAGES);
+}
