@@ -130,6 +130,7 @@ fn a_deployer_manages_its_stack_and_nothing_else() -> Result<()> {
             "has driver options",
         )
     })?;
+    story.step("its texts do not control a terminal", || texts(&ci))?;
     story.step("it removes its stack", || {
         ci.ok("docker -c ci stack rm shop")?;
         for kind in ["service", "secret", "config", "network"] {
@@ -204,6 +205,11 @@ fn reads(ci: &Deployer<'_>) -> Result<()> {
             "{line}: {text}"
         );
     }
+    // With two managers, an admin always gets a warning.
+    let warnings = "info --format {{.Swarm.Warnings}}";
+    ensure!(ci.admin.cli_words(warnings, &[])?.contains("WARNING"));
+    let text = ci.ok(&format!("starling -c ci {warnings}"))?;
+    ensure!(!text.contains("WARNING"), "{text}");
     ci.sees("starling -c ci volume ls", "shop_data")?;
     ci.refused("docker -c ci service logs bank_db", "no such")?;
     ci.refused("docker -c ci service rm bank_db", "not found")?;
@@ -213,6 +219,29 @@ fn reads(ci: &Deployer<'_>) -> Result<()> {
         &format!("starling -c ci service exec {task} true"),
         "no such",
     )
+}
+
+fn texts(ci: &Deployer<'_>) -> Result<()> {
+    let admin = ci.admin;
+    ci.ok(&format!(
+        "docker -c ci service create -d --no-resolve-image --name shop_e --restart-condition none \
+         --constraint node.hostname==m1 --label {STACK}=shop --label x=\x1b]0;T\x07 {IMAGE} /no\x1b[2K"
+    ))?;
+    eventually("the task fails", DEADLINE, || {
+        let tasks = admin.docker_words("service ps --no-trunc shop_e", &[])?;
+        ensure!(
+            tasks.contains("/no") && !tasks.contains('\x1b'),
+            "{tasks:?}"
+        );
+        Ok(())
+    })?;
+    let pretty = admin.cli_words("service inspect --pretty shop_e", &[])?;
+    ensure!(pretty.contains("x=?]0;T?"), "{pretty:?}");
+    let json = admin.cli_words("service inspect shop_e", &[])?;
+    ensure!(json.contains(r"\u001b]0;T"), "{json}");
+    let log = fs::read_to_string(admin.log_file())?;
+    ensure!(log.contains("/no?[2K") && !log.contains('\x1b'), "{log:?}");
+    Ok(())
 }
 
 fn refusals(ci: &Deployer<'_>) -> Result<()> {

@@ -340,7 +340,11 @@ impl Worker {
         for id in tasks {
             if let Some(entry) = self.entries.get_mut(&id) {
                 entry.report_state = ReportState::Sent(sequence);
-                statuses.push((id, entry.status.clone()));
+                // The texts quote the spec and the image, and Docker's client prints them as they are.
+                let mut status = entry.status.clone();
+                status.error = notation::text::printable(&status.error);
+                status.message = notation::text::printable(&status.message);
+                statuses.push((id, status));
             }
         }
         Some(Output::Report { sequence, statuses })

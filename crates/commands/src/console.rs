@@ -1,6 +1,7 @@
 //! A command's output streams.
 
 use client::{Notify, Result};
+use notation::text::printable_lines;
 use std::cell::RefCell;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -76,8 +77,18 @@ impl Console {
         Ok(())
     }
 
-    /// Writes a line to stdout.
+    /// Writes text for a reader to stdout. It may quote other users, so its control characters are replaced.
+    pub fn text(&mut self, text: &str) -> Result<()> {
+        self.write(printable_lines(text).as_bytes())
+    }
+
+    /// Writes a line of [`Console::text`].
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<()> {
+        self.verbatim(printable_lines(text.as_ref()))
+    }
+
+    /// Writes a line to stdout as it is: JSON, or the result of the user's template.
+    pub fn verbatim(&mut self, text: impl AsRef<str>) -> Result<()> {
         let mut line = text.as_ref().to_owned();
         line.push('\n');
         self.write(line.as_bytes())
@@ -168,7 +179,7 @@ impl Write for Shared {
 
 fn say(err: &RefCell<Box<dyn Write + Send>>, text: &str) {
     let mut err = err.borrow_mut();
-    let _ = writeln!(err, "{text}");
+    let _ = writeln!(err, "{}", printable_lines(text));
     let _ = err.flush();
 }
 
@@ -198,5 +209,16 @@ mod tests {
     fn dumb_terminals_are_not_redrawn() {
         assert!(moves_cursor(Some("xterm-256color")) && moves_cursor(None));
         assert!(!moves_cursor(Some("dumb")));
+    }
+
+    #[test]
+    fn only_verbatim_output_has_control_characters() {
+        let out = crate::progress_lines::tests::Shared::default();
+        let mut console = Console::new(out.clone(), out.clone());
+        console.text("\x1ba\n").unwrap();
+        console.line("\x1bb").unwrap();
+        console.line_err("\x1bc");
+        console.verbatim("\x1bd").unwrap();
+        assert_eq!(out.text(), "?a\n?b\n?c\n\x1bd\n");
     }
 }

@@ -64,14 +64,14 @@ pub async fn inspect_pretty(
                 session.console.line(pretty(bytes).map_err(wrong)?)?;
             }
         }
-        (None, None) if is_compact => session.console.line(array(&found))?,
-        (None, None) => session.console.line(indent_json(&array(&found)))?,
+        (None, None) if is_compact => session.console.verbatim(array(&found))?,
+        (None, None) => session.console.verbatim(indent_json(&array(&found)))?,
         (Some(template), None) => {
             for bytes in &found {
                 let value: Value = api_types::from_json(bytes).map_err(wrong)?;
                 session
                     .console
-                    .line(template.render(&value, Missing::Empty)?)?;
+                    .verbatim(template.render(&value, Missing::Empty)?)?;
             }
         }
     }

@@ -1,7 +1,7 @@
 //! List output: tables, JSON lines, or a user-defined template.
 
 use crate::session::Session;
-use crate::table::align;
+use crate::table::align_verbatim;
 use crate::template::{Missing, Template, unescape};
 use client::Result;
 use serde_json::{Map, Value};
@@ -75,8 +75,11 @@ impl Format {
             text.push_str(&template.render_headings(&Value::Object(headings))?);
             text.push('\n');
         }
-        for row in rows {
-            // Line feeds in a value would break the table.
+        for mut row in rows {
+            if is_table {
+                row.values_mut().for_each(make_printable);
+            }
+            // Line feeds in the template would break the table.
             let line = template.render(&Value::Object(row), Missing::Error)?;
             text.push_str(&if is_table {
                 line.replace('\n', " ")
@@ -85,13 +88,27 @@ impl Format {
             });
             text.push('\n');
         }
-        Ok(if is_table { align(&text) } else { text })
+        Ok(if is_table {
+            align_verbatim(&text)
+        } else {
+            text
+        })
     }
 
     /// Writes the list.
     pub fn write(&self, session: &mut Session, layout: &Layout, rows: Vec<Row>) -> Result<()> {
         let text = self.render(layout, rows)?;
         session.console.write(text.as_bytes())
+    }
+}
+
+/// Keeps a value, which another user may have chosen, from controlling the terminal or adding a column.
+fn make_printable(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = notation::text::printable(text),
+        Value::Array(items) => items.iter_mut().for_each(make_printable),
+        Value::Object(fields) => fields.values_mut().for_each(make_printable),
+        _ => {}
     }
 }
 
@@ -203,6 +220,19 @@ mod tests {
             .render(&LAYOUT, vec![row([("ID", "a".into())])])
             .is_err()
         );
+    }
+
+    #[test]
+    fn values_in_a_table_do_not_control_the_terminal() {
+        let render = |format: &str| {
+            let rows = vec![row([("Name", "a\x1b\r\tb".into())])];
+            let (format, quiet) = (Some(format.into()), false);
+            Format { format, quiet }.render(&LAYOUT, rows).unwrap()
+        };
+        let table = render("table \x1b[1m{{.Name}}");
+        assert_eq!(table, "\x1b[1mNAME\n\x1b[1ma?? b\n");
+        assert_eq!(render("{{.Name}}"), "a\x1b\r\tb\n");
+        assert_eq!(render("json"), "{\"Name\":\"a\\u001b\\r\\tb\"}\n");
     }
 
     #[test]

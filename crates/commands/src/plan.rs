@@ -45,17 +45,17 @@ impl PlanFlags {
         match self.format.as_deref().filter(|format| !format.is_empty()) {
             Some("json") => session
                 .console
-                .line(String::from_utf8_lossy(answer).trim_end())?,
+                .verbatim(String::from_utf8_lossy(answer).trim_end())?,
             Some(template) => {
                 let value: Value = api_types::from_json(answer).map_err(wrong)?;
                 let template = Template::parse(&unescape(template))?;
                 session
                     .console
-                    .line(template.render(&value, Missing::Empty)?)?;
+                    .verbatim(template.render(&value, Missing::Empty)?)?;
             }
             None => {
                 let text = text(session, &plan, of, &apply(&plan)).await?;
-                session.console.write(text.as_bytes())?;
+                session.console.text(&text)?;
             }
         }
         match plan.unplaced.len() {

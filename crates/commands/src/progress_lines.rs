@@ -91,7 +91,7 @@ fn without_times(text: &str) -> String {
 }
 
 fn joined(id: &str, text: &str) -> String {
-    let text = text.replace(['\n', '\r'], " ");
+    let text = notation::text::printable(&text.replace('\r', " "));
     if id.is_empty() {
         text
     } else {

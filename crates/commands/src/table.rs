@@ -6,8 +6,13 @@ const MIN_WIDTH: usize = 10;
 const PADDING: usize = 3;
 
 /// Aligns tab-separated cells in columns. As with Go's tabwriter, the last cell of a line does not affect its column's
-/// width, and a column ends at a line that has no such cell.
+/// width, and a column ends at a line that has no such cell. Control characters are replaced.
 pub fn align(text: &str) -> String {
+    align_verbatim(&notation::text::printable_lines(text))
+}
+
+/// Like [`align`], but keeps control characters, such as the colors of the user's template.
+pub(crate) fn align_verbatim(text: &str) -> String {
     let lines: Vec<Vec<&str>> = text
         .lines()
         .map(|line| line.split('\t').collect())
@@ -99,6 +104,7 @@ mod tests {
     fn narrow_columns_and_empty_cells() {
         assert_eq!(align("A\tB\n\tx\n"), "A         B\n          x\n");
         assert_eq!(align(""), "");
+        assert_eq!(align("\x1b[2K\n"), "?[2K\n");
         assert_eq!(align("one\n"), "one\n");
     }
 

@@ -22,11 +22,13 @@ pub(crate) struct InspectArgs {
 
 pub(crate) fn run(session: &mut Session, store: &Store, args: &InspectArgs) -> Result<()> {
     let details = details(&store.read(&args.machine.name)?);
-    session.console.line(match args.format.format.as_deref() {
-        None | Some("") => format!("{details:#}"),
-        Some("json") => details.to_string(),
-        Some(text) => Template::parse(&unescape(text))?.render(&details, Missing::Empty)?,
-    })
+    session
+        .console
+        .verbatim(match args.format.format.as_deref() {
+            None | Some("") => format!("{details:#}"),
+            Some("json") => details.to_string(),
+            Some(text) => Template::parse(&unescape(text))?.render(&details, Missing::Empty)?,
+        })
 }
 
 fn details(machine: &Machine) -> Value {

@@ -83,7 +83,7 @@ pub async fn run(
         renames: args.node.clone(),
     };
     let report = copy::all(session, args, &dockers, &swarms).await?;
-    session.console.write(report.text().as_bytes())?;
+    session.console.text(&report.text())?;
     let (errors, waits) = (report.count(Level::Error), report.count(Level::Wait));
     if args.check && errors > 0 {
         return Err(Error::WouldFail(format!(

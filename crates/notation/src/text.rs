@@ -1,4 +1,21 @@
-//! Decodes text files, including those saved on Windows.
+//! Decodes text files, including those saved on Windows, and makes other people's text safe for a terminal.
+
+/// Makes text one line that cannot control a terminal: line breaks and tabs become spaces, other control characters `?`.
+pub fn printable(text: &str) -> String {
+    printable_lines(text).replace(['\r', '\n', '\t'], " ")
+}
+
+/// Like [`printable`], but keeps line breaks and tabs.
+pub fn printable_lines(text: &str) -> String {
+    let shown = |(at, letter): (usize, char)| {
+        let is_layout = matches!(letter, '\n' | '\t') || text[at..].starts_with("\r\n");
+        match letter.is_control() && !is_layout {
+            true => '?',
+            false => letter,
+        }
+    };
+    text.char_indices().map(shown).collect()
+}
 
 /// Decodes UTF-8 with or without a byte-order mark, and UTF-16 with one. The error for other input gives the location.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
@@ -71,5 +88,12 @@ mod tests {
             let text = decode(bytes).unwrap_err();
             assert!(text.contains(why), "{text}");
         }
+    }
+
+    #[test]
+    fn control_characters_are_replaced() {
+        let text = "ü\x1b]0;T\x07\u{9b}2K\rfake\r\n\ta\x7f\n";
+        assert_eq!(printable_lines(text), "ü?]0;T??2K?fake\r\n\ta?\n");
+        assert_eq!(printable(text), "ü?]0;T??2K?fake   a? ");
     }
 }

@@ -37,7 +37,13 @@ where
     ) -> std::fmt::Result {
         match is_json() {
             true => writeln!(writer, "{}", json::line(event)),
-            false => self.0.format_event(context, writer, event),
+            false => {
+                // Errors quote specs and images, which must neither control a terminal nor add a line.
+                let mut line = String::new();
+                self.0
+                    .format_event(context, Writer::new(&mut line), event)?;
+                writeln!(writer, "{}", notation::text::printable(line.trim_end()))
+            }
         }
     }
 }

@@ -132,7 +132,7 @@ impl Executor for Host {
             std::future::pending::<()>().await;
         }
         if self.without_image.lock().unwrap().contains(&task.id) {
-            return Err(ExecError::permanent("No such image: web:9"));
+            return Err(ExecError::permanent("No such image: web\x1b[2K\r:9"));
         }
         Ok(())
     }

@@ -60,7 +60,8 @@ async fn exits_and_rejections_are_reported_with_their_reason() {
         seen.push((status.state, status.error));
     }
     seen.sort();
-    let rejected = (TaskState::Rejected, "No such image: web:9".to_owned());
+    // Control characters are replaced.
+    let rejected = (TaskState::Rejected, "No such image: web?[2K?:9".to_owned());
     assert_eq!(seen, [(TaskState::Running, String::new()), rejected]);
     node.host.exit("a", 3);
     let failed = session.wait_for_state("a", TaskState::Failed).await;

@@ -29,15 +29,15 @@ pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> 
     match args.format.as_deref().filter(|format| !format.is_empty()) {
         Some("json") => {
             let json = String::from_utf8_lossy(&answer);
-            session.console.line(json.trim_end())?;
+            session.console.verbatim(json.trim_end())?;
         }
         Some(template) => {
             let value: Value = api_types::from_json(&answer).map_err(wrong)?;
             let template = Template::parse(&unescape(template))?;
             let text = template.render(&value, Missing::Empty)?;
-            session.console.line(text)?;
+            session.console.verbatim(text)?;
         }
-        None => session.console.write(text(&diagnosis).as_bytes())?,
+        None => session.console.text(&text(&diagnosis))?,
     }
     match diagnosis.findings.is_empty() {
         true => Ok(()),

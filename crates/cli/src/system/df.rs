@@ -98,7 +98,7 @@ pub(crate) async fn df(session: &mut Session, args: &DfArgs) -> Result<()> {
         let all = serde_json::json!({"Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": cache});
         return session
             .console
-            .line(super::version::template(format)?.render(&all, Missing::Error)?);
+            .verbatim(super::version::template(format)?.render(&all, Missing::Error)?);
     }
     for (kind, layout, rows) in [
         ("Images", IMAGES, images),

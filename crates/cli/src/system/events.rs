@@ -59,11 +59,11 @@ pub async fn events(session: &mut Session, args: &EventsArgs) -> Result<()> {
     tokio::pin!(reader_gone);
     while let Some(bytes) = while_read(&mut reader_gone, stream.next()).await? {
         for line in lines.push(&bytes) {
-            session.console.line(show(&line, template.as_ref())?)?;
+            session.console.verbatim(show(&line, template.as_ref())?)?;
         }
     }
     match lines.finish() {
-        Some(line) => session.console.line(show(&line, template.as_ref())?),
+        Some(line) => session.console.verbatim(show(&line, template.as_ref())?),
         None => Ok(()),
     }
 }
@@ -93,13 +93,13 @@ fn show(line: &[u8], template: Option<&Template>) -> Result<String> {
     } else {
         format!(" ({})", attributes.join(", "))
     };
-    Ok(format!(
+    Ok(notation::text::printable(&format!(
         "{} {} {} {}{attributes}",
         time.to_fixed_string(),
         event.kind,
         event.action,
         event.actor.id
-    ))
+    )))
 }
 
 #[cfg(test)]
@@ -108,10 +108,10 @@ mod tests {
 
     #[test]
     fn a_line() {
-        let event = br#"{"Type":"service","Action":"update","Actor":{"ID":"x","Attributes":{"name":"web","b":"c"}},"scope":"swarm","time":1,"timeNano":1000000001}"#;
+        let event = br#"{"Type":"service","Action":"update","Actor":{"ID":"x","Attributes":{"name":"web","b":"c\u001b\n"}},"scope":"swarm","time":1,"timeNano":1000000001}"#;
         assert_eq!(
             show(event, None).unwrap(),
-            "1970-01-01T00:00:01.000000001Z service update x (b=c, name=web)"
+            "1970-01-01T00:00:01.000000001Z service update x (b=c? , name=web)"
         );
         assert_eq!(
             show(

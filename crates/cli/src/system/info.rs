@@ -30,10 +30,10 @@ pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
         }
         return session
             .console
-            .line(template(format)?.render(&info, Missing::Empty)?);
+            .verbatim(template(format)?.render(&info, Missing::Empty)?);
     }
     let info: Info = session.client.get("/info", &[]).await?;
-    session.console.write(pretty(&info).as_bytes())?;
+    session.console.text(&pretty(&info))?;
     let all = info.warnings.iter().flatten();
     for warning in all.chain(&info.swarm.warnings) {
         session.console.line_err(warning);

@@ -44,7 +44,7 @@ pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
         None => print(session, &client, server.as_ref().ok())?,
         Some(format) => {
             let server = server.as_ref().ok().map(|server| json!(server));
-            session.console.line(
+            session.console.verbatim(
                 template(format)?
                     .render(&json!({"Client": client, "Server": server}), Missing::Empty)?,
             )?;

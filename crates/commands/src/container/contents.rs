@@ -62,7 +62,7 @@ pub(super) async fn diff(session: &mut Session, args: &DiffArgs) -> Result<()> {
         _ => format!("C {}\n", change.path),
     };
     let text: String = changes.iter().flatten().map(line).collect();
-    session.console.write(text.as_bytes())
+    session.console.text(&text)
 }
 
 pub(super) async fn export(session: &mut Session, args: &ExportArgs) -> Result<()> {

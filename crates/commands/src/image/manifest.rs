@@ -125,7 +125,7 @@ pub async fn manifest(session: &mut Session, command: &ManifestCommand) -> Resul
         ManifestCommand::Annotate(args) => annotate(session, args),
         ManifestCommand::Inspect(args) => {
             let json = inspect(session, args).await?;
-            session.console.line(indent_json(&json).trim_end())
+            session.console.verbatim(indent_json(&json).trim_end())
         }
         ManifestCommand::Push(args) => push(session, args).await,
         ManifestCommand::Rm { lists } => lists

@@ -110,14 +110,15 @@ pub(super) async fn show(
             !name.starts_with("com.docker.compose.") && !name.starts_with("starling.compose.")
         });
         let time = Timestamp::from_unix_nanos(event.time_nano).to_fixed_string();
-        session.console.line(if args.json {
+        session.console.verbatim(if args.json {
             let object = serde_json::json!({
                 "action": action, "attributes": attributes, "id": id, "service": service, "time": time, "type": "container",
             });
             object.to_string()
         } else {
             let pairs: Vec<String> = attributes.iter().map(|(name, value)| format!("{name}={value}")).collect();
-            format!("{:.TIME_WIDTH$} container {action} {id} ({})", time.replace('T', " "), pairs.join(", "))
+            let line = format!("{:.TIME_WIDTH$} container {action} {id} ({})", time.replace('T', " "), pairs.join(", "));
+            notation::text::printable(&line)
         })?;
     }
     Ok(())

@@ -137,7 +137,7 @@ impl OutputFormat {
         if self.format == "json" {
             return session
                 .console
-                .line(Value::from_iter(entries.map(|it| it.json)).to_string());
+                .verbatim(Value::from_iter(entries.map(|it| it.json)).to_string());
         }
         let rows: String = entries.map(|it| it.cells.join("\t") + "\n").collect();
         session

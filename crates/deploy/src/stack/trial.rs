@@ -149,7 +149,7 @@ pub(super) async fn show(
             text += &plan::tasks(session, outcome).await?;
         }
     }
-    session.console.write(text.as_bytes())?;
+    session.console.text(&text)?;
     let failing: Vec<&str> = outcomes
         .iter()
         .filter(|it| it.1.fails)

@@ -185,12 +185,12 @@ fn print(
     let value = serde_json::to_value(value).map_err(|why| Error::Failed(why.to_string()))?;
     match format.filter(|format| !format.is_empty()) {
         None => session.console.line(text),
-        Some("json") => session.console.line(value.to_string()),
+        Some("json") => session.console.verbatim(value.to_string()),
         Some(template) => {
             let template = Template::parse(&unescape(template))?;
             session
                 .console
-                .line(template.render(&value, Missing::Empty)?)
+                .verbatim(template.render(&value, Missing::Empty)?)
         }
     }
 }
