@@ -13,6 +13,8 @@ pub(crate) const DEFAULT_PORT: u16 = 22;
 pub(crate) const SOCKET: &str = "/run/starling.sock";
 /// The exit code of ssh's own errors.
 const SSH_FAILED: i32 = 255;
+/// The characters of a host's output that a message quotes: a few sentences.
+const MAX_EXCERPT: usize = 300;
 /// The options of commands that ask no questions. A host that is silent for 10 s at the start, or for 60 s later, is given
 /// up. A shared connection would keep the groups that the user had before the installation.
 const UNATTENDED: [&str; 6] = [
@@ -123,7 +125,14 @@ impl Login {
         } else {
             &["-oStrictHostKeyChecking=accept-new"]
         };
-        self.script(accept, "sh -s", script).await
+        match self.script(accept, "sh -s", script).await {
+            // Cloud images let root log in only to name the right user.
+            Err(Failure::Command(why)) => Err(Failure::Command(format!(
+                "{why}\nThe host ran no script for the user {}: name another with --generic-ssh-user.",
+                self.user
+            ))),
+            outcome => outcome,
+        }
     }
 
     /// Runs a script as root.
@@ -179,10 +188,22 @@ async fn finish(ssh: Command, input: Stdio, text: &str) -> Outcome {
     Err(match output.status.code() {
         Some(SSH_FAILED) => explain(said),
         _ if said.is_empty() => {
-            Failure::Command(format!("a command on the host failed ({})", output.status))
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let colon = if printed.trim().is_empty() { "" } else { ": " };
+            Failure::Command(format!(
+                "a command on the host failed ({}){colon}{}",
+                output.status,
+                excerpt(&printed)
+            ))
         }
         _ => Failure::Command(said),
     })
+}
+
+/// Shortens a host's output to one line of a message.
+pub(crate) fn excerpt(output: &str) -> String {
+    let line = notation::text::printable(output.trim());
+    commands::table::ellipsis(&line, MAX_EXCERPT)
 }
 
 /// Adds what to do to an error of ssh.
@@ -215,4 +236,25 @@ pub(crate) fn exec(mut command: Command) -> Error {
 /// Quotes a word for `sh`.
 pub(crate) fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failure_quotes_standard_output_if_there_is_no_error_text() {
+        let failure = async |script: &str| {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", script]);
+            Error::from(finish(shell, Stdio::null(), "").await.unwrap_err()).to_string()
+        };
+        let said = failure("echo 'Please login as the user \"ubuntu\"'; echo; exit 142").await;
+        assert!(
+            said.ends_with("142): Please login as the user \"ubuntu\""),
+            "{said}"
+        );
+        assert_eq!(failure("echo out; echo why >&2; exit 1").await, "why");
+        assert!(failure("exit 1").await.ends_with("(exit status: 1)"));
+    }
 }

@@ -1,6 +1,7 @@
 //! What a host has, and whether Starling can be installed on it.
 
 use crate::failed;
+use crate::ssh::excerpt;
 use client::Result;
 
 /// The script that prints the facts.
@@ -26,6 +27,15 @@ impl Facts {
 
     /// Fails unless the host can run Starling, and the user can install it.
     pub(crate) fn check(&self) -> Result<()> {
+        // Clients reach the daemon through the output of an SSH command, which must have nothing else.
+        if let Some((before, _)) = self.0.split_once("system=")
+            && !before.is_empty()
+        {
+            return Err(failed(format!(
+                "the SSH user's shell prints {:?} before each command, which breaks connections to the daemon: make its profile, such as ~/.bashrc, print only in interactive shells",
+                excerpt(before)
+            )));
+        }
         let (system, kernel) = (self.get("system"), self.get("kernel"));
         if system != "Linux" || numbers(kernel) < numbers(OLDEST_KERNEL) {
             return Err(failed(format!(
@@ -33,9 +43,16 @@ impl Facts {
             )));
         }
         if !self.has("root") {
-            return Err(failed(
-                "the SSH user cannot run sudo without a password: allow that in sudoers, or use --generic-ssh-user root",
-            ));
+            return Err(failed(format!(
+                "the SSH user cannot become root ({}): allow sudo without a password and without a terminal (NOPASSWD and !requiretty in sudoers), or use --generic-ssh-user root",
+                excerpt(self.get("sudo"))
+            )));
+        }
+        if self.has("read_only") {
+            return Err(failed(format!(
+                "the host's {} is read-only, and Starling is installed there: make it writable, or use another system",
+                self.get("read_only")
+            )));
         }
         Ok(())
     }
@@ -76,7 +93,7 @@ mod tests {
     #[test]
     fn unfit_hosts_are_refused_with_the_reason() {
         let fit = format!(
-            "Welcome!\nsystem=Linux\nkernel=5.14.0-70.el9\narchitecture={}\nroot=yes\n",
+            "system=Linux\nkernel=5.14.0-70.el9\narchitecture={}\nroot=yes\n",
             std::env::consts::ARCH
         );
         let check = |more: &str| {
@@ -89,10 +106,34 @@ mod tests {
             ("system=FreeBSD", "runs FreeBSD"),
             ("kernel=5.4.0", "needs Linux 5.14"),
             ("root=", "sudo without a password"),
+            ("read_only=/usr/bin", "/usr/bin is read-only"),
             ("architecture=s390x", "--binary"),
             ("version=starling 0.100.0", "cannot be downgraded"),
         ] {
             let text = check(fact).unwrap_err().to_string();
+            assert!(text.contains(why), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_probe_reports_a_profile_that_prints_and_the_error_of_sudo() {
+        let refusal = |profile: &str| {
+            let script = format!("id() {{ echo ops; }}\n{profile}\n{PROBE}");
+            let mut shell = std::process::Command::new("sh");
+            let output = shell.args(["-c", &script]).output().unwrap();
+            let facts = Facts(String::from_utf8(output.stdout).unwrap());
+            facts.check().err().map(|error| error.to_string())
+        };
+        assert_eq!(refusal("sudo() { echo a warning >&2; }"), None);
+        for (profile, why) in [
+            ("sudo() { :; }; echo Hello", "prints \"Hello\""),
+            ("sudo() { :; }; printf x", "prints \"x\""),
+            (
+                "sudo() { echo 'sudo: sorry, you must have a tty' >&2; return 1; }",
+                "(sudo: sorry, you must have a tty)",
+            ),
+        ] {
+            let text = refusal(profile).unwrap();
             assert!(text.contains(why), "{text}");
         }
     }
