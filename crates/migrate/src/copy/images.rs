@@ -68,7 +68,7 @@ impl Run<'_> {
         name.to_owned()
     }
 
-    async fn find_image(
+    pub(super) async fn find_image(
         &self,
         migrant: &Migrant<'_>,
         name: &str,

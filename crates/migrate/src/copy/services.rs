@@ -1,6 +1,7 @@
 //! Creates services stopped, and starts those that are complete.
 
 use super::{Run, finding};
+use crate::decide::runtimes;
 use crate::decide::services::{
     Migrant, State, has_same_origin, last_tasks, needs_write, runs_once, stamp, started, stopped,
     stopped_after_switch, with_ids,
@@ -79,6 +80,8 @@ impl Run<'_> {
                 format!("not all tasks would find a node: {why}"),
             );
         }
+        // The service is copied in spite of this problem, because the remedy is an update of the copy.
+        self.check_runtime(migrant, &spec).await?;
         if is_refused {
             return Ok(());
         }
@@ -97,6 +100,21 @@ impl Run<'_> {
         } else if self.args.start && self.may_start(migrant, users) {
             self.write(&object, true, &started(spec)).await?;
             self.did(&object, "started")?;
+        }
+        Ok(())
+    }
+
+    async fn check_runtime(&mut self, migrant: &Migrant<'_>, spec: &ServiceSpec) -> Result<()> {
+        let swarms = self.swarms;
+        let special = runtimes::special(&swarms.source, migrant.docker);
+        let Some(container) = migrant.container().filter(|_| !special.is_empty()) else {
+            return Ok(());
+        };
+        let image = self.find_image(migrant, &container.image).await?;
+        let config = image.and_then(|(_, image)| image.config);
+        let image_env = config.map(|it| it.env).unwrap_or_default();
+        if let Some(problem) = runtimes::problem(&special, spec, &image_env) {
+            self.report.add(Level::Error, &migrant.object(), problem);
         }
         Ok(())
     }

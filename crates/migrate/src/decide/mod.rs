@@ -4,6 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod images;
 pub(crate) mod networks;
 pub(crate) mod nodes;
+pub(crate) mod runtimes;
 pub(crate) mod services;
 #[cfg(test)]
 mod tests;

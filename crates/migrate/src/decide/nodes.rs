@@ -134,6 +134,12 @@ fn host(swarms: &Swarms, node: &Node, note: &mut impl FnMut(String)) {
             names.join(", ")
         ));
     }
+    let runtime = &host.info.default_runtime;
+    if !super::runtimes::is_plain(runtime) {
+        note(format!(
+            "Docker's default runtime is {runtime}, which Starling does not use: a service gets GPUs only with --gpus or --device"
+        ));
+    }
     let (theirs, ours) = (
         &host.info.logging_driver,
         &swarms.target.info.logging_driver,

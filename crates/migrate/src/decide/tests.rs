@@ -584,3 +584,48 @@ fn a_subnet_inside_the_ingress_network_is_given_up_only_after_a_refusal() {
     let other = networks::fallback(&swarms, &inside).unwrap();
     assert!(inside.ipam.unwrap().config.is_some() && other.ipam.unwrap().config.is_none());
 }
+
+#[test]
+fn a_service_that_depends_on_the_default_runtime_is_a_problem() {
+    let problem = |runtime: Option<&str>, task: &Value, image_env: &[&str]| {
+        let mut swarms = database("running");
+        match runtime {
+            Some(name) => swarms.source.hosts[1].info.default_runtime = name.into(),
+            None => swarms.source.hosts.truncate(1),
+        }
+        // The service has not run on this host.
+        swarms.source.hosts[0].info.default_runtime = "kata".into();
+        let special = runtimes::special(&swarms.source, &swarms.source.services[0]);
+        let spec = of(json!({"Name": "db", "TaskTemplate": task}));
+        let image_env = Vec::from_iter(image_env.iter().map(|it| (*it).to_owned()));
+        runtimes::problem(&special, &spec, &image_env).unwrap_or_default()
+    };
+    let (nvidia, all) = (Some("nvidia"), "NVIDIA_VISIBLE_DEVICES=all");
+    let with_env = |variable: &str| json!({"ContainerSpec": {"Env": [variable]}});
+    let reserving = |kind: &str| {
+        let resource = json!({"DiscreteResourceSpec": {"Kind": kind, "Value": 1}});
+        json!({"Resources": {"Reservations": {"GenericResources": [resource]}}})
+    };
+    let plain = with_env("A=1");
+    for (text, words) in [
+        (problem(nvidia, &with_env(all), &[]), "update --gpus 1 db"),
+        (problem(nvidia, &plain, &[all]), "runtime nvidia on w1"),
+        (
+            problem(nvidia, &reserving("NVIDIA-GPU"), &[]),
+            "--gpus 1 --generic-resource-rm NVIDIA-GPU db",
+        ),
+        (problem(None, &with_env(all), &[]), "no --from"),
+        (problem(Some("runsc"), &plain, &[]), "runtime runsc"),
+    ] {
+        assert!(text.contains(words), "{words}: {text}");
+    }
+    for text in [
+        problem(Some("runc"), &with_env(all), &[]),
+        problem(None, &plain, &[]),
+        problem(nvidia, &reserving("SSD"), &[]),
+        problem(nvidia, &with_env("NVIDIA_VISIBLE_DEVICES=void"), &[all]),
+        problem(nvidia, &reserving("nvidia.com/gpu"), &[all]),
+    ] {
+        assert_eq!(text, "");
+    }
+}
