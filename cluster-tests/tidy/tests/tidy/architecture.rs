@@ -34,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "consensus",
         ],
     ),
-    ("agent", &["model", "wire"]),
+    ("agent", &["model", "notation", "wire"]),
     ("rooted", &[]),
     ("sandbox", &["disk", "notation", "rooted"]),
     ("registry", &["notation"]),
