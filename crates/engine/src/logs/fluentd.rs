@@ -1,5 +1,5 @@
-//! Fluentd's forward protocol, with Docker's record fields. One message has the lines of one read of the log, so that an
-//! acknowledgement costs one round trip for all of them.
+//! Fluentd's forward protocol, with Docker's record fields. One message has many lines, so that an acknowledgement costs
+//! one round trip for all of them.
 
 use super::LogLine;
 use super::link::Message;
@@ -26,6 +26,9 @@ const EVENT_TIME: u8 = 0;
 /// The fewest bytes of a part that a long line continues after: 16 KiB, less a split character. A shorter part without
 /// a newline is the end of a run's output.
 const MIN_PART: usize = (16 << 10) - 3;
+/// The bytes at which a message ends. Fluent Bit drops the connection at a message that exceeds its buffer, which is often
+/// set to 64 KB.
+const MESSAGE_BYTES: usize = 32 << 10;
 
 /// The long lines whose last part is still to come.
 #[derive(Default)]
@@ -51,13 +54,20 @@ pub(super) struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    pub(super) fn message(&self, lines: &[LogLine], long: &mut LongLines) -> Message {
+    /// Encodes the first lines, at least one, and returns their number.
+    pub(super) fn message(&self, lines: &[LogLine], long: &mut LongLines) -> (usize, Message) {
+        let (mut entries, mut count) = (Vec::new(), 0);
+        for line in lines {
+            if count > 0 && entries.len() + line.data.len() > MESSAGE_BYTES {
+                break;
+            }
+            self.entry(&mut entries, line, long);
+            count += 1;
+        }
         let mut bytes = vec![FIXARRAY + 3];
         string(&mut bytes, self.tag.as_bytes());
-        header(&mut bytes, (FIXARRAY, 16, ARRAY32), lines.len());
-        for line in lines {
-            self.entry(&mut bytes, line, long);
-        }
+        header(&mut bytes, (FIXARRAY, 16, ARRAY32), count);
+        bytes.extend(entries);
         let ack = self
             .ack
             .then(|| format!("{:016x}{:016x}", unique(), unique()));
@@ -66,10 +76,8 @@ impl Encoder<'_> {
             string(&mut bytes, b"chunk");
             string(&mut bytes, chunk.as_bytes());
         }
-        Message {
-            packets: vec![bytes],
-            ack,
-        }
+        let packets = vec![bytes];
+        (count, Message { packets, ack })
     }
 
     fn entry(&self, bytes: &mut Vec<u8>, line: &LogLine, long: &mut LongLines) {
@@ -165,6 +173,10 @@ mod tests {
     use super::*;
 
     fn encoded(sub_second: bool, texts: &[&str]) -> Vec<u8> {
+        messages(sub_second, texts).concat()
+    }
+
+    fn messages(sub_second: bool, texts: &[&str]) -> Vec<Vec<u8>> {
         let lines = texts.iter().map(|text| LogLine {
             stream: LogStream::Stderr,
             time: model::Timestamp(2 * NANOS + 3),
@@ -177,8 +189,26 @@ mod tests {
             sub_second,
             ack: false,
         };
-        let message = encoder.message(&lines.collect::<Vec<_>>(), &mut LongLines::default());
-        message.packets.concat()
+        let (lines, mut long) = (Vec::from_iter(lines), LongLines::default());
+        let (mut rest, mut all) = (&lines[..], Vec::new());
+        while !rest.is_empty() {
+            let (count, message) = encoder.message(rest, &mut long);
+            all.push(message.packets.concat());
+            rest = &rest[count..];
+        }
+        all
+    }
+
+    #[test]
+    fn a_burst_is_split_into_small_messages() {
+        let part = "x".repeat(16 << 10);
+        for texts in [vec!["1\n"; 5000], vec![part.as_str(); 9]] {
+            let all = messages(false, &texts);
+            let longest = all.iter().map(Vec::len).max().unwrap();
+            assert!((16 << 10..33 << 10).contains(&longest), "{longest}");
+            let text = String::from_utf8_lossy(&all.concat()).into_owned();
+            assert_eq!(text.matches("container_id").count(), texts.len());
+        }
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl Sender {
         self.marks.tag.as_deref().unwrap_or(short(self.id()))
     }
 
-    /// Formats the first of `lines`, or all for Fluentd, and returns their number. There is no message for an empty
+    /// Formats the first of `lines`, or several for Fluentd, and returns their number. There is no message for an empty
     /// line to syslog or in GELF.
     pub(super) fn message(&mut self, lines: &[LogLine]) -> (usize, Option<Message>) {
         let line = &lines[0];
@@ -78,9 +78,9 @@ impl Sender {
                     sub_second,
                     ack,
                 };
-                let message = encoder.message(lines, &mut long_lines);
+                let (count, message) = encoder.message(lines, &mut long_lines);
                 self.long_lines = long_lines;
-                return (lines.len(), Some(message));
+                return (count, Some(message));
             }
             LogFormat::Journal => Some(vec![self.entry(
                 severity,
