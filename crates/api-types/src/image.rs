@@ -34,6 +34,8 @@ go_json! {
         comment: String = "Comment",
         /// RFC 3339.
         created: String = "Created" omitempty,
+        /// The container that it was committed from. Before API 1.45.
+        container: String = "Container" omitempty,
         docker_version: String = "DockerVersion",
         author: String = "Author",
         config: Option<ImageConfig> = "Config",
@@ -66,6 +68,8 @@ go_json! {
         healthcheck: Option<HealthConfig> = "Healthcheck" omitempty,
         on_build: Vec<String> = "OnBuild" omitempty,
         shell: Vec<String> = "Shell" omitempty,
+        /// In `ContainerConfig`, the image of the container that was committed.
+        image: String = "Image" omitempty,
     }
 
     /// The layers of an image.

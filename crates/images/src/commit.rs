@@ -36,6 +36,10 @@ pub struct Commit {
     pub created_by: String,
     /// The image's name. An empty name counts as none.
     pub reference: Option<String>,
+    /// The ID of the container that is committed, if any.
+    pub container: String,
+    /// The name by which that container refers to its image.
+    pub container_image: String,
 }
 
 impl Commit {
@@ -185,6 +189,11 @@ impl Base {
         }
         if !commit.created_by.is_empty() {
             step["created_by"] = json!(commit.created_by);
+        }
+        if !commit.container.is_empty() {
+            document["container"] = json!(commit.container);
+            // Docker stores the container's whole configuration, which would keep variables that the commit replaces.
+            document["container_config"] = json!({ "Image": commit.container_image });
         }
         let mut history = match document["history"].take() {
             Value::Array(steps) if !steps.is_empty() => steps,

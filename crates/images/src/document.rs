@@ -41,6 +41,9 @@ pub(crate) struct ConfigDocument {
     pub(crate) os_version: String,
     #[serde(deserialize_with = "null_is_empty")]
     pub(crate) parent: String,
+    /// These two are only displayed, so no value of theirs makes an image unusable.
+    pub(crate) container: serde_json::Value,
+    pub(crate) container_config: serde_json::Value,
     pub(crate) config: Option<ImageConfig>,
     pub(crate) rootfs: RootFs,
     pub(crate) history: Option<Vec<HistoryEntry>>,

@@ -56,6 +56,10 @@ pub struct ImageRecord {
     pub digests: Vec<Reference>,
     /// The image that it was built from, if the configuration names one.
     pub parent: Option<ImageId>,
+    /// The ID of the container that it was committed from, if any.
+    pub container: String,
+    /// The image of that container.
+    pub container_image: String,
     /// The configuration's comment.
     pub comment: String,
     /// The creation time from the configuration, in RFC 3339; empty if not set.

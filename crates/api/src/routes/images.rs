@@ -91,8 +91,18 @@ pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError
         created: record.created.clone(),
         docker_version: record.docker_version.clone(),
         author: record.author.clone(),
-        container_config: Some(config.clone()),
-        config: Some(config),
+        container: match call.version < crate::version::Version(1, 45) {
+            true => record.container.clone(),
+            false => String::new(),
+        },
+        container_config: Some(out::ImageConfig {
+            image: record.container_image.clone(),
+            ..config.clone()
+        }),
+        config: Some(out::ImageConfig {
+            image: String::new(),
+            ..config
+        }),
         architecture: record.architecture.clone(),
         variant: record.variant.clone(),
         os: record.os.clone(),

@@ -45,6 +45,8 @@ impl Engine {
             .volumes
             .0
             .extend(parent.config.volumes.0.clone());
+        commit.container.clone_from(&record.id);
+        commit.container_image.clone_from(&record.config.image);
         commit.created_by = record.process.command.join(" ");
         let (comment, image_ref) = (
             commit.comment.clone(),

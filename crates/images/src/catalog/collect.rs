@@ -26,19 +26,18 @@ impl Inner {
         known.stored.pulled.is_some() && used.is_none_or(|at| at.elapsed() >= GRACE)
     }
 
-    /// The compressed plus unpacked size in bytes of the layers that only these images use.
+    /// The bytes on disk that only these images use.
     fn bytes_only_of(&self, images: &[Arc<ImageRecord>]) -> u64 {
         let ids: BTreeSet<&ImageId> = images.iter().map(|image| &image.id).collect();
         let state = self.state();
         let (these, others): (Vec<_>, Vec<_>) = state
             .images()
             .partition(|known| ids.contains(&known.stored.id));
-        let mut seen: BTreeSet<_> = others.iter().flat_map(|known| &known.chain).collect();
-        let layers = these.iter().flat_map(|known| &known.layers);
-        layers
-            .filter(|layer| seen.insert(&layer.chain_id))
-            .map(|layer| layer.size + layer.blob_size)
-            .sum()
+        let mut parts: BTreeMap<_, _> = these.into_iter().flat_map(CatalogEntry::parts).collect();
+        for (part, _) in others.into_iter().flat_map(CatalogEntry::parts) {
+            parts.remove(&part);
+        }
+        parts.values().sum()
     }
 }
 

@@ -87,6 +87,8 @@ pub(crate) struct CatalogEntry {
     pub(crate) lower: Vec<PathBuf>,
     /// Lowest first.
     pub(crate) layers: Vec<Layer>,
+    /// Its configuration and manifests, with their sizes in bytes.
+    documents: Vec<(Digest, u64)>,
 }
 
 impl CatalogEntry {
@@ -101,7 +103,13 @@ impl CatalogEntry {
             layers.push(store.whole_layer(&plan.chain_id)?);
         }
         let sizes: Vec<u64> = layers.iter().map(|layer| layer.size).collect();
+        let documents = std::iter::once(&stored.id.0).chain(&stored.manifests);
+        let documents = documents.map(|digest| {
+            let found = std::fs::metadata(store.blob_path(digest));
+            (digest.clone(), found.map_or(0, |found| found.len()))
+        });
         Ok(Self {
+            documents: documents.collect(),
             record: Arc::new(describe(&stored, document, &sizes)),
             stored,
             chain: layers.iter().map(|layer| layer.chain_id.clone()).collect(),
@@ -110,15 +118,16 @@ impl CatalogEntry {
         })
     }
 
-    /// Everything on disk that this image needs.
+    /// Everything on disk that this image needs, with its size in bytes. A layer is kept both as a blob and unpacked.
+    pub(super) fn parts(&self) -> impl Iterator<Item = (Held, u64)> {
+        let (documents, layers) = (self.documents.iter().cloned(), self.layers.iter());
+        let blobs = documents.chain(layers.clone().map(|it| (it.blob.clone(), it.blob_size)));
+        let blobs = blobs.map(|(digest, size)| (Held::Blob(digest), size));
+        blobs.chain(layers.map(|it| (Held::Layer(it.chain_id.clone()), it.size)))
+    }
+
     fn needs(&self) -> impl Iterator<Item = Held> {
-        let blobs = std::iter::once(&self.stored.id.0)
-            .chain(&self.stored.manifests)
-            .chain(self.layers.iter().map(|layer| &layer.blob));
-        blobs
-            .cloned()
-            .map(Held::Blob)
-            .chain(self.chain.iter().cloned().map(Held::Layer))
+        self.parts().map(|(part, _)| part)
     }
 }
 
@@ -131,6 +140,7 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
         }
         step
     };
+    let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
     ImageRecord {
         id: stored.id.clone(),
         tags: stored.tags.iter().cloned().collect(),
@@ -139,6 +149,8 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
             .parent
             .clone()
             .or_else(|| document.parent.parse().ok()),
+        container: text(&document.container),
+        container_image: text(&document.container_config["Image"]),
         comment: document.comment,
         created: document.created.unwrap_or_default(),
         author: document.author,

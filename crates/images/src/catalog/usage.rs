@@ -1,17 +1,20 @@
 //! The disk usage of images.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Images;
-use crate::digest::Digest;
+use super::state::CatalogEntry;
+use crate::holds::Held;
 use crate::record::{ImageId, ImageRecord};
 
-/// Bytes of unpacked layers, as [`ImageRecord::size`] counts them.
+/// The bytes that images use.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Usage {
     /// The total for all images, counting each layer once.
-    pub layers: u64,
+    pub total: u64,
+    /// The bytes of each image, including shared layers.
+    pub sizes: BTreeMap<ImageId, u64>,
     /// For each image, the bytes in layers shared with another image. Intermediate images do not count as sharing.
     pub shared: BTreeMap<ImageId, u64>,
 }
@@ -28,26 +31,39 @@ impl Images {
         images
     }
 
-    /// Returns the usage for `system df`. Does not read from disk.
+    /// The usage by unpacked layers, as [`ImageRecord::size`] counts it. Does not read from disk.
     pub fn usage(&self) -> Usage {
-        let top = self.list_top();
+        self.usage_of(|part| matches!(part, Held::Layer(_)))
+    }
+
+    /// The usage by all that is stored, as [`Images::prune`] counts it. Does not read from disk.
+    pub fn disk_usage(&self) -> Usage {
+        self.usage_of(|_| true)
+    }
+
+    fn usage_of(&self, counts: fn(&Held) -> bool) -> Usage {
+        let top: BTreeSet<ImageId> = self.list_top().iter().map(|it| it.id.clone()).collect();
         let state = self.inner.state();
-        let mut layers: BTreeMap<&Digest, (u64, usize)> = BTreeMap::new();
-        for layer in top
-            .iter()
-            .filter_map(|image| state.get(&image.id))
-            .flat_map(|known| &known.layers)
-        {
-            layers.entry(&layer.chain_id).or_insert((layer.size, 0)).1 += 1;
+        let parts = |known: &CatalogEntry| -> BTreeMap<Held, u64> {
+            known.parts().filter(|(part, _)| counts(part)).collect()
+        };
+        let mut all: BTreeMap<Held, (u64, usize)> = BTreeMap::new();
+        for known in state.images() {
+            for (part, size) in parts(known) {
+                all.entry(part).or_insert((size, 0)).1 +=
+                    usize::from(top.contains(&known.stored.id));
+            }
         }
-        let shared = state.images().map(|known| {
-            let own = known.chain.iter().filter_map(|id| layers.get(id));
-            let sizes = own.filter(|(_, users)| *users > 1).map(|(size, _)| size);
-            (known.stored.id.clone(), sizes.sum())
-        });
-        Usage {
-            layers: layers.values().map(|(size, _)| size).sum(),
-            shared: shared.collect(),
+        let mut usage = Usage {
+            total: all.values().map(|(size, _)| size).sum(),
+            ..Usage::default()
+        };
+        for known in state.images() {
+            let (id, mut own) = (&known.stored.id, parts(known));
+            usage.sizes.insert(id.clone(), own.values().sum());
+            own.retain(|part, _| all[part].1 > 1);
+            usage.shared.insert(id.clone(), own.values().sum());
         }
+        usage
     }
 }

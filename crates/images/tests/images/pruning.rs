@@ -35,6 +35,20 @@ fn ids(pruned: Pruned) -> Vec<ImageId> {
 }
 
 #[tokio::test]
+async fn the_disk_usage_is_what_prune_reclaims() {
+    let store = TestStore::new();
+    let base = store.load(simple_archive("base", &[])).await.unwrap();
+    let one = commit(&store, &base[0].id, "1", "one");
+    commit(&store, &base[0].id, "22", "two");
+    let images = &store.images;
+    let usage = images.disk_usage();
+    assert!(usage.total > images.usage().total + 3 * 1024, "{usage:?}");
+    let first = images.prune(&|image| image.id == one).unwrap().bytes;
+    assert_eq!(first, usage.sizes[&one] - usage.shared[&one]);
+    assert_eq!(first + images.prune(&|_| true).unwrap().bytes, usage.total);
+}
+
+#[tokio::test]
 async fn a_shared_parent_is_removed_with_its_last_child() {
     let store = TestStore::new();
     let empty = store.contents();
@@ -61,7 +75,7 @@ async fn a_shared_parent_is_removed_with_its_last_child() {
         "22"
     );
     assert_eq!(images.history("one").unwrap()[1].id.as_ref(), Some(&base));
-    assert_eq!((images.usage().layers, images.usage().shared[&one]), (7, 4));
+    assert_eq!((images.usage().total, images.usage().shared[&one]), (7, 4));
     assert_eq!((images.list().len(), images.list_top().len()), (3, 2));
     assert_eq!(
         ids(images.prune(&|image| image.tags.is_empty()).unwrap()),

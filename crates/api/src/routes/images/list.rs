@@ -63,14 +63,14 @@ pub(crate) fn list(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&lines))
 }
 
-/// Bytes of all layers, and the images with their shared sizes and numbers of containers.
+/// Bytes on disk of all images, and the images with theirs and their numbers of containers.
 pub(crate) fn disk_usage(call: &Call) -> (i64, Vec<Summary>) {
-    let usage = call.api.images.usage();
+    let usage = call.api.images.disk_usage();
     let images = call.api.images.list_top();
     let lines = images
         .iter()
         .map(|image| summary(call, image, Some(&usage), true));
-    (signed(usage.layers), lines.collect())
+    (signed(usage.total), lines.collect())
 }
 
 pub(super) fn dangling(filters: &Filters) -> Result<Option<bool>, ApiError> {
@@ -95,7 +95,8 @@ fn matching(names: &[Reference], patterns: &[Pattern]) -> Vec<String> {
 }
 
 fn summary(call: &Call, image: &ImageRecord, usage: Option<&Usage>, count: bool) -> Summary {
-    let size = signed(image.size);
+    let size = usage.and_then(|usage| usage.sizes.get(&image.id));
+    let size = signed(size.copied().unwrap_or(image.size));
     let shared = usage.and_then(|usage| usage.shared.get(&image.id));
     let mut line = Summary {
         containers: if count {
