@@ -5,7 +5,7 @@ mod mount;
 use crate::networks::{NetworkDefaults, NetworkingConfig};
 pub use mount::{ImageMount, MountConfig, MountKind, MountOrigin, ReadOnlyRecursion, VolumeMount};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -128,6 +128,8 @@ pub struct ContainerConfig {
     pub networking: NetworkingConfig,
     /// Bind mounts, volumes and tmpfs. In a record, anonymous volumes have names and the image's volumes are included.
     pub mounts: Vec<MountConfig>,
+    /// The targets of the binds whose source contains the data root or lies within it. The engine sets this at creation.
+    pub data_root_binds: BTreeSet<PathBuf>,
     /// The root file system is read-only.
     pub read_only: bool,
     /// Prevents processes from gaining privileges through exec.
@@ -202,7 +204,7 @@ pub struct ContainerConfig {
     pub uts: NamespaceMode,
     /// Use the host's cgroup namespace.
     pub host_cgroupns: bool,
-    /// The parent cgroup; the engine's when empty.
+    /// The parent cgroup; the engine's when empty. The name of a systemd slice becomes its path at creation.
     pub cgroup_parent: String,
     /// Bytes of `/dev/shm`; [`crate::SHM_SIZE`] when absent.
     pub shm_size: Option<u64>,
@@ -367,6 +369,9 @@ pub struct ResourceConfig {
     pub memory_bytes: u64,
     /// Processes and threads.
     pub pids: u64,
+    /// Whether an update has set `pids`, so that 0 was asked for. It is kept for display.
+    #[serde(default)]
+    pub pids_updated: bool,
     /// The less common cgroup settings.
     #[serde(default)]
     pub tuning: sandbox::tuning::Tuning,

@@ -35,6 +35,8 @@ pub(crate) struct Container {
     pub(crate) injected: Mutex<Option<Injected>>,
     /// The last run that has a health monitor.
     pub(crate) monitored: AtomicU64,
+    /// The last run whose OOM kills are watched.
+    pub(crate) oom_watched: AtomicU64,
     /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
     pub(crate) ends: watch::Sender<State>,
     pending: Mutex<Pending>,
@@ -77,6 +79,7 @@ impl Container {
             mounted_layers: Vec::new(),
             injected: Mutex::new(None),
             monitored: AtomicU64::new(0),
+            oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),
             pending: Mutex::default(),
         }

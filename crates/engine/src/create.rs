@@ -106,6 +106,7 @@ impl Engine {
         let mounted_layers = volumes::image::hold(&config, &inner.images)?;
         let process = merge(&id, &config, &rootfs.config, &host::hostname())?;
         check(&config)?;
+        self.find_data_root_binds(&mut config).await?;
         let name = config.name.clone();
         let reservation = inner
             .reserve(&name, &id)
@@ -139,6 +140,22 @@ impl Engine {
         Ok(id)
     }
 
+    async fn find_data_root_binds(&self, config: &mut ContainerConfig) -> Result<(), CreateError> {
+        let mut binds = config.mounts.clone();
+        binds.retain(|mount| matches!(mount.kind, MountKind::Bind { .. }));
+        if binds.is_empty() {
+            return Ok(());
+        }
+        let data_root = self.0.config.data_root.clone();
+        let find = move || crate::propagation::data_root_binds(&binds, &data_root);
+        let found = tokio::task::spawn_blocking(find).await;
+        config.data_root_binds = found.map_err(|error| CreateError::Record(error.to_string()))?;
+        for warning in config.propagation_warnings() {
+            tracing::warn!(container = config.name, "{warning}");
+        }
+        Ok(())
+    }
+
     /// Completes `config` from the daemon's settings, other containers and images.
     pub(crate) fn complete(
         &self,
@@ -149,6 +166,9 @@ impl Engine {
         config.log = log.map_err(CreateError::Invalid)?;
         if config.stop_signal.is_empty() {
             config.stop_signal = image.stop_signal.clone().unwrap_or_default();
+        }
+        if let Some(path) = sandbox::slice_path(&config.cgroup_parent) {
+            config.cgroup_parent = path;
         }
         clean_targets(config);
         self.prepare_networks(config, image.exposed_ports.iter())?;
@@ -189,8 +209,8 @@ impl Engine {
             .map_or(&[][..], |layers| &layers.lower[..]);
         for (target, volume) in volumes::of(&record.config) {
             let claim = store.claim(volume, &record.id)?;
-            if !volume.no_copy && volume.subpath.is_empty() {
-                store.fill(&claim, lower, target)?;
+            if !volume.no_copy {
+                store.fill(&claim, &volume.subpath, lower, target)?;
             }
         }
         Ok(())

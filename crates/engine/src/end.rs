@@ -63,6 +63,7 @@ impl Engine {
         };
         self.now_running(container, run, started);
         if container.state.borrow().is_in(run) {
+            self.remember_cluster_networks(container).await;
             self.release(container).await;
             self.publish_exit(container, &exit);
         }
@@ -82,15 +83,16 @@ impl Engine {
 
     fn publish_exit(&self, container: &Arc<Container>, exit: &Exit) {
         let mut state = container.view().state;
+        let has_unreported_oom = crate::oom::settle(&mut state, exit);
+        let is_first_oom = state.oom_kills == 0;
         state.end(exit);
         let ran = Duration::from_nanos(state.finished_at.saturating_sub(state.started_at));
         if exit.error != sandbox::STOPPED_WITH_HOST {
             self.plan_restart(container, &mut state, ran);
         }
         container.state.send_replace(state);
-        if exit.oom_killed {
-            metrics::RECORDED.oom_kills.inc();
-            self.0.emit(container, ContainerAction::Oom);
+        if has_unreported_oom {
+            self.0.report_oom(container, is_first_oom);
         }
         let exit_code = exit.exit_code;
         self.0

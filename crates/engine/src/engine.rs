@@ -81,6 +81,17 @@ impl Index {
         users
     }
 
+    /// The container with this name, or the one that `CONTAINER/ALIAS` links to.
+    fn named(&self, name: &str) -> Option<&Arc<Container>> {
+        let own = |name: &str| self.by_id.get(self.by_name.get(name)?);
+        let Some((parent, alias)) = name.split_once('/') else {
+            return own(name);
+        };
+        let parent = own(parent)?.record();
+        let mut links = parent.config.networking.links.iter();
+        own(&links.find(|(_, known)| known == alias)?.0)
+    }
+
     fn remove(&mut self, record: &ContainerRecord) {
         self.by_id.remove(&record.id);
         self.by_name.remove(&record.config.name);
@@ -155,8 +166,7 @@ impl Inner {
     pub(crate) fn find(&self, reference: &str) -> Result<Arc<Container>, FindError> {
         let index = self.index();
         let name = reference.strip_prefix('/').unwrap_or(reference);
-        let named = || index.by_id.get(index.by_name.get(name)?);
-        if let Some(container) = index.by_id.get(reference).or_else(named) {
+        if let Some(container) = index.by_id.get(reference).or_else(|| index.named(name)) {
             return Ok(Arc::clone(container));
         }
         if reference.is_empty() {

@@ -2,11 +2,14 @@
 //! covers a container's network settings and life cycle. Tasks bring their own namespace and are not handled here.
 
 mod connect;
+mod identity;
 mod leases;
 mod links;
 mod prepare;
 mod run;
 
+pub(crate) use connect::set_on_host_network;
+pub use identity::NetworkIdentity;
 pub use leases::{ClusterNetworks, LeaseRequest};
 pub use network::HostAccess;
 pub use network::local::{
@@ -22,7 +25,7 @@ use crate::error::FindError;
 use crate::record::{ContainerRecord, ContainerView, Phase};
 use network::local::{Request, Settings};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -43,6 +46,10 @@ pub struct NetworkingConfig {
     pub publish_all: bool,
     /// Linked containers on the default bridge, as pairs of name and alias.
     pub links: Vec<(String, String)>,
+    /// The cluster networks that its endpoints last referred to, by [`EndpointConfig::network`].
+    pub cluster_networks: BTreeMap<String, NetworkIdentity>,
+    /// Whether it has the host's network mode but was disconnected, which lasts until its next start.
+    pub left_host_network: bool,
 }
 
 pub(crate) struct Networks {

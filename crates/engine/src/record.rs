@@ -84,8 +84,17 @@ pub struct State {
     pub finished_at: u64,
     /// The exit code of the last run or of a failed start.
     pub exit_code: i32,
-    /// The kernel killed it for lack of memory.
+    /// The kernel has killed a process of this run for lack of memory.
     pub oom_killed: bool,
+    /// How many such kills were seen while it ran.
+    #[serde(default)]
+    pub oom_kills: u64,
+    /// When the last of them was seen, in nanoseconds since 1970.
+    #[serde(default)]
+    pub oom_at: u64,
+    /// Whether it exited for another reason than such a kill.
+    #[serde(default)]
+    pub outlived_oom: bool,
     /// Why it exited or did not start, if the cause was not the process itself.
     pub error: String,
     /// Its health as last seen; none without a health check, or before it runs.
@@ -142,8 +151,12 @@ impl State {
         self.paused = false;
         self.finished_at = exit.finished_at.max(1);
         self.exit_code = exit.exit_code;
-        self.oom_killed = exit.oom_killed;
         self.error.clone_from(&exit.error);
+    }
+
+    /// Whether it exited because the kernel killed a process for lack of memory.
+    pub fn ended_by_oom(&self) -> bool {
+        self.oom_killed && !self.outlived_oom
     }
 
     /// The state's name in Docker's API.

@@ -72,7 +72,7 @@ pub(crate) fn build(
         }
         NetworkMode::Joined { namespace, .. } => Network::Joined(namespace.clone()),
     };
-    let mounts = config.mounts.iter().map(|m| mount(m, sources));
+    let mounts = config.mounts.iter().map(|m| mount(m, config, sources));
     spec.mounts = mounts.collect::<Result<_, _>>()?;
     spec.init = config.init;
     spec.tty = config.tty;
@@ -153,7 +153,11 @@ fn device(device: &crate::config::DeviceConfig) -> Device {
     }
 }
 
-fn mount(mount: &MountConfig, sources: &Sources) -> Result<Mount, CreateError> {
+fn mount(
+    mount: &MountConfig,
+    config: &crate::ContainerConfig,
+    sources: &Sources,
+) -> Result<Mount, CreateError> {
     let target = mount.target.clone();
     Ok(match &mount.kind {
         MountKind::Bind {
@@ -172,7 +176,10 @@ fn mount(mount: &MountConfig, sources: &Sources) -> Result<Mount, CreateError> {
                 ReadOnlyRecursion::Force => spec::ReadOnlyRecursion::Force,
             },
             recursive: *recursive,
-            propagation: propagation(mode)?,
+            propagation: match config.is_slave_by_default(mount) {
+                true => Propagation::RslaveIfShared,
+                false => propagation(mode)?,
+            },
         },
         MountKind::Volume(crate::VolumeMount { name, .. })
         | MountKind::Image(crate::ImageMount {

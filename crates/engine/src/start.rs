@@ -89,6 +89,8 @@ impl Engine {
     }
 
     async fn launch(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        let rejoined = crate::networks::set_on_host_network(container, true).await;
+        rejoined.map_err(StartError::Network)?;
         let spec = self.next_spec(container).await?;
         self.hand_over(container, spec).await
     }
@@ -252,6 +254,7 @@ impl Engine {
             .send_if_modified(|state| state.begin(run, started.pid, started.started_at));
         container.forget_injected();
         health::watch(self, container);
+        crate::oom::watch(self, container);
         if !begins {
             return;
         }

@@ -130,6 +130,8 @@ pub fn container_config(
         },
         groups: spec.groups.clone(),
         init: spec.init.unwrap_or(defaults.init),
+        // `inspect` tells an explicit `false` from none.
+        verbatim: BTreeMap::from_iter(spec.init.map(|init| ("Init".to_owned(), init.into()))),
         tty: spec.tty,
         open_stdin: spec.open_stdin,
         healthcheck: spec.healthcheck.as_ref().map(healthcheck),
@@ -555,7 +557,7 @@ pub(crate) mod tests {
             });
         });
         let says = container_config(&says, &node(), &defaults).unwrap();
-        assert!(!says.init);
+        assert!(!says.init && says.verbatim["Init"] == false && open.verbatim.is_empty());
         assert_eq!(says.stop_timeout, Some(Duration::ZERO));
         assert_eq!(says.ulimits, [limit("nofile", 5), limit("nproc", 2)]);
         assert_eq!(says.dns.search, ["own.example"]);

@@ -5,7 +5,7 @@
 use super::networks::FactsView;
 use agent::AgentStatus;
 use engine::Engine;
-use engine::networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError};
+use engine::networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError, NetworkIdentity};
 use futures_util::future::{BoxFuture, FutureExt, try_join_all};
 use manager::{Connector, StandaloneContainerClient};
 use model::control::ControlError;
@@ -23,6 +23,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
 /// How long a container's exit waits for its addresses to be released for reuse. That takes one commit.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the leader has to name a network. That takes one round trip.
+const FIND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before retrying a release.
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 
@@ -205,6 +207,24 @@ impl StandaloneContainers {
         })
     }
 
+    async fn identify(&self, network: String) -> Result<Option<NetworkIdentity>, NetworkError> {
+        let asked = async {
+            let leader = self.link().ok_or_else(no_leader)?.leader().await?;
+            leader.find(&network).await
+        };
+        let found = timeout(FIND_TIMEOUT, asked).await;
+        match found.unwrap_or_else(|_| Err(no_leader())) {
+            Ok(found) => Ok(Some(NetworkIdentity {
+                id: found.id.to_string(),
+                name: found.spec.name.clone(),
+            })),
+            Err(error @ ControlError::Unavailable(_)) => Err(NetworkError::Failed(format!(
+                "cannot look up the network {network}: {error}"
+            ))),
+            Err(_) => Ok(None),
+        }
+    }
+
     fn forget(&self, key: &LeaseKey) {
         self.in_use().remove(key);
         self.unused.notify_one();
@@ -214,6 +234,13 @@ impl StandaloneContainers {
 impl ClusterNetworks for StandaloneContainers {
     fn join(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>> {
         self.lease(request).boxed()
+    }
+
+    fn find(
+        &self,
+        network: String,
+    ) -> BoxFuture<'_, Result<Option<NetworkIdentity>, NetworkError>> {
+        self.identify(network).boxed()
     }
 
     fn carried(&self) -> Vec<Arc<Network>> {

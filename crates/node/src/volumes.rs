@@ -17,9 +17,9 @@ pub struct EngineVolumes(pub Engine, pub Swarm);
 /// Converts to an API error whose text includes all causes.
 fn refused(error: VolumeError) -> ApiError {
     let status = match &error {
-        VolumeError::NotFound(_) => StatusCode::NOT_FOUND,
+        VolumeError::NotFound(_) | VolumeError::Driver(_) => StatusCode::NOT_FOUND,
         VolumeError::InUse { .. } => StatusCode::CONFLICT,
-        VolumeError::Invalid(_) | VolumeError::Driver(_) => StatusCode::BAD_REQUEST,
+        VolumeError::Invalid(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     ApiError::new(status, with_causes(&error))

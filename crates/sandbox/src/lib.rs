@@ -31,7 +31,9 @@ pub mod systemd;
 pub mod tuning;
 
 pub use cgroup::support::Support;
-pub use cgroup::{change_limits, cpu_bandwidth, meter, totals};
+pub use cgroup::{
+    OomWatch, change_limits, cpu_bandwidth, leave_root_cgroup, meter, slice_path, totals,
+};
 pub use client::{
     ClientError, ConnectError, ExecError, ExecHandle, StartError, Started, Supervisor,
     SupervisorConfig,

@@ -283,6 +283,8 @@ pub enum Propagation {
     Slave,
     /// From the host into the container, for the whole tree.
     Rslave,
+    /// Like `Rslave`, but a source whose mount does not propagate is accepted, and stays private.
+    RslaveIfShared,
     /// Both directions.
     Shared,
     /// Both directions, for the whole tree.
@@ -326,6 +328,9 @@ pub struct NodeSettings {
     pub uid: Option<u32>,
     /// Group.
     pub gid: Option<u32>,
+    /// Whether an absent owner or group is that of the container's user, unless that is 0.
+    #[serde(default)]
+    pub for_user: bool,
 }
 
 /// What the files of a mount cannot do, as in mount(8).

@@ -130,6 +130,9 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     if let Some(obstacle) = sandbox::overlay_obstacle(&config.data_root) {
         tracing::error!("{obstacle}");
     }
+    if let Err(error) = sandbox::leave_root_cgroup() {
+        tracing::error!("{error}");
+    }
     let engine = Engine::open(engine_config(&config)?, images.clone())
         .await
         .context("cannot open the engine")?;

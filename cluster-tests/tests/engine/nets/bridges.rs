@@ -63,6 +63,11 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
     // A link follows its container to another address.
     serve(host, "app", "--link db:store")?;
     wait_reachable(host, "app", "store", "db")?;
+    let names = "ps --no-trunc --format {{.Names}} -f name=";
+    assert_eq!(docker(host, &format!("{names}db"))?, "app/store,db");
+    assert_eq!(docker(host, &format!("{names}app"))?, "app");
+    assert_eq!(docker(host, "inspect -f {{.Name}} app/store")?, "/db");
+    ensure_refused(host, "container inspect app/other", "No such container")?;
     docker(host, "stop db")?;
     ensure_run_refused(host, "--network container:db", "non running container")?;
     ensure_run_refused(host, "--link db", "non running container")?;
@@ -79,6 +84,42 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
     ensure_run_refused(host, "--network container:db -p 80", "conflicting options")?;
     ensure_run_refused(host, "--network hostnet", "network hostnet not found")?;
     ensure_refused(host, "network rm bridge", "pre-defined")
+}
+
+#[test]
+fn a_stopped_container_leaves_and_joins_its_network_in_every_mode() -> Result<()> {
+    let cluster = hosts(0, &[])?;
+    let host = cluster.host("m1");
+    docker(host, "network create own")?;
+    for mode in ["host", "none", "bridge", "own"] {
+        serve(host, mode, &format!("--network {mode}"))?;
+        let shown = || -> Result<_> {
+            let all = host.api().get(&format!("/containers/{mode}/json"))?;
+            let id = all["NetworkSettings"]["Networks"][mode]["NetworkID"].as_str();
+            Ok((
+                id.map(str::to_owned),
+                all["HostConfig"]["NetworkMode"].clone(),
+            ))
+        };
+        let running = shown()?;
+        let id = running.0.clone().unwrap_or_default();
+        docker(host, &format!("kill {mode}"))?;
+        for (leaves, joins) in [(id.as_str(), mode), (mode, id.as_str())] {
+            docker(host, &format!("network disconnect -f {leaves} {mode}"))?;
+            assert_eq!(shown()?.0, None, "{mode}");
+            docker(host, &format!("network connect {joins} {mode}"))?;
+            assert_eq!(shown()?, running);
+        }
+    }
+    // As in Docker, the next start is on the host's network again.
+    docker(host, "network disconnect host host")?;
+    docker(host, "start host")?;
+    let networks = host.docker_words(
+        "container inspect host -f",
+        &["{{json .NetworkSettings.Networks}}"],
+    )?;
+    ensure_contains(networks, &["\"host\":"])?;
+    ensure_refused(host, "network disconnect host host", "host network mode")
 }
 
 #[test]

@@ -43,6 +43,8 @@ fn limits_apply_and_are_updated_while_running() -> Result<()> {
             docker(host, "inspect -f {{.HostConfig.RestartPolicy.Name}} one")?,
             "on-failure"
         );
+        let shown = host.api().get("/containers/one/json")?;
+        assert_eq!(shown["HostConfig"]["PidsLimit"], 0);
         docker(host, "update -m 32m --memory-swap 32m one")?;
         assert_contains(&exec(host, "one", LIMITS)?, "33554432 100000");
 

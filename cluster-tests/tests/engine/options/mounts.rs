@@ -94,6 +94,51 @@ fn bind_and_tmpfs_mounts_honor_their_options() -> Result<()> {
     })
 }
 
+#[test]
+fn a_bind_that_overlaps_the_data_root_follows_the_hosts_mounts() -> Result<()> {
+    on_a_host(|host| {
+        let on_host = |script: &str| -> Result<()> {
+            let script = format!("cd {}; {script}", host.dir().display());
+            let output = host.exec(&["sh", "-ec", &script])?;
+            anyhow::ensure!(output.status.success(), "{script}: {output:?}");
+            Ok(())
+        };
+        // The container starts even if the source does not propagate.
+        on_host("mount --make-rprivate /")?;
+        assert_eq!(run_script(host, "-v /:/host:ro", "echo ran")?, "ran");
+        on_host(
+            "mkdir -p disks/early disks/late; mount -t tmpfs early disks/early; mount --make-rshared /",
+        )?;
+        let dir = host.dir().display().to_string();
+        let binds =
+            format!("-v {dir}:/short --mount type=bind,src={dir},dst=/long -v {dir}/disks:/other");
+        start_idle(host, "one", &binds)?;
+        start_idle(host, "two", "--volumes-from one")?;
+        on_host("mount -t tmpfs late disks/late; umount disks/early")?;
+        for name in ["one", "two"] {
+            assert_eq!(
+                exec(
+                    host,
+                    name,
+                    "grep -E '^(early|late) ' /proc/mounts | cut -d' ' -f2 | sort"
+                )?,
+                "/long/disks/late /other/early /short/disks/late"
+            );
+        }
+        let shown = host.docker_words(
+            "inspect one -f",
+            &["{{range .Mounts}}{{.Destination}}={{.Propagation}} {{end}}"],
+        )?;
+        for expected in ["/short=rslave", "/long=rslave", "/other=rprivate"] {
+            assert_contains(&shown, expected);
+        }
+        let private = json!([{"Type": "bind", "Source": "/", "Target": "/h", "BindOptions": {"Propagation": "rprivate"}}]);
+        let made = create(host, "private", &private, "true")?;
+        assert_contains(&made["Warnings"].to_string(), "use rslave");
+        docker(host, "start -a private").map(drop)
+    })
+}
+
 /// Creates a container through the API, because older CLIs support neither subpaths nor image mounts.
 fn create(host: &Host, name: &str, mounts: &Value, script: &str) -> Result<Value> {
     let request = json!({"Image": IMAGE, "Cmd": ["sh", "-c", script], "HostConfig": {"NetworkMode": "none", "Mounts": mounts}});
@@ -115,13 +160,26 @@ fn image_and_subpath_mounts_work_and_reject_escaping_links() -> Result<()> {
         docker(host, "commit maker content")?;
         let volume = |part| json!({"Type": "volume", "Source": "data", "Target": "/a", "VolumeOptions": {"Subpath": part}});
         let image = |part| json!({"Type": "image", "Source": "content", "Target": "/b", "ImageOptions": {"Subpath": part}});
-        for mount in [volume("out"), image("i/out")] {
+        let (made, maker) = (
+            host.api().get("/v1.43/images/content/json")?,
+            host.api().get("/containers/maker/json")?,
+        );
+        assert_eq!(made["Container"], maker["Id"]);
+        assert_eq!(made["ContainerConfig"]["Image"], IMAGE);
+        for (kind, mount) in [("volume", volume("out")), ("image", image("i/out"))] {
             create(host, "linked", &json!([mount]), "true")?;
-            ensure_refused(host, "start linked", "out' of the")?;
+            ensure_refused(
+                host,
+                "start linked",
+                &format!("leads out of the {kind} through a symbolic link"),
+            )?;
             docker(host, "rm linked")?;
         }
         let refused = create(host, "up", &json!([volume("../..")]), "true").unwrap_err();
         assert_contains(&format!("{refused:#}"), "subpath must be a relative path");
+        let foreign = json!([{"Type": "volume", "Target": "/a", "VolumeOptions": {"DriverConfig": {"Name": "other"}}}]);
+        let refused = create(host, "foreign", &foreign, "true").unwrap_err();
+        assert_contains(&format!("{refused:#}"), "404");
 
         let mounts = json!([volume("part"), image("i/part"), {"Type": "image", "Source": IMAGE, "Target": "/c"}]);
         create(

@@ -48,6 +48,9 @@ fn containers_and_tasks_communicate_on_an_overlay() -> Result<()> {
         )
     })?;
     story.step("connect and disconnect", || connect(manager, worker))?;
+    story.step("a stopped container is disconnected by name or ID", || {
+        reconnect_stopped(worker)
+    })?;
     story.step("the address is free when the container has exited", || {
         check_address_release(manager, worker)
     })?;
@@ -135,6 +138,24 @@ fn connect(manager: &Host, worker: &Host) -> Result<()> {
     )?;
     wait_for_page(worker, "docker exec standalone", "late", "the-late")?;
     manager.docker_words("rm -f late", &[]).map(drop)
+}
+
+/// The steps with which Portainer and Watchtower replace a container, and undo that.
+fn reconnect_stopped(worker: &Host) -> Result<()> {
+    let script = format!(
+        r#"ids() {{ docker inspect -f '{{{{range $name, $it := .NetworkSettings.Networks}}}}{{{{$name}}}}={{{{$it.NetworkID}}}}{{{{end}}}}' $1; }}
+        docker run -d --name old --network shop {IMAGE} sleep 600
+        running=$(ids old); id=${{running#shop=}}
+        docker kill old; docker wait old; test "$(ids old)" = $running
+        docker network disconnect -f $id old; test -z "$(ids old)"
+        docker network connect $id old; test "$(ids old)" = $running
+        docker network disconnect shop old; test -z "$(ids old)"
+        docker create --name new --network shop {IMAGE} true
+        docker network disconnect $id new; test -z "$(ids new)"
+        docker network connect shop new; docker network connect $id new; test "$(ids new)" = $running
+        docker start -a new; docker rm old new"#
+    );
+    shell(worker, &script).map(drop)
 }
 
 fn check_address_release(manager: &Host, worker: &Host) -> Result<()> {

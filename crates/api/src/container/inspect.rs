@@ -43,7 +43,7 @@ pub(crate) fn in_effect(engine: &Engine, view: &ContainerView) -> json::Containe
         exec_ids: super::or_null(engine.exec_ids(&record.id)),
         host_config: Some(host::show(config)),
         graph_driver: layers(&places),
-        mounts: mounts::points(engine, &config.mounts),
+        mounts: mounts::points(engine, config),
         app_armor_profile: config.apparmor.clone().unwrap_or_default(),
         process_label: String::new(),
         config: Some(process::show(record)),
@@ -127,7 +127,7 @@ pub(crate) fn summary(engine: &Engine, view: &ContainerView, now: i64) -> json::
         state: view.state.name().into(),
         status: status(&view.state, now.unsigned_abs()),
         health: Some(health_summary(view.state.health.as_ref())),
-        mounts: mounts::points(engine, &record.config.mounts),
+        mounts: mounts::points(engine, &record.config),
         ..Default::default()
     };
     shown.host_config.annotations = record.config.annotations.clone();

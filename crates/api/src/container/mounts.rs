@@ -6,8 +6,8 @@ use api_types::Driver;
 use api_types::container::{CreateRequest, HostConfig, MountPoint};
 use api_types::mount::{BindOptions, ImageOptions, Mount, TmpfsOptions, VolumeOptions};
 use engine::{
-    Engine, ImageMount, LOCAL_DRIVER, MountConfig, MountKind, MountOrigin, ReadOnlyRecursion,
-    VolumeMount,
+    ContainerConfig, Engine, ImageMount, LOCAL_DRIVER, MountConfig, MountKind, MountOrigin,
+    ReadOnlyRecursion, VolumeMount,
 };
 use std::path::Path;
 
@@ -214,14 +214,14 @@ fn show_long(mount: &MountConfig) -> Mount {
 }
 
 /// `Mounts` of `inspect` and of lists.
-pub(super) fn points(engine: &Engine, mounts: &[MountConfig]) -> Vec<MountPoint> {
+pub(super) fn points(engine: &Engine, config: &ContainerConfig) -> Vec<MountPoint> {
+    let mounts = config.mounts.iter();
     mounts
-        .iter()
-        .filter_map(|mount| point(engine, mount))
+        .filter_map(|mount| point(engine, config, mount))
         .collect()
 }
 
-fn point(engine: &Engine, mount: &MountConfig) -> Option<MountPoint> {
+fn point(engine: &Engine, config: &ContainerConfig, mount: &MountConfig) -> Option<MountPoint> {
     let mode = match (&mount.origin, &mount.kind) {
         // Docker leaves `--tmpfs` out here.
         (MountOrigin::Short(_), MountKind::Tmpfs { .. }) => return None,
@@ -243,9 +243,12 @@ fn point(engine: &Engine, mount: &MountConfig) -> Option<MountPoint> {
             ..
         } => {
             point.source = source.display().to_string();
-            point.propagation = unless_default(propagation.as_str())
-                .unwrap_or("rprivate")
-                .into();
+            point.propagation = match propagation.as_str() {
+                "" if config.is_slave_by_default(mount) => "rslave",
+                "" => "rprivate",
+                asked => asked,
+            }
+            .into();
         }
         MountKind::Volume(volume) => {
             point.source = engine.volume_path(&volume.name).display().to_string();

@@ -355,17 +355,26 @@ fn networks(
         let given = place.and_then(|place| place.on(&config.network));
         let mut shown = show_endpoint(config, given);
         shown.dns_names = (config.network != BRIDGE_NETWORK).then(|| record.names_on(config));
-        if given.is_none() {
-            shown.network_id = id(&config.network);
-        }
-        (
-            given
-                .map_or(&config.network, |given| &given.network)
-                .clone(),
-            shown,
-        )
+        let last = record
+            .config
+            .networking
+            .cluster_networks
+            .get(&config.network);
+        let name = match (given, last) {
+            (Some(given), _) => &given.network,
+            (None, Some(last)) => {
+                shown.network_id.clone_from(&last.id);
+                &last.name
+            }
+            (None, None) => {
+                shown.network_id = id(&config.network);
+                &config.network
+            }
+        };
+        (name.clone(), shown)
     };
     match &record.config.network {
+        NetworkMode::Host if record.config.networking.left_host_network => BTreeMap::new(),
         NetworkMode::Host => only(HOST_NETWORK),
         NetworkMode::Loopback => only(NO_NETWORK),
         // Docker's name for the network that provides external connectivity.

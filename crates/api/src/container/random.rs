@@ -20,7 +20,7 @@ const CONFIG: &str = r#"{
 
 /// Values of the fields of `HostConfig`.
 const HOST_CONFIG: &str = r#"{
-    "Binds": [["/a:/b:ro,rslave", "vv:/v:nocopy"], ["/c"]], "Tmpfs": [{"/t": ""}, {"/t": "ro,size=1m"}], "VolumesFrom": [["a:ro"]],
+    "Binds": [["/a:/b:ro,rslave", "vv:/v:nocopy"], ["/c"]], "Tmpfs": [{"/t": ""}, {"/t": "ro,size=1m"}], "VolumesFrom": [[], ["a:ro"]],
     "Mounts": [
         [{"Type": "bind", "Source": "/s", "Target": "/m", "BindOptions": {"Propagation": "slave", "NonRecursive": true, "CreateMountpoint": true}}],
         [{"Type": "bind", "Source": "/s", "Target": "/m", "ReadOnly": true, "BindOptions": {"ReadOnlyForceRecursive": true}}],
@@ -33,18 +33,18 @@ const HOST_CONFIG: &str = r#"{
     "RestartPolicy": [{"Name": "on-failure", "MaximumRetryCount": 2}, {"Name": "always", "MaximumRetryCount": 0}, {"Name": "unless-stopped", "MaximumRetryCount": 0}],
     "AutoRemove": [true], "ContainerIDFile": ["/id"], "ConsoleSize": [[24, 80]], "Annotations": [{"a": "b"}], "Init": [true, false],
     "LogConfig": [{"Type": "syslog", "Config": {"tag": "t"}}, {"Type": "json-file", "Config": {}}, {"Type": "json-file", "Config": {"max-size": "1m"}}],
-    "DeviceRequests": [[{"Driver": "cdi", "Count": 0, "DeviceIDs": ["a.test/gpu=0"], "Capabilities": [["gpu"]], "Options": {"a": "b"}}]],
+    "DeviceRequests": [[], [{"Driver": "cdi", "Count": 0, "DeviceIDs": ["a.test/gpu=0"], "Capabilities": [["gpu"]], "Options": {"a": "b"}}]],
     "Runtime": ["runc", "starling", "nvidia"], "Isolation": ["default"], "VolumeDriver": ["local", "other"],
     "NetworkMode": ["bridge", "own"], "PublishAllPorts": [true], "Links": [["/db:/c/alias"]],
     "PortBindings": [{}, {"80": [{"HostIp": "[::1]", "HostPort": "0"}], "53/udp": []}, {"80/tcp": [{"HostIp": "", "HostPort": "1-2"}]}],
     "Dns": [[], ["192.0.2.1"]], "DnsOptions": [["ndots:1"]], "DnsSearch": [["s"]], "ExtraHosts": [["a:2001:db8::1", "b:host-gateway"], ["c:[::1]"]],
     "PidMode": ["host", "container:a"], "UTSMode": ["host", "container:b"], "IpcMode": ["none", "shareable", "host", "container:c"],
     "CgroupnsMode": ["host"], "UsernsMode": ["host"], "CgroupParent": ["/p"], "ShmSize": [1], "Sysctls": [{"a": "1"}], "OomScoreAdj": [-5],
-    "Privileged": [true], "ReadonlyRootfs": [true], "CapAdd": [["KILL"]], "CapDrop": [["ALL"]], "GroupAdd": [["g"]],
-    "SecurityOpt": [["no-new-privileges:true", "seccomp={}"], ["apparmor=p", "label=level:s0:c1", "label=type:t"]],
-    "MaskedPaths": [[], ["/m"]], "ReadonlyPaths": [[], ["/r"]], "DeviceCgroupRules": [["c 1:3 r"]],
+    "Privileged": [true], "ReadonlyRootfs": [true], "CapAdd": [[], ["KILL"]], "CapDrop": [[], ["ALL"]], "GroupAdd": [[], ["g"]],
+    "SecurityOpt": [[], ["no-new-privileges:true", "seccomp={}"], ["apparmor=p", "label=level:s0:c1", "label=type:t"]],
+    "MaskedPaths": [[], ["/m"]], "ReadonlyPaths": [[], ["/r"]], "DeviceCgroupRules": [[], ["c 1:3 r"]],
     "Devices": [[{"PathOnHost": "/h", "PathInContainer": "/c", "CgroupPermissions": "r"}], [{"PathOnHost": "/h", "PathInContainer": "", "CgroupPermissions": ""}]],
-    "Ulimits": [[{"Name": "core", "Soft": 1, "Hard": -1}]],
+    "Ulimits": [[], [{"Name": "core", "Soft": 1, "Hard": -1}]],
     "NanoCpus": [1], "CpuShares": [2], "CpuPeriod": [3], "CpuQuota": [-1, 4], "CpusetCpus": ["5"], "CpusetMems": ["6"], "PidsLimit": [7],
     "Memory": [8], "MemoryReservation": [9], "MemorySwap": [-1, 10], "MemorySwappiness": [0, 11], "OomKillDisable": [true], "BlkioWeight": [12],
     "BlkioDeviceReadBps": [[{"Path": "/d", "Rate": 1}]], "BlkioDeviceWriteBps": [[{"Path": "/d", "Rate": 2}]],

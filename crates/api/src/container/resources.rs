@@ -94,7 +94,7 @@ pub(super) fn show(limits: &ResourceConfig, shown: &mut HostConfig) {
     };
     shown.nano_cpus = signed(limits.nano_cpus);
     shown.memory = signed(limits.memory_bytes);
-    shown.pids_limit = (limits.pids > 0).then(|| signed(limits.pids));
+    shown.pids_limit = (limits.pids > 0 || limits.pids_updated).then(|| signed(limits.pids));
     shown.cpu_shares = signed(tuning.cpu_shares);
     shown.cpu_period = signed(tuning.cpu_period);
     shown.cpu_quota = tuning.cpu_quota;

@@ -20,8 +20,9 @@ const OF_CONFIG: [&str; 5] = [
     "StopTimeout",
     "WorkingDir",
 ];
-const OF_HOST_CONFIG: [&str; 14] = [
+const OF_HOST_CONFIG: [&str; 15] = [
     "Binds",
+    "CgroupParent",
     "ConsoleSize",
     "Devices",
     "Dns",
@@ -36,6 +37,17 @@ const OF_HOST_CONFIG: [&str; 14] = [
     "Tmpfs",
     "VolumeDriver",
 ];
+/// Lists of `HostConfig` that the engine may add to, and for which it does not tell an empty one from none.
+const LISTS: [&str; 8] = [
+    "CapAdd",
+    "CapDrop",
+    "DeviceCgroupRules",
+    "DeviceRequests",
+    "GroupAdd",
+    "SecurityOpt",
+    "Ulimits",
+    "VolumesFrom",
+];
 /// The fields that Docker fills in if the client leaves them empty.
 const FILLED_IN: [&str; 3] = ["PortBindings", "Runtime", "WorkingDir"];
 /// Its entries are combined with the image's.
@@ -44,18 +56,20 @@ const EXPOSED_PORTS: &str = "ExposedPorts";
 pub(super) fn keep(request: &CreateRequest) -> Kept {
     let (config, host) = (json!(request.config), json!(request.host_config));
     let of_config = OF_CONFIG.into_iter().chain([EXPOSED_PORTS]);
+    let empty = LISTS.into_iter().filter(|name| host[*name] == json!([]));
+    let of_host = OF_HOST_CONFIG.into_iter().chain(empty);
     of_config
         .map(|name| (name, &config[name]))
-        .chain(OF_HOST_CONFIG.map(|name| (name, &host[name])))
+        .chain(of_host.map(|name| (name, &host[name])))
         .filter(|(name, value)| !(FILLED_IN.contains(name) && (value.is_null() || *value == "")))
         .map(|(name, value)| (name.to_owned(), value.clone()))
         .collect()
 }
 
-/// Nothing is kept for tasks and for containers of 0.2.0 and earlier, which show the values in effect.
+/// Only `Init` is kept for tasks, and nothing for containers of 0.2.0 and earlier. They show the values in effect.
 pub(super) fn restore(kept: &Kept, config: &mut Config, host: &mut HostConfig) {
-    overwrite(config, &OF_CONFIG, kept);
-    overwrite(host, &OF_HOST_CONFIG, kept);
+    overwrite(config, &OF_CONFIG, &[], kept);
+    overwrite(host, &OF_HOST_CONFIG, &LISTS, kept);
     let Some(Value::Object(exposed)) = kept.get(EXPOSED_PORTS) else {
         return;
     };
@@ -66,9 +80,16 @@ pub(super) fn restore(kept: &Kept, config: &mut Config, host: &mut HostConfig) {
     config.exposed_ports.extend(exposed);
 }
 
-fn overwrite<T: Serialize + DeserializeOwned>(shown: &mut T, names: &[&str], kept: &Kept) {
+/// The fields `if_unset` are overwritten only if they have no value.
+fn overwrite<T: Serialize + DeserializeOwned>(
+    shown: &mut T,
+    names: &[&str],
+    if_unset: &[&str],
+    kept: &Kept,
+) {
     let mut all = json!(shown);
-    for name in names {
+    let unset = Vec::from_iter(if_unset.iter().filter(|name| all[**name].is_null()));
+    for name in names.iter().chain(unset) {
         if let Some(value) = kept.get(*name) {
             all[name] = value.clone();
         }

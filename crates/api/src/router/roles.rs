@@ -103,9 +103,9 @@ mod tests {
         -v- GET /system/df
         -v- GET /plugins
         mv- GET /containers/json
-        mv- GET /containers/{id}/json
-        -v- GET /containers/{id}/logs
-        -v- GET /containers/{id}/stats
+        mv- GET /containers/{id..}/json
+        -v- GET /containers/{id..}/logs
+        -v- GET /containers/{id..}/stats
         -v- GET /images/json
         -v- GET /images/{name..}/json
         -v- GET /images/{name..}/history
@@ -145,10 +145,10 @@ mod tests {
         --d POST /configs/{id}/update
         -vd GET /nodes/{id}/engine/_ping
         -vd HEAD /nodes/{id}/engine/_ping
-        -vd GET /nodes/{id}/engine/containers/{id}/json
-        --d GET /nodes/{id}/engine/containers/{id}/top
-        -vd GET /nodes/{id}/engine/containers/{id}/stats
-        --d POST /nodes/{id}/engine/containers/{id}/exec
+        -vd GET /nodes/{id}/engine/containers/{id..}/json
+        --d GET /nodes/{id}/engine/containers/{id..}/top
+        -vd GET /nodes/{id}/engine/containers/{id..}/stats
+        --d POST /nodes/{id}/engine/containers/{id..}/exec
         --d POST /nodes/{id}/engine/exec/{id}/start
         --d POST /nodes/{id}/engine/exec/{id}/resize
         --d GET /nodes/{id}/engine/exec/{id}/json";

@@ -49,41 +49,43 @@ pub(super) static ROUTES: &[Route] = routes! {
     // There are no plugins, and none can be installed.
     GET  "/plugins"   "plugin.list"       Read Plugin   Client |_call| Ok(body::json(&[(); 0]));
 
-    GET    "/containers/json"           "container.list"      Read   Container Client |call| containers::list(call).await;
-    POST   "/containers/create"         "container.create"    Write  Container Client |call| containers::create(call).await;
-    POST   "/containers/prune"          "container.prune"     Write  Container Client |call| life::prune(call).await;
-    GET    "/containers/{id}/json"      "container.inspect"   Read   Container Tunnel
+    GET    "/containers/json"             "container.list"      Read   Container Client |call| containers::list(call).await;
+    POST   "/containers/create"           "container.create"    Write  Container Client |call| containers::create(call).await;
+    POST   "/containers/prune"            "container.prune"     Write  Container Client |call| life::prune(call).await;
+    GET    "/containers/{id..}/json"      "container.inspect"   Read   Container Tunnel
         |call, id| containers::inspect(call, id).await;
-    GET    "/containers/{id}/logs"      "container.logs"      Read   Container Client |call, id| container_logs::read(&call, id);
-    GET    "/containers/{id}/top"       "container.top"       Read   Container Tunnel
+    GET    "/containers/{id..}/logs"      "container.logs"      Read   Container Client |call, id| container_logs::read(&call, id);
+    GET    "/containers/{id..}/top"       "container.top"       Read   Container Tunnel
         |call, id| container_usage::top(call, id).await;
-    GET    "/containers/{id}/stats"     "container.stats"     Read   Container Tunnel
+    GET    "/containers/{id..}/stats"     "container.stats"     Read   Container Tunnel
         |call, id| container_usage::stats(call, id).await;
-    GET    "/containers/{id}/changes"   "container.diff"      Read   Container Client
+    GET    "/containers/{id..}/changes"   "container.diff"      Read   Container Client
         |call, id| container_files::changes(call, id).await;
-    GET    "/containers/{id}/export"    "container.export"    Read   Container Client
+    GET    "/containers/{id..}/export"    "container.export"    Read   Container Client
         |call, id| container_files::export(call, id).await;
-    HEAD   "/containers/{id}/archive"   "container.stat"      Read   Container Tunnel
+    HEAD   "/containers/{id..}/archive"   "container.stat"      Read   Container Tunnel
         |call, id| container_files::stat(call, id).await;
-    GET    "/containers/{id}/archive"   "container.copy_out"  Read   Container Tunnel
+    GET    "/containers/{id..}/archive"   "container.copy_out"  Read   Container Tunnel
         |call, id| container_files::copy_out(call, id).await;
-    PUT    "/containers/{id}/archive"   "container.copy_in"   Write  Container Tunnel
+    PUT    "/containers/{id..}/archive"   "container.copy_in"   Write  Container Tunnel
         |call, id| container_files::copy_in(call, id).await;
-    POST   "/containers/{id}/attach"    "container.attach"    Attach Container Tunnel |call, id| Ok(attach::attach(call, id).await);
-    GET    "/containers/{id}/attach/ws" "container.attach_ws" Attach Container Client |call, id| attach::websocket(call, id).await;
-    POST   "/containers/{id}/resize"    "container.resize"    Attach Container Tunnel |call, id| attach::resize(call, id).await;
-    POST   "/containers/{id}/exec"      "container.exec"      Exec   Container Tunnel |call, id| exec::create(call, id).await;
-    POST   "/containers/{id}/update"    "container.update"    Write  Container Client |call, id| containers::update(call, id).await;
-    POST   "/containers/{id}/start"     "container.start"     Write  Container Client |call, id| life::start(call, id).await;
-    POST   "/containers/{id}/stop"      "container.stop"      Write  Container Client |call, id| life::stop(call, id).await;
-    POST   "/containers/{id}/restart"   "container.restart"   Write  Container Client |call, id| life::restart(call, id).await;
-    POST   "/containers/{id}/kill"      "container.kill"      Write  Container Client |call, id| life::kill(call, id).await;
-    POST   "/containers/{id}/pause"     "container.pause"     Write  Container Client |call, id| life::pause(call, id).await;
-    POST   "/containers/{id}/unpause"   "container.unpause"   Write  Container Client |call, id| life::unpause(call, id).await;
-    POST   "/containers/{id}/wait"      "container.wait"      Read   Container Tunnel |call, id| life::wait(&call, id);
-    POST   "/containers/{id}/rename"    "container.rename"    Write  Container Client |call, id| life::rename(call, id).await;
-    POST   "/containers/{id}/take-over" "container.take_over" Write  Container Client |call, id| life::take_over(call, id).await;
-    DELETE "/containers/{id}"           "container.remove"    Write  Container Client |call, id| life::remove(call, id).await;
+    POST   "/containers/{id..}/attach"    "container.attach"    Attach Container Tunnel |call, id| Ok(attach::attach(call, id).await);
+    GET    "/containers/{id..}/attach/ws" "container.attach_ws" Attach Container Client |call, id| attach::websocket(call, id).await;
+    POST   "/containers/{id..}/resize"    "container.resize"    Attach Container Tunnel |call, id| attach::resize(call, id).await;
+    POST   "/containers/{id..}/exec"      "container.exec"      Exec   Container Tunnel |call, id| exec::create(call, id).await;
+    POST   "/containers/{id..}/update"    "container.update"    Write  Container Client |call, id| containers::update(call, id).await;
+    POST   "/containers/{id..}/start"     "container.start"     Write  Container Client |call, id| life::start(call, id).await;
+    POST   "/containers/{id..}/stop"      "container.stop"      Write  Container Client |call, id| life::stop(call, id).await;
+    POST   "/containers/{id..}/restart"   "container.restart"   Write  Container Client |call, id| life::restart(call, id).await;
+    POST   "/containers/{id..}/kill"      "container.kill"      Write  Container Client |call, id| life::kill(call, id).await;
+    POST   "/containers/{id..}/pause"     "container.pause"     Write  Container Client |call, id| life::pause(call, id).await;
+    POST   "/containers/{id..}/unpause"   "container.unpause"   Write  Container Client |call, id| life::unpause(call, id).await;
+    POST   "/containers/{id..}/wait"      "container.wait"      Read   Container Tunnel |call, id| life::wait(&call, id);
+    POST   "/containers/{id..}/rename"    "container.rename"    Write  Container Client |call, id| life::rename(call, id).await;
+    POST   "/containers/{id..}/take-over" "container.take_over" Write  Container Client |call, id| life::take_over(call, id).await;
+    DELETE "/containers/{id}/checkpoints/{name}" "container.remove_checkpoint" Write Container Client
+        |call| missing::refuse(call).await;
+    DELETE "/containers/{id..}"           "container.remove"    Write  Container Client |call, id| life::remove(call, id).await;
 
     POST "/exec/{id}/start"  "exec.start"   Exec Exec Tunnel |call, id| exec::start(call, id).await;
     POST "/exec/{id}/resize" "exec.resize"  Exec Exec Tunnel |call, id| exec::resize(call, id).await;

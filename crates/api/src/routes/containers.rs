@@ -75,6 +75,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             made => break made?,
         }
     };
+    if let Ok(created) = engine.inspect(&id) {
+        warnings.extend(created.record.config.propagation_warnings());
+    }
     Ok(json_with(
         StatusCode::CREATED,
         &CreateResponse { id, warnings },
@@ -131,6 +134,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     let restart = restart.map(container::restart_policy).transpose()?;
     let discarded = values::kernel_memory_warning(&asked);
     let edit = move |limits: &mut ResourceConfig| {
+        limits.pids_updated |= asked.pids_limit.is_some();
         container::resources::read(&asked, limits).map_err(|error| error.message)
     };
     let mut warnings = engine.update(id, restart, edit).await.map_err(|error| {
@@ -152,6 +156,7 @@ impl From<CreateError> for ApiError {
             CreateError::Image(error) => return image_error(error.kind(), error.to_string()),
             CreateError::Network(error) => return error.clone().into(),
             CreateError::NameInUse { .. } => StatusCode::CONFLICT,
+            CreateError::Volume(engine::VolumeError::Driver(_)) => StatusCode::NOT_FOUND,
             error if error.is_permanent() => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };

@@ -81,10 +81,8 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     }
     let request: VolumeCreateRequest = api_types::from_value(sent).map_err(malformed)?;
     if !matches!(request.driver.as_str(), "" | "local") {
-        return Err(ApiError::not_built(&format!(
-            "the volume driver {}",
-            request.driver
-        )));
+        let unknown = engine::VolumeError::Driver(request.driver);
+        return Err(ApiError::not_found(unknown.to_string()));
     }
     own_labels::check(Labelled::Volume, &request.labels, None)?;
     let volume = call.api.volumes.create(request).await?;

@@ -408,7 +408,7 @@ async fn volumes() {
     server
         .post("/volumes/create", json!({"Name": "v", "Driver": "nfs"}))
         .await
-        .expect(501);
+        .expect(404);
     server
         .post(
             "/volumes/create",

@@ -99,6 +99,7 @@ fn device(node: &file::Node) -> Result<spec::Device, String> {
             mode: number(node.file_mode),
             uid: number(node.uid),
             gid: number(node.gid),
+            for_user: true,
         },
     })
 }

@@ -103,6 +103,7 @@ fn the_edits_of_nvidias_file_are_applied_once() {
         (render.identity, render.mode, render.gid),
         (None, Some(0o660), Some(993))
     );
+    assert!(render.for_user && render.uid.is_none());
     assert_eq!(spec.groups, ["993"]);
     assert_eq!(
         spec.env.join(" "),

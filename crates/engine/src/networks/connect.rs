@@ -53,7 +53,19 @@ impl Engine {
         mut config: EndpointConfig,
     ) -> Result<(), NetworkError> {
         let record = changeable(container)?;
+        let is_stopped = container.phase() != Phase::Running;
+        let has_none = record.config.networking.endpoints.is_empty();
         match (&record.config.network, self.prepare_endpoint(&mut config)?) {
+            (NetworkMode::Host, Driver::Host) if is_stopped => {
+                return set_on_host_network(container, true).await;
+            }
+            (NetworkMode::Loopback | NetworkMode::Connected(_), Driver::Null)
+                if is_stopped && has_none =>
+            {
+                let changed =
+                    container.change(|record| record.config.network = NetworkMode::Loopback);
+                return changed.await.map_err(NetworkError::Failed);
+            }
             (NetworkMode::Host | NetworkMode::Container(_), _) => return invalid(SHARED),
             (_, Driver::Host) => {
                 return invalid(
@@ -74,9 +86,20 @@ impl Engine {
             Some(old) => Some(self.connect_endpoint(&record, &old, config.clone()).await?),
             None => None,
         };
+        let (mut replaced, mut identity) = (network.clone(), None);
+        // A stopped container can be connected without a leader, or before the network exists.
+        if is_stopped && let Ok(Some(found)) = self.identify(&network).await {
+            if let Ok(Some(text)) = self.endpoint_on(&record, &found.id).await {
+                replaced = text;
+            }
+            identity = Some((network.clone(), found));
+        }
         let changed = container.change(|record| {
-            let endpoints = &mut record.config.networking.endpoints;
-            match endpoints.iter_mut().find(|old| old.network == network) {
+            let networking = &mut record.config.networking;
+            networking.cluster_networks.remove(&replaced);
+            networking.cluster_networks.extend(identity);
+            let endpoints = &mut networking.endpoints;
+            match endpoints.iter_mut().find(|old| old.network == replaced) {
                 Some(old) => *old = config,
                 None => endpoints.push(config),
             }
@@ -119,11 +142,12 @@ impl Engine {
     ) -> Result<(), NetworkError> {
         let record = changeable(container)?;
         match (&record.config.network, network) {
-            (NetworkMode::Host, "host") => {
+            (NetworkMode::Host, "host") if container.phase() == Phase::Running => {
                 return invalid(
                     "cannot disconnect container from host network - container was created in host network mode",
                 );
             }
+            (NetworkMode::Host, "host") => return set_on_host_network(container, false).await,
             (NetworkMode::Loopback, "none") if container.phase() == Phase::Running => {
                 return Err(NetworkError::NotBuilt(
                     "disconnecting a running container from the network none (stop it first)"
@@ -140,7 +164,12 @@ impl Engine {
         }
         let place = self.networks().place(&record.id);
         let endpoint = place.as_ref().and_then(|place| place.on(network));
-        let asked_as = endpoint.map_or(network, |endpoint| &endpoint.config.network);
+        let asked_as = match endpoint {
+            Some(endpoint) => Some(endpoint.config.network.clone()),
+            None => self.endpoint_on(&record, network).await?,
+        };
+        let asked_as = asked_as.as_deref().unwrap_or(network);
+        let endpoint = endpoint.or_else(|| place.as_ref()?.on(asked_as));
         let stays = |config: &EndpointConfig| config.network != asked_as;
         if record.config.networking.endpoints.iter().all(stays) {
             if self.cluster_networks().is_none() {
@@ -151,7 +180,10 @@ impl Engine {
                 record.id
             )));
         }
-        let changed = container.change(|record| record.config.networking.endpoints.retain(stays));
+        let changed = container.change(|record| {
+            record.config.networking.endpoints.retain(stays);
+            record.config.networking.cluster_networks.remove(asked_as);
+        });
         changed.await.map_err(NetworkError::Failed)?;
         match place.as_ref().zip(endpoint) {
             Some((place, endpoint)) => self.disconnect_endpoint(&record, place, endpoint).await,
@@ -193,6 +225,18 @@ impl Engine {
             tracing::warn!(container = record.id, %error, "cannot update the container's hosts and resolv.conf");
         }
     }
+}
+
+/// Records whether a stopped container with the host's network mode counts as connected. The caller holds `busy`.
+pub(crate) async fn set_on_host_network(
+    container: &Arc<Container>,
+    is_on: bool,
+) -> Result<(), NetworkError> {
+    if container.record().config.networking.left_host_network != is_on {
+        return Ok(());
+    }
+    let changed = container.change(|record| record.config.networking.left_host_network = !is_on);
+    changed.await.map_err(NetworkError::Failed)
 }
 
 fn changeable(container: &Container) -> Result<Arc<ContainerRecord>, NetworkError> {

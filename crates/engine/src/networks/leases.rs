@@ -1,6 +1,6 @@
 //! Cluster networks, which the layer above the engine resolves and leases addresses on.
 
-use super::{Driver, EndpointConfig, Lease, Network, NetworkError};
+use super::{Driver, EndpointConfig, Lease, Network, NetworkError, NetworkIdentity};
 use crate::engine::Engine;
 use crate::record::ContainerRecord;
 use futures_util::future::BoxFuture;
@@ -14,6 +14,9 @@ use std::sync::Arc;
 pub trait ClusterNetworks: Send + Sync {
     /// Returns once the network is set up on this host, with the container as a member.
     fn join(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease, NetworkError>>;
+    /// The network with this name, ID or ID prefix, if containers may join it.
+    fn find(&self, network: String)
+    -> BoxFuture<'_, Result<Option<NetworkIdentity>, NetworkError>>;
     /// Releases the container's lease on a network. Waiters for the container's exit also wait for this.
     fn leave(&self, container: String, network_id: String) -> BoxFuture<'_, ()>;
     /// The cluster networks that are currently set up on this host.

@@ -7,6 +7,7 @@ use crate::engine::Engine;
 use crate::files;
 use crate::record::ContainerRecord;
 use model::task::BRIDGE_NETWORK;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// The `hosts` lines and variables that a container gets for its links.
@@ -17,6 +18,18 @@ pub(super) struct Linked {
 }
 
 impl Engine {
+    /// The additional names of linked containers, as `/CONTAINER/ALIAS`, by their own names.
+    pub fn link_names(&self) -> BTreeMap<String, Vec<String>> {
+        let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for record in self.0.all().iter().map(|container| container.record()) {
+            for (target, alias) in &record.config.networking.links {
+                let name = format!("/{}/{alias}", record.config.name);
+                names.entry(target.clone()).or_default().push(name);
+            }
+        }
+        names
+    }
+
     pub(super) fn prepare_links(&self, config: &mut ContainerConfig) -> Result<(), NetworkError> {
         let networking = &mut config.networking;
         for endpoint in networking

@@ -154,7 +154,7 @@ impl Engine {
             return Ok(whole);
         }
         let part = paths.mounts().join(format!("{name}.part"));
-        subpath::mount(&whole, source, &part)?;
+        subpath::mount("source", &whole, source, &part)?;
         Ok(part)
     }
 }

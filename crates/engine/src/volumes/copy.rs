@@ -17,6 +17,10 @@ pub(crate) const KEPT_ATTRIBUTES: [&[u8]; 3] =
     [b"user.", b"security.capability", b"system.posix_acl_"];
 /// Maximum directory depth, far above that of real images.
 const MAX_DEPTH: usize = 256;
+/// The flags that open a directory to copy from or to.
+pub(super) const LIST: OFlags = OFlags::RDONLY
+    .union(OFlags::DIRECTORY)
+    .union(OFlags::CLOEXEC);
 
 /// Copies the image's directory at `target` into the volume if the volume is empty, with owners, modes, times and
 /// attributes. The volume itself gets the directory's owner and mode. Does nothing if the image has no such directory.
@@ -40,19 +44,24 @@ fn copy_from(
     volume: &Path,
     begin: &dyn Fn() -> io::Result<()>,
 ) -> io::Result<()> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let source = match rooted::open(&root, target, flags, rooted::Links::InRoot) {
-        Ok(source) => source,
-        Err(Errno::NOENT | Errno::NOTDIR) => return Ok(()),
-        Err(errno) => return Err(errno.into()),
+    let Some(source) = source(&root, target)? else {
+        return Ok(());
     };
     begin()?;
-    let volume = rustix::fs::open(volume, flags | OFlags::NOFOLLOW, Mode::empty())?;
+    let volume = rustix::fs::open(volume, LIST | OFlags::NOFOLLOW, Mode::empty())?;
     directory(source.as_fd(), volume.as_fd(), 0)
 }
 
+/// Opens the directory at `target` in an image's tree, if there is one.
+pub(super) fn source(root: &OwnedFd, target: &Path) -> io::Result<Option<OwnedFd>> {
+    match rooted::open(root, target, LIST, rooted::Links::InRoot) {
+        Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
+        opened => Ok(Some(opened?)),
+    }
+}
+
 /// The image's layers as one read-only, detached tree that disappears when the descriptor is closed.
-fn merged(lower: &[PathBuf], mount_point: &Path, empty: &Path) -> io::Result<OwnedFd> {
+pub(super) fn merged(lower: &[PathBuf], mount_point: &Path, empty: &Path) -> io::Result<OwnedFd> {
     if let [only] = lower {
         return Ok(open(only)?);
     }

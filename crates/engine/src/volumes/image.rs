@@ -86,7 +86,7 @@ impl Engine {
             return Ok(whole);
         }
         let part = paths.mounts().join(format!("{name}.part"));
-        subpath::mount(&whole, &image.subpath, &part)?;
+        subpath::mount("image", &whole, &image.subpath, &part)?;
         Ok(part)
     }
 }

@@ -340,10 +340,11 @@ impl Store {
         gone.is_ok()
     }
 
-    /// Fills an empty volume with what an image has at the mount's target.
+    /// Fills an empty volume, or its empty subpath `part`, with what an image has at the mount's target.
     pub(crate) fn fill(
         &self,
         claim: &Claim,
+        part: &str,
         lower: &[PathBuf],
         target: &Path,
     ) -> Result<(), VolumeError> {
@@ -351,7 +352,11 @@ impl Store {
         let _busy = lock(&claim.0.busy);
         self.check_not_leaving(&volume.name)?;
         device::mount(volume)?;
-        let filled = self.fill_once(volume, claim.0.is_in_use(), lower, target);
+        let in_use = claim.0.is_in_use();
+        let filled = match part {
+            "" => self.fill_once(volume, in_use, lower, target),
+            _ => subpath::fill(volume, part, in_use, lower, target, &self.paths),
+        };
         if !claim.0.is_in_use() && !volume.options.is_empty() {
             device::unmount(volume).map_err(io_error(&volume.mountpoint))?;
         }
@@ -438,13 +443,13 @@ impl Store {
             return Ok(entry.volume.mountpoint.clone());
         }
         let at = self.paths.mounts().join(format!("{container}.{number}"));
-        subpath::mount(&entry.volume.mountpoint, &mount.subpath, &at).map_err(|source| {
-            VolumeError::Subpath {
+        subpath::mount("volume", &entry.volume.mountpoint, &mount.subpath, &at).map_err(
+            |source| VolumeError::Subpath {
                 name: mount.name.clone(),
                 subpath: mount.subpath.clone(),
                 source,
-            }
-        })?;
+            },
+        )?;
         Ok(at)
     }
 
@@ -684,7 +689,7 @@ fn end_filling(directory: &Path) -> io::Result<()> {
 }
 
 /// Deletes a directory's content.
-fn clear(directory: &Path) -> io::Result<()> {
+pub(super) fn clear(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         rooted::remove_tree(&entry?.path())?;
     }

@@ -1,17 +1,72 @@
 //! Volume subpaths. A subpath is mounted by descriptor at a temporary path while its container is starting, so that a
 //! process that writes to the volume cannot swap it for a symlink.
 
+use super::{Volume, copy};
+use crate::paths::Paths;
 use rustix::fs::{CWD, Mode, OFlags};
+use rustix::io::Errno;
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags};
 use std::io;
-use std::path::Path;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
 
-/// Creates `at` and mounts `subpath` of the volume on it. Symlinks cannot escape the volume.
-pub(crate) fn mount(volume: &Path, subpath: &str, at: &Path) -> io::Result<()> {
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let root = rustix::fs::open(volume, flags | OFlags::DIRECTORY, Mode::empty())?;
+/// Opens `subpath` of `root`. Fails with EXDEV if it leads outside.
+fn open(root: &Path, subpath: &str, flags: OFlags) -> rustix::io::Result<OwnedFd> {
+    let root = rustix::fs::open(root, rooted::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let subpath = subpath.trim_start_matches('/');
-    let part = rooted::open(&root, subpath, flags, rooted::Links::Beneath)?;
+    rooted::open(&root, subpath, flags, rooted::Links::Beneath)
+}
+
+/// Copies the image's directory at `target` into `subpath` of the volume, if that is an empty directory. A failed copy
+/// is removed, unless others may have written there: running containers, or hosts that share the volume's device.
+pub(super) fn fill(
+    volume: &Volume,
+    subpath: &str,
+    in_use: bool,
+    lower: &[PathBuf],
+    target: &Path,
+    paths: &Paths,
+) -> io::Result<()> {
+    let part = match open(&volume.mountpoint, subpath, copy::LIST) {
+        // It is a file, or the start will say what is wrong with it.
+        Err(Errno::NOTDIR | Errno::NOENT | Errno::XDEV | Errno::LOOP) => return Ok(()),
+        opened => opened?,
+    };
+    let path = rooted::proc_path(&part, b"");
+    if lower.is_empty() || std::fs::read_dir(&path)?.next().is_some() {
+        return Ok(());
+    }
+    let mount_point = paths.mounts().join(crate::create::new_id()?);
+    std::fs::create_dir(&mount_point)?;
+    let image = copy::merged(lower, &mount_point, &paths.empty());
+    std::fs::remove_dir(&mount_point)?;
+    let image = image?;
+    let Some(source) = copy::source(&image, target)? else {
+        return Ok(());
+    };
+    let is_shared =
+        in_use || !volume.options.is_empty() || rooted::is_mount_point(&volume.mountpoint)?;
+    let copied = copy::directory(source.as_fd(), part.as_fd(), 0);
+    if copied.is_err() && !is_shared {
+        super::store::clear(&path)?;
+    }
+    copied
+}
+
+/// Creates `at` and mounts `subpath` of `root` on it. Symlinks cannot escape. `what` names the root in an error.
+pub(crate) fn mount(what: &str, root: &Path, subpath: &str, at: &Path) -> io::Result<()> {
+    let part = open(root, subpath, OFlags::PATH).map_err(|errno| {
+        let through = match rooted::clean(subpath.as_bytes()) {
+            Some(_) => "a symbolic link",
+            None => "'..'",
+        };
+        match errno {
+            Errno::XDEV => io::Error::other(format!(
+                "the path leads out of the {what} through {through}: name a path inside it"
+            )),
+            errno => errno.into(),
+        }
+    })?;
     let stat = rustix::fs::fstat(&part)?;
     let directory = rustix::fs::FileType::from_raw_mode(stat.st_mode).is_dir();
     if directory {
@@ -51,7 +106,7 @@ pub(super) fn clear(mounts: &Path) -> io::Result<()> {
 /// Only the mount point itself is removed, never what is in it.
 fn remove_mount(path: &Path) -> io::Result<()> {
     match rustix::mount::unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
-        Ok(()) | Err(rustix::io::Errno::INVAL) => {}
+        Ok(()) | Err(Errno::INVAL) => {}
         Err(errno) => return Err(errno.into()),
     }
     match std::fs::remove_dir(path) {

@@ -132,7 +132,7 @@ async fn an_oom_kill_is_reported() {
         ..host.shell("a", "tail /dev/zero")
     };
     let (state, _) = host.run(config).await;
-    assert!(state.oom_killed, "{state:?}");
+    assert!(state.ended_by_oom(), "{state:?}");
     assert_eq!(state.exit_code, 137);
     loop {
         let event = in_time("an event", events.recv()).await.unwrap();
@@ -140,6 +140,58 @@ async fn an_oom_kill_is_reported() {
             break;
         }
     }
+}
+
+#[tokio::test]
+async fn an_oom_kill_that_the_container_outlives_is_reported_at_once_and_only_once() {
+    let mut host = Host::new().await;
+    let mut config = host.shell(
+        "a",
+        "trap 'tail /dev/zero; echo killed' USR1; trap 'exit 3' TERM; echo ready; while :; do sleep 600 & wait; done",
+    );
+    config.resources.memory_bytes = 16 << 20;
+    config.resources.tuning.memory_swap = 16 << 20;
+    let id = started(&host, config).await;
+    let pid = host.engine().inspect(&id).unwrap().state.pid;
+    let pid = rustix::process::Pid::from_raw(pid).unwrap();
+    let exhaust = || rustix::process::kill_process(pid, rustix::process::Signal::USR1).unwrap();
+    let log = host.path(&format!("data/containers/{id}/{id}-json.log"));
+    let logged =
+        |word: &str| std::fs::read_to_string(&log).map_or(0, |it| it.matches(word).count());
+    eventually("its traps", || logged("ready") == 1).await;
+
+    let mut events = host.engine().events();
+    exhaust();
+    let event = in_time("the event", events.recv()).await.unwrap();
+    assert_eq!(event.action, ContainerAction::Oom);
+    let state = host.engine().inspect(&id).unwrap().state;
+    assert!(state.oom_killed && state.phase == Phase::Running);
+    let is_recorded =
+        |host: &Host, kills| host.record(&id).contains(&format!("\"oom_kills\":{kills}"));
+    eventually("the record", || {
+        is_recorded(&host, 1) && logged("killed") == 1
+    })
+    .await;
+
+    // The next daemon reports a kill that none has seen, and the one after it does not.
+    host.close();
+    exhaust();
+    eventually("the second kill", || logged("killed") == 2).await;
+    host.open().await;
+    let mut events = host.engine().events_since_open();
+    let event = in_time("the event", events.recv()).await.unwrap();
+    assert_eq!(event.action, ContainerAction::Oom);
+    eventually("the record", || is_recorded(&host, 2)).await;
+    host.close();
+    host.open().await;
+    let mut events = host.engine().events_since_open();
+    host.engine().stop(&id, None).await.unwrap();
+    while let Ok(event) = events.try_recv() {
+        assert_ne!(event.action, ContainerAction::Oom);
+    }
+    let state = host.engine().inspect(&id).unwrap().state;
+    assert_eq!(state.exit_code, 3);
+    assert!(state.oom_killed && !state.ended_by_oom());
 }
 
 #[tokio::test]

@@ -249,14 +249,54 @@ async fn a_subpath_mount_exposes_only_the_subpath() {
     }
     let file = with_mount(&host, "three", "cat /data", part("a/b/file"));
     assert_eq!(host.run(file).await.1, "part\n");
-    for (name, subpath) in [("four", "out"), ("five", "../.."), ("six", "none")] {
+    for (name, subpath, why) in [
+        ("four", "out", "out of the volume through a symbolic link"),
+        ("five", "../..", "out of the volume through '..'"),
+        ("six", "none", "No such file"),
+    ] {
         let config = with_mount(&host, name, "true", part(subpath));
         host.engine().create(config).await.unwrap();
-        let error = host.engine().start(name).await.unwrap_err().to_string();
+        let error = host.engine().start(name).await.unwrap_err();
+        let error = notation::error::with_causes(&error);
         assert!(error.contains("cannot access the subpath"), "{error}");
+        assert!(error.contains(why), "{error}");
     }
     assert!(host.names_in("mounts").is_empty());
     assert!(root.join("a/b/file").exists());
+}
+
+#[tokio::test]
+async fn an_empty_subpath_gets_the_images_files() {
+    let host = Host::new().await;
+    host.load_layers("layers", 2).await;
+    let request = VolumeRequest {
+        name: "data".into(),
+        ..VolumeRequest::default()
+    };
+    let root = host.engine().create_volume(request).await.unwrap();
+    let (root, outside) = (root.volume.mountpoint, host.path("outside"));
+    for name in ["empty", "bare", "used", "used/own"] {
+        std::fs::create_dir(root.join(name)).unwrap();
+    }
+    std::fs::create_dir(&outside).unwrap();
+    symlink(&outside, root.join("out")).unwrap();
+    for (subpath, no_copy, expected) in [
+        ("empty", false, "1 2"),
+        ("bare", true, ""),
+        ("used", false, "own"),
+        ("out", false, ""),
+    ] {
+        let mount = volume_with("/data", |volume| {
+            (volume.name, volume.subpath, volume.no_copy) =
+                ("data".into(), subpath.into(), no_copy);
+        });
+        let mut config = with_mount(&host, subpath, "true", mount);
+        config.image = "layers".into();
+        host.engine().create(config).await.unwrap();
+        let found = host.names_in(&format!("volumes/data/_data/{subpath}"));
+        assert_eq!(Vec::from_iter(found).join(" "), expected, "{subpath}");
+    }
+    assert!(host.names_in("mounts").is_empty());
 }
 
 #[tokio::test]

@@ -193,7 +193,7 @@ pub(super) fn processes(path: &Path) -> Vec<i32> {
 }
 
 /// The value for a name in a file of `name number` lines, or 0 if it is absent.
-fn count(text: &str, name: &str) -> u64 {
+pub(super) fn count(text: &str, name: &str) -> u64 {
     text.lines()
         .filter_map(|line| line.split_once(' '))
         .find_map(|(key, value)| (key == name).then(|| value.trim().parse().ok())?)

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// The v1 controllers that are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +69,15 @@ impl Layout {
             layout.set_v2_controllers(&controllers);
         }
         Ok(layout)
+    }
+
+    /// [`Layout::detect`], once. The list of mounts grows with the containers, and takes milliseconds to read.
+    pub(super) fn of_host() -> io::Result<&'static Layout> {
+        static LAYOUT: OnceLock<Layout> = OnceLock::new();
+        match LAYOUT.get() {
+            Some(layout) => Ok(layout),
+            None => Layout::detect().map(|found| LAYOUT.get_or_init(|| found)),
+        }
     }
 
     /// Parses the format of `/proc/PID/mountinfo`. Only the first mount of each hierarchy is used.

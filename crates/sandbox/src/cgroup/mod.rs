@@ -7,6 +7,8 @@ mod freezer;
 mod group;
 mod layout;
 pub mod meter;
+mod oom;
+mod slice;
 pub(crate) mod support;
 pub mod totals;
 mod v1;
@@ -16,6 +18,9 @@ mod values;
 pub(crate) use devices::{DeviceAccess, Rule as DeviceRule};
 pub(crate) use group::Group;
 pub(crate) use layout::{Layout, V1Controller};
+pub use oom::OomWatch;
+pub use slice::slice_path;
+pub use v2::leave_root_cgroup;
 pub(crate) use v2::prepare;
 pub use values::cpu_bandwidth;
 

@@ -8,7 +8,6 @@ use rustix::fs::{Mode, OFlags};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::OnceLock;
 
 const NANOS_PER_MICRO: u64 = 1000;
 /// The size of one read, in bytes: more than any of the files has on most hosts.
@@ -78,12 +77,7 @@ impl TotalsReader {
     /// # Errors
     /// Fails if the host's hierarchies cannot be detected.
     pub fn open(parent: &str) -> io::Result<TotalsReader> {
-        // The list of mounts grows with the containers, and takes milliseconds to read.
-        static LAYOUT: OnceLock<Layout> = OnceLock::new();
-        let layout = match LAYOUT.get() {
-            Some(layout) => layout,
-            None => Layout::detect().map(|found| LAYOUT.get_or_init(|| found))?,
-        };
+        let layout = Layout::of_host()?;
         TotalsReader::with(|controller| {
             let v1 = layout.v1_root(controller);
             let path = v1.or(layout.v2_root())?.join(parent.trim_matches('/'));

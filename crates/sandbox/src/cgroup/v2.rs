@@ -5,9 +5,50 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use super::group::create;
+use super::group::{create, processes};
 use super::values::Limits;
 use super::{CgroupError, Group, Layout, V1Controller, devices, write, write_limit};
+
+/// The cgroup that takes the processes of a cgroup namespace's root. Docker in Docker uses the same name.
+const INIT_GROUP: &str = "init";
+/// The rounds of moving processes out of that root. A forking process may leave a child behind in a round.
+const MOVE_ROUNDS: u32 = 10;
+
+/// In a container, moves the processes of the cgroup namespace's root into a child cgroup, because only the host's root
+/// cgroup may have both processes and children with controllers. Does nothing elsewhere.
+///
+/// # Errors
+/// Returns a message for the user. No container can start then.
+pub fn leave_root_cgroup() -> Result<(), String> {
+    let layout = Layout::of_host().map_err(|error| format!("cannot find the cgroups: {error}"))?;
+    let wanted = Vec::from_iter(layout.v2_wanted());
+    // The host's root cgroup has no type.
+    let root = layout.v2_root();
+    let root = root.filter(|root| !wanted.is_empty() && root.join("cgroup.type").exists());
+    let Some(root) = root.filter(|root| !processes(root).is_empty()) else {
+        return Ok(());
+    };
+    // Once a controller is enabled, no process can enter the root again.
+    let done = move_processes(root).and_then(|()| enable(root, &wanted));
+    done.map_err(|error| {
+        format!(
+            "no container can start, because the daemon cannot leave the root of its cgroup namespace ({error}): \
+             run the daemon's container with --privileged"
+        )
+    })
+}
+
+fn move_processes(root: &Path) -> Result<(), CgroupError> {
+    let child = root.join(INIT_GROUP);
+    std::fs::create_dir_all(&child).map_err(|e| CgroupError::file("create", &child, e))?;
+    for _ in 0..MOVE_ROUNDS {
+        for pid in processes(root) {
+            // The process may have exited.
+            let _ = write(&child.join("cgroup.procs"), pid.to_string());
+        }
+    }
+    Ok(())
+}
 
 /// Creates the container's v2 cgroup for `CLONE_INTO_CGROUP`. Returns `None` if no v2 hierarchy is mounted.
 /// `device_program` restricts devices if v1 does not.

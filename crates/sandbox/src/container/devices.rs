@@ -10,6 +10,8 @@ use rustix::io::Errno;
 
 use super::error::{Context, SetupError};
 use super::root::{Kind, Root};
+use super::user;
+use super::userns::Users;
 use crate::cgroup::DeviceRule;
 use crate::spec::{ContainerSpec, Device};
 
@@ -31,6 +33,8 @@ pub(super) struct Node {
     mode: u32,
     uid: u32,
     gid: u32,
+    /// Whether the container's user replaces the owner, and the group.
+    for_user: (bool, bool),
     pub(super) rule: DeviceRule,
 }
 
@@ -73,6 +77,11 @@ pub(super) fn gather(spec: &ContainerSpec) -> Result<Vec<Node>, SetupError> {
         found.context(|| "cannot read the host's devices")?;
     }
     for device in &spec.devices {
+        let settings = device.settings;
+        if settings.for_user {
+            // A privileged container has the host's node there already.
+            nodes.retain(|node| node.target != device.container);
+        }
         let (host, first) = (&device.host, nodes.len());
         add(device, &mut nodes).context(|| {
             format!(
@@ -81,9 +90,13 @@ pub(super) fn gather(spec: &ContainerSpec) -> Result<Vec<Node>, SetupError> {
             )
         })?;
         for node in &mut nodes[first..] {
-            node.mode = device.settings.mode.map_or(node.mode, |mode| mode & 0o777);
-            node.uid = device.settings.uid.unwrap_or(node.uid);
-            node.gid = device.settings.gid.unwrap_or(node.gid);
+            node.mode = settings.mode.map_or(node.mode, |mode| mode & 0o777);
+            node.uid = settings.uid.unwrap_or(node.uid);
+            node.gid = settings.gid.unwrap_or(node.gid);
+            node.for_user = (
+                settings.for_user && settings.uid.is_none(),
+                settings.for_user && settings.gid.is_none(),
+            );
         }
     }
     Ok(nodes)
@@ -101,6 +114,7 @@ fn add(device: &Device, nodes: &mut Vec<Node>) -> io::Result<()> {
             mode: 0o666,
             uid: 0,
             gid: 0,
+            for_user: (false, false),
             rule: DeviceRule::device(block, major, minor, permissions),
         });
         return Ok(());
@@ -162,13 +176,29 @@ fn node(found: &std::fs::Metadata, target: &Path, permissions: &str) -> Option<N
         mode: found.mode() & 0o7777,
         uid: found.uid(),
         gid: found.gid(),
+        for_user: (false, false),
         rule: DeviceRule::device(kind.is_block_device(), major, minor, permissions),
     })
 }
 
-/// Creates the nodes with the owner and mode that they have on the host. An existing node for the same device is kept.
-pub(super) fn make(root: &Root, nodes: &[Node]) -> Result<(), SetupError> {
+/// Creates the nodes, for a container that runs as `user`. An existing node for the same device is kept.
+pub(super) fn make(
+    root: &Root,
+    nodes: &[Node],
+    user: &str,
+    users: &Users<'_>,
+) -> Result<(), SetupError> {
+    let user = match nodes.iter().any(|node| node.for_user != (false, false)) {
+        true => Some(user::resolve_in(root, user)?),
+        false => None,
+    };
+    let user_uid = user.as_ref().map(|it| it.uid).filter(|id| *id != 0);
+    let user_gid = user.as_ref().map(|it| it.gid).filter(|id| *id != 0);
     for node in nodes {
+        let uid = user_uid.filter(|_| node.for_user.0);
+        let uid = Uid::from_raw(uid.map_or(node.uid, |id| users.uid(id)));
+        let gid = user_gid.filter(|_| node.for_user.1);
+        let gid = Gid::from_raw(gid.map_or(node.gid, |id| users.gid(id)));
         let target = node.target.display();
         let (Some(parent), Some(name)) = (node.target.parent(), node.target.file_name()) else {
             return Err(SetupError::new(format!("{target} cannot be a device")));
@@ -188,16 +218,13 @@ pub(super) fn make(root: &Root, nodes: &[Node]) -> Result<(), SetupError> {
                         && FileType::from_raw_mode(found.st_mode) == kind;
                     if same { Ok(()) } else { Err(Errno::EXIST) }
                 }
-                Ok(()) => {
-                    let (uid, gid) = (Uid::from_raw(node.uid), Gid::from_raw(node.gid));
-                    rustix::fs::chownat(
-                        &directory,
-                        name,
-                        Some(uid),
-                        Some(gid),
-                        AtFlags::SYMLINK_NOFOLLOW,
-                    )
-                }
+                Ok(()) => rustix::fs::chownat(
+                    &directory,
+                    name,
+                    Some(uid),
+                    Some(gid),
+                    AtFlags::SYMLINK_NOFOLLOW,
+                ),
                 other => other,
             }
         };

@@ -180,8 +180,17 @@ fn mount_cgroups(
         ));
     }
     if names.is_empty() {
-        mount(root, "/sys/fs/cgroup", "cgroup2", &[], attributes)?;
-        return Ok(());
+        let of_host = layout
+            .v2_root()
+            .filter(|_| plan.spec.namespaces.host_cgroup);
+        let Some(hierarchy) = of_host else {
+            return mount(root, "/sys/fs/cgroup", "cgroup2", &[], attributes).map(drop);
+        };
+        // A new mount in the host's cgroup namespace would reset the options of the host's, such as `nsdelegate`.
+        let target = root.plain_directory("/sys/fs/cgroup")?;
+        let mounted = bind(hierarchy, attributes)
+            .and_then(|mount| Ok(attach(mount.as_fd(), target.as_fd())?));
+        return mounted.context(|| "cannot mount cgroup2 on /sys/fs/cgroup in the container");
     }
     let options = [("mode", "755")];
     let top = mount(
@@ -230,21 +239,24 @@ fn v1_mount(
     controllers: &str,
     attributes: MountAttrFlags,
 ) -> std::io::Result<OwnedFd> {
-    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    match own.map(|own| rustix::mount::open_tree(CWD, own, flags)) {
-        None | Some(Err(Errno::NOENT)) => {
-            let options: Vec<(&str, &str)> = controllers.split(',').map(|c| (c, "")).collect();
-            Ok(new_mount("cgroup", &options, attributes)?)
-        }
-        Some(bind) => {
-            let bind = bind?;
-            let change = MountAttributes {
-                flags: attributes.bits().into(),
-                ..MountAttributes::default()
-            };
-            sys::mount_setattr(bind.as_fd(), change).map(|()| bind)
-        }
+    match own.map(|own| bind(own, attributes)) {
+        Some(Err(error)) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Some(bound) => return bound,
+        None => {}
     }
+    let options: Vec<(&str, &str)> = controllers.split(',').map(|c| (c, "")).collect();
+    Ok(new_mount("cgroup", &options, attributes)?)
+}
+
+/// A detached bind mount of a directory of the host.
+fn bind(source: &Path, attributes: MountAttrFlags) -> std::io::Result<OwnedFd> {
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+    let mount = rustix::mount::open_tree(CWD, source, flags)?;
+    let change = MountAttributes {
+        flags: attributes.bits().into(),
+        ..MountAttributes::default()
+    };
+    sys::mount_setattr(mount.as_fd(), change).map(|()| mount)
 }
 
 /// Masks parts of `/proc` and `/sys` or makes them read-only. Paths that this kernel lacks are skipped.

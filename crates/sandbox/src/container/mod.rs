@@ -222,8 +222,9 @@ fn build_root(
     for mount in prepared {
         mount.for_users(users)?.attach(&root)?;
     }
-    devices::make(&root, devices)?;
     files::mount(&root, &mounted.dev, &spec.files, users)?;
+    // After the files, which may include `/etc/passwd`.
+    devices::make(&root, devices, &spec.user, users)?;
     let socket = socket.filter(|_| spec.tty);
     let terminal = socket.map(|socket| console::make(&root, socket.as_fd(), spec.terminal_size));
     let terminal = terminal.transpose()?;

@@ -176,7 +176,7 @@ fn propagation_flag(propagation: Propagation) -> (u64, bool) {
         Propagation::Private => (libc::MS_PRIVATE, false),
         Propagation::Rprivate => (libc::MS_PRIVATE, true),
         Propagation::Slave => (libc::MS_SLAVE, false),
-        Propagation::Rslave => (libc::MS_SLAVE, true),
+        Propagation::Rslave | Propagation::RslaveIfShared => (libc::MS_SLAVE, true),
         Propagation::Shared => (libc::MS_SHARED, false),
         Propagation::Rshared => (libc::MS_SHARED, true),
     }

@@ -9,7 +9,7 @@ use crate::spec::Propagation;
 /// Rejects a source whose mount is not shared (or, for `slave`, neither shared nor a slave).
 pub(super) fn check(source: &Path, propagation: Propagation) -> Result<(), SetupError> {
     let slave = match propagation {
-        Propagation::Private | Propagation::Rprivate => return Ok(()),
+        Propagation::Private | Propagation::Rprivate | Propagation::RslaveIfShared => return Ok(()),
         Propagation::Slave | Propagation::Rslave => true,
         Propagation::Shared | Propagation::Rshared => false,
     };

@@ -1,9 +1,14 @@
 //! Docker's `--user`. Names are resolved in the container's own `/etc/passwd` and `/etc/group`.
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use rustix::fs::OFlags;
 
 use super::error::{Context, SetupError};
+use super::root::Root;
 
 /// The read limit in bytes for `/etc/passwd` and `/etc/group`, whose size the image's author controls.
 const MAX_FILE: u64 = 4 << 20;
@@ -29,12 +34,27 @@ pub(super) fn resolve(user: &str, groups: &[String]) -> Result<User, SetupError>
     Ok(user)
 }
 
+/// Resolves a user in a root that this process has yet to enter.
+pub(super) fn resolve_in(root: &Root, user: &str) -> Result<User, SetupError> {
+    let read = |path: &str| {
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
+        let file = root.open(Path::new(path), flags);
+        text(file.map(File::from).map_err(io::Error::from))
+            .context(|| format!("cannot read the container's {path}"))
+    };
+    lookup(user, &read("/etc/passwd")?, &read("/etc/group")?).map_err(SetupError::new)
+}
+
 /// Reads a file, treating a missing one as empty. The image may contain a special file there, so this must not block.
 pub(super) fn read(path: &str) -> io::Result<String> {
     let file = std::fs::OpenOptions::new()
         .read(true)
         .custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY)
         .open(path);
+    text(file)
+}
+
+fn text(file: io::Result<File>) -> io::Result<String> {
     let file = match file {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(String::new()),

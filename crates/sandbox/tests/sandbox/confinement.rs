@@ -44,6 +44,29 @@ async fn devices_get_the_requested_permissions() {
 }
 
 #[tokio::test]
+async fn a_device_for_the_user_belongs_to_it_unless_it_names_an_owner() {
+    let mut host = Host::new().await;
+    let passwd = "root:x:0:0::/:/bin/sh\nweb:x:1000:1001::/:/bin/sh\n";
+    std::fs::write(host.path("image/etc/passwd"), passwd).unwrap();
+    for (user, for_user, gid, privileged, expected) in [
+        ("web", true, None, false, "1000:1001\nread\n"),
+        ("web", true, None, true, "1000:1001\nread\n"),
+        ("7:8", true, Some(993), false, "7:993\nread\n"),
+        ("0:8", true, None, false, "0:8\nread\n"),
+        ("web", false, None, false, "0:0\n"),
+    ] {
+        let script = "stat -c %u:%g /dev/fuse; (: </dev/fuse) 2>/dev/null && echo read; true";
+        let mut spec = host.shell(script);
+        let mut node = device("/dev/fuse", "/dev/fuse", "rwm");
+        node.settings.identity = Some((false, 10, 229));
+        (node.settings.mode, node.settings.gid) = (Some(0o660), gid);
+        node.settings.for_user = for_user;
+        (spec.user, spec.privileged, spec.devices) = (user.into(), privileged, vec![node]);
+        assert_eq!(host.output(&spec).await, expected, "{user} {for_user}");
+    }
+}
+
+#[tokio::test]
 async fn invalid_devices_are_rejected() {
     let mut host = Host::new().await;
     let plain = host.path("image/etc/passwd");

@@ -245,6 +245,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
     };
     values::storage_driver(&raw.storage_driver)?;
     values::exec_opts(&raw.exec_opts, &mut warnings)?;
+    warnings.extend(raw.cgroup_parent.as_deref().and_then(values::slice_warning));
     let level = values::log_level(raw.log_level.as_deref().unwrap_or(options::LOG_LEVEL))?;
     let mut hosts = if raw.hosts.is_empty() {
         vec![options::HOST.to_owned()]

@@ -131,6 +131,14 @@ fn flags_and_file_are_merged_and_checked() {
 }
 
 #[test]
+fn a_slice_as_cgroup_parent_stays_a_path_with_a_warning() {
+    let (config, said) = warned(&["--cgroup-parent", "app-web.slice"], "{}");
+    assert_eq!(config.cgroup_parent, "app-web.slice");
+    assert!(said.contains("/app.slice/app-web.slice"), "{said}");
+    assert_eq!(warned(&["--cgroup-parent", "app.slice"], "{}").1, "");
+}
+
+#[test]
 fn an_ordinary_daemon_json_of_docker_works() {
     let file = r#"{
         "storage-driver": "overlay2", "log-driver": "json-file",

@@ -118,6 +118,15 @@ pub(super) fn storage_driver(name: &str) -> anyhow::Result<()> {
     }
 }
 
+/// The daemon's `cgroup-parent` stays a path, because running containers are found by it.
+pub(super) fn slice_warning(parent: &str) -> Option<String> {
+    let path = sandbox::slice_path(parent).filter(|path| path[1..] != *parent)?;
+    Some(format!(
+        "cgroup-parent {parent} means the cgroup /{parent}, where the limits of systemd's slice do not apply: \
+         stop all containers, and set it to {path}"
+    ))
+}
+
 /// Validates `exec-opts`. On Linux, dockerd's only such option is the cgroup driver.
 pub(super) fn exec_opts(options: &[String], warnings: &mut Vec<String>) -> anyhow::Result<()> {
     for option in options {

@@ -85,6 +85,13 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         .chain(unreadable.map(|id| dead(id)))
         .filter(|line| wanted.matches(line));
     let mut found: Vec<_> = found.take(limit.unwrap_or(usize::MAX)).collect();
+    // As in Docker, the filter `name` does not see these.
+    let mut links = engine.link_names();
+    for line in &mut found {
+        let more = links.remove(line.names[0].trim_start_matches('/'));
+        line.names.extend(more.unwrap_or_default());
+        line.names.sort();
+    }
     if call.query.flag("size") {
         for line in &mut found {
             // A container that was removed in the meantime has no size.
