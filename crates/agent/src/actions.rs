@@ -220,6 +220,12 @@ fn progress_sender(
     }
 }
 
+/// A panic fails the task. It would repeat, so the error is permanent.
+async fn isolated<T>(work: impl Future<Output = Result<T, ExecError>>) -> Result<T, ExecError> {
+    let result = isolation::catch_async(work).await;
+    result.unwrap_or_else(|panicked| Err(ExecError::permanent(panicked.to_string())))
+}
+
 async fn execute(
     executor: &dyn Executor,
     action: Action,
@@ -228,10 +234,7 @@ async fn execute(
 ) -> Outcome {
     match action {
         Action::Prepare(task, secrets_and_configs) => {
-            match executor
-                .prepare(&task, &secrets_and_configs, progress)
-                .await
-            {
+            match isolated(executor.prepare(&task, &secrets_and_configs, progress)).await {
                 Ok(()) => Outcome::Prepared,
                 Err(error) => {
                     tracing::warn!(task = %task.id, %error, "a task cannot be prepared");
@@ -239,7 +242,7 @@ async fn execute(
                 }
             }
         }
-        Action::Start(id) => match executor.start(&id).await {
+        Action::Start(id) => match isolated(executor.start(&id)).await {
             Ok(Started { container, checked }) if checked => Outcome::Checked(container),
             Ok(Started { container, .. }) => Outcome::Started(container),
             Err(error) => {
@@ -250,7 +253,7 @@ async fn execute(
                 }
             }
         },
-        Action::Stop(id) => match executor.stop(&id).await {
+        Action::Stop(id) => match isolated(executor.stop(&id)).await {
             Ok(()) => {
                 if let Some(waiter) = waiter {
                     // On timeout the worker continues without the exit code.
@@ -260,7 +263,7 @@ async fn execute(
             }
             Err(ExecError { message, .. }) => Outcome::StopFailed(message),
         },
-        Action::Remove(id) => match executor.remove(&id).await {
+        Action::Remove(id) => match isolated(executor.remove(&id)).await {
             Ok(()) => Outcome::Removed,
             Err(ExecError { message, .. }) => Outcome::RemoveFailed(message),
         },

@@ -6,10 +6,12 @@ use futures_util::{Stream, StreamExt};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
-use hyper::body::{Body as _, Frame, Incoming};
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -50,6 +52,34 @@ impl Drop for RequestBody {
                 while let Some(Ok(_)) = chunks.next().await {}
             });
         }
+    }
+}
+
+/// Turns a panic of a streaming body into an error, which breaks off the response.
+pub(crate) fn isolated(body: Body) -> Body {
+    Isolated(body).boxed_unsync()
+}
+
+struct Isolated(Body);
+
+impl hyper::body::Body for Isolated {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        isolation::catch(|| Pin::new(&mut self.0).poll_frame(context))
+            .unwrap_or_else(|panicked| Poll::Ready(Some(Err(io::Error::other(panicked)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
     }
 }
 
@@ -186,4 +216,21 @@ pub(crate) fn incoming(body: RequestBody) -> impl Stream<Item = io::Result<Bytes
         }
     });
     ReceiverStream::new(receiver)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_in_a_stream_is_an_error_and_not_its_end() {
+        let chunks = futures_util::stream::iter([true, false]).map(|is_fine| {
+            assert!(is_fine);
+            Ok(Bytes::from_static(b"a"))
+        });
+        let mut body = isolated(stream("text/plain", chunks).into_body());
+        assert!(body.frame().await.unwrap().is_ok());
+        assert!(body.frame().await.unwrap().is_err());
+        assert_eq!(isolated(full("ab")).size_hint().exact(), Some(2));
+    }
 }

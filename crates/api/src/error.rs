@@ -77,6 +77,7 @@ impl From<ControlError> for ApiError {
             ControlError::OutOfSequence | ControlError::Unavailable(_) => {
                 rpc(StatusCode::INTERNAL_SERVER_ERROR, "Unknown")
             }
+            ControlError::Internal(_) => ApiError::internal(text),
             ControlError::NotManager(_) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text),
         }
     }

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind, Write};
 use std::mem;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, oneshot};
 
@@ -64,7 +64,7 @@ impl HostAudit {
             _done,
         };
         let is_first = {
-            let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queue = self.queue.lock().unwrap_or_else(isolation::poisoned);
             if queue.len() >= MAX_QUEUED {
                 return lost(&"too many records wait for the disk", record);
             }
@@ -84,7 +84,7 @@ impl HostAudit {
         tokio::task::yield_now().await;
         let queue = Arc::clone(&self.queue);
         let written = self.with_dir(move |dir| {
-            let mut all = mem::take(&mut *queue.lock().unwrap_or_else(PoisonError::into_inner));
+            let mut all = mem::take(&mut *queue.lock().unwrap_or_else(isolation::poisoned));
             all.sort_by(|a, b| a.file.cmp(&b.file));
             for of_file in all.chunk_by(|a, b| a.file == b.file) {
                 let records = of_file.iter().map(|queued| &queued.record);

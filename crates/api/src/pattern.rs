@@ -4,22 +4,18 @@ use std::fmt::Write as _;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use regex::Regex;
+use regex::RegexSet;
 
 use crate::ApiError;
 
-/// A pattern that matches whole names. `*` and `?` stand for anything but a slash.
-pub(crate) struct Pattern(Regex);
+/// Patterns that match whole names. `*` and `?` stand for anything but a slash.
+pub(crate) struct Patterns(RegexSet);
 
-impl Pattern {
-    /// Reads the value of `filter`.
-    pub(crate) fn read(filter: &str, text: &str) -> Result<Self, ApiError> {
-        let regex = translate(text).and_then(|regex| Regex::new(&regex).ok());
-        regex.map(Self).ok_or_else(|| {
-            ApiError::bad_request(format!(
-                "invalid filter '{filter}={text}': syntax error in pattern (write a literal [ as \\[)"
-            ))
-        })
+impl Patterns {
+    /// Reads the values of `filter`.
+    pub(crate) fn read(filter: &str, values: &[&str]) -> Result<Self, ApiError> {
+        let advice = |_| r"syntax error in pattern (write a literal [ as \[)".to_owned();
+        crate::filter::compile(filter, values, translate, advice).map(Self)
     }
 
     pub(crate) fn is_match(&self, name: &str) -> bool {
@@ -93,11 +89,13 @@ mod tests {
             ("a.p", "app", false),
             ("", "app", false),
         ] {
-            let matches = Pattern::read("reference", pattern).unwrap().is_match(name);
+            let matches = Patterns::read("reference", &[pattern])
+                .unwrap()
+                .is_match(name);
             assert_eq!(matches, want, "{pattern} {name}");
         }
         for malformed in ["[", "[]a]", "[a", "[-]", "[z-a]", "a\\"] {
-            let error = Pattern::read("reference", malformed).err().unwrap();
+            let error = Patterns::read("reference", &[malformed]).err().unwrap();
             assert_eq!(error.status, http::StatusCode::BAD_REQUEST, "{malformed}");
         }
     }

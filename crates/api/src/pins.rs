@@ -9,7 +9,7 @@ use model::image::{ImagePin, SHARE_LABEL};
 use model::task::Platform;
 use model::{Actor, Service, ServiceSpec, Timestamp};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// How long a lookup waits for the request that it was made for. Clients send that request immediately.
@@ -24,7 +24,7 @@ pub struct Lookups(Arc<Mutex<BTreeMap<(String, Reference), Instant>>>);
 
 impl Lookups {
     fn recent(&self) -> MutexGuard<'_, BTreeMap<(String, Reference), Instant>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().unwrap_or_else(isolation::poisoned);
         all.retain(|_, at| at.elapsed() < LOOKUP_LIFE);
         all
     }

@@ -4,6 +4,9 @@ use crate::ApiError;
 use api_types::{Filters, Timestamp};
 use std::collections::BTreeMap;
 
+/// The values of all filters of a request, each of which is compared with every object. No URL has room for more IDs.
+const MAX_FILTER_VALUES: usize = 2048;
+
 /// The parameters of a request. The first value of a repeated key applies, except in [`Query::all`].
 pub(crate) struct Query(BTreeMap<String, Vec<String>>);
 
@@ -60,6 +63,12 @@ impl Query {
         let bad = |error: api_types::filters::FilterError| ApiError::bad_request(error.to_string());
         let filters = Filters::parse(self.get("filters")).map_err(bad)?;
         filters.allow(allowed).map_err(bad)?;
+        let count: usize = allowed.iter().map(|it| filters.values(it).count()).sum();
+        if count > MAX_FILTER_VALUES {
+            return Err(ApiError::bad_request(format!(
+                "invalid filter: {count} values are more than {MAX_FILTER_VALUES}: split them among several requests"
+            )));
+        }
         Ok(filters)
     }
 

@@ -2,13 +2,13 @@
 
 use crate::address::LenientConnection;
 use crate::backend::{Host, Swarm, Volumes};
-use crate::body::Body;
+use crate::body::{self, Body};
 use crate::events::EventHub;
 use crate::hijack::Connection;
 use crate::login::Login;
 use crate::peer::Peer;
 use crate::refusal::RejectionRewriter;
-use crate::{Quota, router, version};
+use crate::{ApiError, Quota, router, version};
 use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -177,7 +177,12 @@ async fn serve_peers<C>(
 async fn answer(api: Api, peer: Peer, request: Request<Incoming>) -> Response<Body> {
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
-    let mut response = router::route(api, peer, request).await.unwrap_or_else(|error| {
+    let routed = isolation::catch_async(router::route(api, peer, request)).await;
+    let routed = routed.unwrap_or_else(|panicked| {
+        tracing::error!(%method, path, "a request ended in a panic");
+        Err(ApiError::internal(panicked.to_string()))
+    });
+    let mut response = routed.map(|it| it.map(body::isolated)).unwrap_or_else(|error| {
         tracing::debug!(%method, path, status = error.status.as_u16(), %error, "request refused");
         error.response()
     });

@@ -18,7 +18,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncWrite, DuplexStream};
 use tokio::net::UnixStream;
@@ -209,11 +209,7 @@ impl Session for Client {
 
     async fn upload(&self, name: &str) -> io::Result<Reader> {
         if name == BODY
-            && let Some(body) = self
-                .body
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take()
+            && let Some(body) = self.body.lock().unwrap_or_else(isolation::poisoned).take()
         {
             return Ok(body);
         }

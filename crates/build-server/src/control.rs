@@ -39,7 +39,14 @@ impl BuildServer {
         let _closes = connection.closed.clone().drop_guard();
         grpc::serve(
             Box::new(io),
-            Arc::new(move |call| answer(connection.clone(), call).boxed()),
+            Arc::new(move |call| {
+                let answer = isolation::catch_async(answer(connection.clone(), call));
+                answer
+                    .map(|it| {
+                        it.unwrap_or_else(|panicked| Err(status(builder::Error::failed(panicked))))
+                    })
+                    .boxed()
+            }),
         )
         .await;
     }

@@ -2,7 +2,7 @@
 
 use builder::{Event, Progress};
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 use tokio::sync::Notify;
 
@@ -46,7 +46,7 @@ impl Feed {
     }
 
     fn waiting(&self) -> MutexGuard<'_, EventQueue> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.0.lock().unwrap_or_else(isolation::poisoned)
     }
 
     fn push(&self, mut event: Event) {

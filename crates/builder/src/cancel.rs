@@ -26,6 +26,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let cancel = Cancel::default();
     let _when_dropped = cancel.0.clone().drop_guard();
-    let done = tokio::task::spawn_blocking(move || work(&cancel)).await;
+    let done = isolation::spawn_blocking(move || work(&cancel)).await;
     done.map_err(Error::failed)?
 }

@@ -18,7 +18,7 @@ pub(crate) mod tree;
 use std::collections::HashMap;
 use std::io::Write;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use dockerfile::{CopyFiles, Mkdir, Patterns};
 use images::tarball::EntryKind;
@@ -189,7 +189,7 @@ impl Files {
         question: Option<String>,
         work: impl FnOnce(&dyn Listed, &Cancel) -> Result<Hashed> + Send + 'static,
     ) -> Result<Hashed> {
-        let hashes = || self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let hashes = || self.hashes.lock().unwrap_or_else(isolation::poisoned);
         let (name, key) = match source {
             Source::Context(_) => ("context", None),
             Source::Snapshot(snapshot) => (

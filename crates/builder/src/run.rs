@@ -83,7 +83,7 @@ impl Runner {
         let (output, mut pieces) = mpsc::channel(OUTPUT_QUEUE);
         let engine = self.engine.clone();
         // Use a separate task, so that caches stay locked until a cancelled command has exited.
-        let ended = tokio::spawn(async move {
+        let ended = isolation::spawn(async move {
             let _held = held;
             execute(&engine, step, output).await
         });

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The idle connections that are kept: as many as a browser uses at a time.
 const MAX_IDLE: usize = 6;
@@ -99,5 +99,5 @@ impl Daemon {
 }
 
 fn lock(idle: &Mutex<Vec<Sender>>) -> MutexGuard<'_, Vec<Sender>> {
-    idle.lock().unwrap_or_else(PoisonError::into_inner)
+    idle.lock().unwrap_or_else(isolation::poisoned)
 }

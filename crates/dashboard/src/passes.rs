@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ring::digest::{Digest, SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The random bytes of a secret: too many to guess, so attempts need no limit.
@@ -60,7 +60,7 @@ impl<T> Passes<T> {
     }
 
     fn valid(&self) -> MutexGuard<'_, VecDeque<Pass<T>>> {
-        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut issued = self.issued.lock().unwrap_or_else(isolation::poisoned);
         issued.retain(|pass| pass.since.elapsed() < self.lifetime);
         issued
     }

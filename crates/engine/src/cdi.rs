@@ -74,7 +74,7 @@ impl Engine {
             }
             Ok(edited)
         };
-        let edited = tokio::task::spawn_blocking(work).await;
+        let edited = isolation::spawn_blocking(work).await;
         let edited = edited.unwrap_or_else(|error| Err(error.to_string()));
         *spec = edited.map_err(|message| StartError::Failed {
             message,

@@ -6,9 +6,10 @@ use crate::record::file::{self, RecordFile};
 use crate::record::{ContainerRecord, ContainerView, Phase, State};
 use crate::volumes;
 use images::LayerHold;
+pub(crate) use isolation::run_to_completion;
 use std::io;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -86,12 +87,12 @@ impl Container {
     }
 
     pub(crate) fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// The current record.
     pub(crate) fn record(&self) -> Arc<ContainerRecord> {
-        Arc::clone(&self.record.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.record.read().unwrap_or_else(isolation::poisoned))
     }
 
     /// Updates the record. The change becomes visible only after it is on disk, and never if the write fails.
@@ -109,7 +110,7 @@ impl Container {
             let line = file::line(&record, &container.state.borrow());
             turn.add(&line, true)?;
             let guard = container.record.write();
-            *guard.unwrap_or_else(PoisonError::into_inner) = Arc::new(record);
+            *guard.unwrap_or_else(isolation::poisoned) = Arc::new(record);
             Ok(())
         })
         .await
@@ -117,19 +118,19 @@ impl Container {
 
     /// Keeps its secrets and configs in memory until it starts.
     pub(crate) fn inject(&self, injected: Injected) {
-        let mut guard = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.injected.lock().unwrap_or_else(isolation::poisoned);
         *guard = Some(injected);
     }
 
     /// Its secrets and configs: kept here only until it runs.
     pub(crate) fn injected(&self) -> Option<Injected> {
         let guard = self.injected.lock();
-        guard.unwrap_or_else(PoisonError::into_inner).clone()
+        guard.unwrap_or_else(isolation::poisoned).clone()
     }
 
     /// Drops the secrets and configs once the container is running or will never run.
     pub(crate) fn forget_injected(&self) {
-        let mut guard = self.injected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.injected.lock().unwrap_or_else(isolation::poisoned);
         *guard = None;
     }
 
@@ -195,19 +196,4 @@ pub(crate) async fn blocking(
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
     done.map_err(|error| error.to_string())
-}
-
-/// Runs `work` to completion even if the caller is cancelled.
-pub(crate) async fn run_to_completion<T: Send + 'static>(
-    work: impl Future<Output = T> + Send + 'static,
-) -> T {
-    match tokio::spawn(work)
-        .await
-        .map_err(|error| error.try_into_panic())
-    {
-        Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, which drops the caller too.
-        Err(Err(_)) => std::future::pending().await,
-    }
 }

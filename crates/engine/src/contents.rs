@@ -156,7 +156,7 @@ impl Volume {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, FilesError> + Send + 'static,
 ) -> Result<T, FilesError> {
-    tokio::task::spawn_blocking(work)
+    isolation::spawn_blocking(work)
         .await
         .map_err(FilesError::host)?
 }

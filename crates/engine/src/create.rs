@@ -68,11 +68,8 @@ impl Engine {
         let _timer = metrics::RECORDED.container_actions.time("create");
         let engine = self.clone();
         config.injects = !injected.is_empty();
-        let work = tokio::spawn(async move { engine.make(&image, config, injected).await });
-        match work.await {
-            Ok(result) => result,
-            Err(error) => Err(CreateError::Record(error.to_string())),
-        }
+        isolation::run_to_completion(async move { engine.make(&image, config, injected).await })
+            .await
     }
 
     async fn make(
@@ -127,7 +124,7 @@ impl Engine {
         container.inject(injected);
         let engine = self.clone();
         let stored =
-            tokio::task::spawn_blocking(move || engine.store(&container).map(|()| container));
+            isolation::spawn_blocking(move || engine.store(&container).map(|()| container));
         let container = stored
             .await
             .map_err(|error| CreateError::Record(error.to_string()))??;

@@ -20,7 +20,7 @@ use std::fmt;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, broadcast, watch};
 
 /// This host's containers. Cheap to clone; all clones are one engine.
@@ -41,7 +41,7 @@ pub(crate) struct Inner {
     /// The presence port's listener, which is handed to each supervisor.
     pub(crate) presence: Mutex<Option<Arc<TcpListener>>>,
     /// Listeners that each supervisor keeps for the next daemon.
-    pub(crate) listeners: tokio::sync::Mutex<BTreeMap<String, OwnedFd>>,
+    pub(crate) listeners: isolation::Mutex<BTreeMap<String, OwnedFd>>,
     index: Mutex<Index>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
     /// A receiver subscribed since the engine was opened, kept for the first caller.
@@ -125,12 +125,12 @@ impl Drop for Reservation<'_> {
 
 impl Inner {
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock().unwrap_or_else(isolation::poisoned)
     }
 
     pub(crate) fn supervisor(&self) -> Supervisor {
         let supervisor = self.supervisor.read();
-        supervisor.unwrap_or_else(PoisonError::into_inner).clone()
+        supervisor.unwrap_or_else(isolation::poisoned).clone()
     }
 
     /// Reserves a name, or returns the ID of the container that has it.
@@ -257,7 +257,7 @@ impl Engine {
             unreadable: loaded.unreadable,
             supervisor: RwLock::new(supervisor),
             presence: Mutex::default(),
-            listeners: tokio::sync::Mutex::default(),
+            listeners: isolation::Mutex::default(),
             index: Mutex::new(index),
             events,
             first_listener: Mutex::new(Some(first_listener)),
@@ -353,7 +353,7 @@ impl Engine {
     /// The current defaults for new containers.
     pub fn defaults(&self) -> ContainerDefaults {
         let defaults = self.0.defaults.read();
-        defaults.unwrap_or_else(PoisonError::into_inner).clone()
+        defaults.unwrap_or_else(isolation::poisoned).clone()
     }
 
     /// The image store that it uses.
@@ -406,7 +406,7 @@ impl Engine {
             .0
             .first_listener
             .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+            .unwrap_or_else(isolation::poisoned);
         first.take().unwrap_or_else(|| self.events())
     }
 

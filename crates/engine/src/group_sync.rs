@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// A directory in which many files are created and removed concurrently.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl GroupSync {
 
     fn share(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let own = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-        let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut served = self.served.lock().unwrap_or_else(isolation::poisoned);
         if *served < own {
             let all = self.asked.load(Ordering::SeqCst);
             sync()?;

@@ -91,7 +91,12 @@ impl Engine {
     async fn launch(&self, container: &Arc<Container>) -> Result<(), StartError> {
         let rejoined = crate::networks::set_on_host_network(container, true).await;
         rejoined.map_err(StartError::Network)?;
-        let spec = self.next_spec(container).await?;
+        // As an error, a panic lets the caller release the networks and volumes.
+        let spec = isolation::catch_async(self.next_spec(container)).await;
+        let spec = spec.map_err(|panicked| StartError::Failed {
+            message: panicked.to_string(),
+            exit_code: crate::record::EXIT_NOT_STARTED,
+        })??;
         self.hand_over(container, spec).await
     }
 
@@ -101,6 +106,8 @@ impl Engine {
         container: &Arc<Container>,
         spec: sandbox::ContainerSpec,
     ) -> Result<(), StartError> {
+        // A process must not run unknown to the engine. The next daemon would learn of it from the supervisor.
+        let _launching = isolation::critical();
         let run = spec.run;
         match self.start_unless_interrupted(container, spec).await {
             Ok(started) => {
@@ -192,7 +199,7 @@ impl Engine {
                 .chain(images)
                 .collect::<Result<spec::Sources, crate::VolumeError>>()
         };
-        let mounted = tokio::task::spawn_blocking(work).await;
+        let mounted = isolation::spawn_blocking(work).await;
         let mounted = mounted.unwrap_or_else(|e| Err(crate::VolumeError::Invalid(e.to_string())));
         // A later start may have succeeded while an interrupted one waited here.
         if mounted.is_err() && container.phase() != Phase::Running {
@@ -212,7 +219,7 @@ impl Engine {
                 engine.0.volumes.unmount(names, &id);
             }
         };
-        if let Err(error) = tokio::task::spawn_blocking(work).await {
+        if let Err(error) = isolation::spawn_blocking(work).await {
             tracing::error!(%error, "volumes may stay mounted");
         }
     }

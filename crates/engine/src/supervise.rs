@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::os::fd::AsFd as _;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -216,7 +216,7 @@ impl Engine {
                         .0
                         .supervisor
                         .write()
-                        .unwrap_or_else(PoisonError::into_inner) = supervisor;
+                        .unwrap_or_else(isolation::poisoned) = supervisor;
                     match adopt(self).await {
                         Ok(()) => return reports,
                         Err(error) => tracing::error!(%error, "the new supervisor is lost, too"),
@@ -263,7 +263,7 @@ impl Engine {
 
     fn held_presence(&self) -> MutexGuard<'_, Option<Arc<TcpListener>>> {
         let held = self.0.presence.lock();
-        held.unwrap_or_else(PoisonError::into_inner)
+        held.unwrap_or_else(isolation::poisoned)
     }
 
     /// How long service containers keep running without a daemon. The leader that replaces them assumes Docker's

@@ -99,7 +99,7 @@ impl Engine {
                     (container, meter, ticks),
                 )
             };
-            tokio::task::spawn_blocking(read).await.ok()
+            isolation::spawn_blocking(read).await.ok()
         };
         Ok(futures_util::stream::unfold((container, meter, ticks), next).boxed())
     }
@@ -115,7 +115,7 @@ impl Engine {
             return Err(UsageError::NotRunning(container.id.clone()));
         }
         let meter = self.meter(&container)?;
-        let table = tokio::task::spawn_blocking(move || top::table(&columns, meter.processes()));
+        let table = isolation::spawn_blocking(move || top::table(&columns, meter.processes()));
         let table = table.await.map_err(io::Error::from)?;
         self.0.emit(&container, crate::ContainerAction::Top);
         Ok(table)

@@ -158,7 +158,7 @@ impl Engine {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static,
 ) -> Result<T, VolumeError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(VolumeError::Invalid(error.to_string())))
 }
 

@@ -30,7 +30,7 @@ pub(crate) async fn secure(
             created.map_err(|error| crate::tasks::not_created(error.into()))?;
         }
         let (engine, claim) = (engine.clone(), Arc::clone(claim));
-        let checked = tokio::task::spawn_blocking(move || {
+        let checked = isolation::spawn_blocking(move || {
             let failed = |error: io::Error| ExecError::transient(error.to_string());
             // The task may bring the news of a failed move before the leader's order. A claim from a backup lists none.
             let mark = claim.task.as_str();

@@ -15,6 +15,7 @@ use model::container::{
 };
 use model::task::{GenericResource, GenericValue, Limits, Platform, Swap};
 use model::{Labels, NetworkId, NodeId};
+use notation::template::Budget;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -67,7 +68,12 @@ pub fn container_config(
     let spec = &task.spec.container;
     check(spec, node)?;
     let context = crate::template::context(task, node);
-    let text = |text: &str| expand(text, &context).map_err(CreateError::Invalid);
+    // Managers expand the hostname and the sources too, with the same budgets.
+    let (hostname, sources) = (Budget::for_names(), Budget::for_names());
+    let fields = Budget::for_fields();
+    let within =
+        |text: &str, budget: &Budget| expand(text, &context, budget).map_err(CreateError::Invalid);
+    let text = |text: &str| within(text, &fields);
     let texts = |list: &[String]| list.iter().map(|item| text(item)).collect::<Result<_, _>>();
     let mut env: Vec<String> = texts(&spec.env)?;
     let (device_requests, others) = crate::devices::split(&task.generic, &defaults.cdi);
@@ -103,14 +109,14 @@ pub fn container_config(
         env,
         working_dir: spec.dir.clone(),
         user: spec.user.clone(),
-        hostname: text(&spec.hostname)?,
+        hostname: within(&spec.hostname, &hostname)?,
         labels: labels(task, node),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: spec.stop_grace_period,
         drain_period: spec.drain_period,
         network,
         managed: true,
-        mounts: crate::mounts::mounts(&spec.mounts, text)?,
+        mounts: crate::mounts::mounts(&spec.mounts, |source| within(source, &sources), text)?,
         read_only: spec.read_only,
         no_new_privileges: privileges.no_new_privileges,
         cap_add: spec.cap_add.clone(),

@@ -10,7 +10,7 @@ use model::{ServiceId, TaskSpec};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -110,7 +110,7 @@ struct LastPull {
 
 impl Pulls {
     fn pulled_within(&self, request: &ImageRequest<'_>, interval: Duration) -> bool {
-        let pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let pulls = self.0.lock().unwrap_or_else(isolation::poisoned);
         let (_, spec) = request.requester;
         pulls
             .get(&request.key())
@@ -118,12 +118,12 @@ impl Pulls {
     }
 
     fn last_id(&self, request: &ImageRequest<'_>) -> Option<ImageId> {
-        let pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let pulls = self.0.lock().unwrap_or_else(isolation::poisoned);
         pulls.get(&request.key())?.id.clone()
     }
 
     fn record_pull(&self, request: &ImageRequest<'_>, id: Option<&ImageId>) {
-        let mut pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pulls = self.0.lock().unwrap_or_else(isolation::poisoned);
         if pulls.len() >= REMEMBERED {
             pulls.retain(|_, last| last.at.elapsed() < PULL_INTERVAL);
         }

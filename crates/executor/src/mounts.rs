@@ -10,10 +10,11 @@ type Text<'a> = &'a dyn Fn(&str) -> Result<String, CreateError>;
 
 pub(crate) fn mounts(
     mounts: &[Mount],
+    source: impl Fn(&str) -> Result<String, CreateError>,
     text: impl Fn(&str) -> Result<String, CreateError>,
 ) -> Result<Vec<MountConfig>, CreateError> {
     let convert = |mount: &Mount| {
-        let source = text(&mount.source)?;
+        let source = source(&mount.source)?;
         let kind = match &mount.kind {
             Kind::Bind(options) => bind(source, options.as_ref())?,
             Kind::Volume(options) => volume(source, options.as_ref(), &text)?,
@@ -133,7 +134,7 @@ mod tests {
 
     fn converted(mount: Mount) -> Result<MountConfig, CreateError> {
         let text = |text: &str| Ok(text.replace("{{.Task.Slot}}", "3"));
-        Ok(mounts(&[mount], text)?.remove(0))
+        Ok(mounts(&[mount], text, text)?.remove(0))
     }
 
     #[test]

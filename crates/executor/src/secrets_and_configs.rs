@@ -6,9 +6,11 @@ use engine::{Injected, InjectedFile, InjectedVariable};
 use model::SecretOrConfigId;
 use model::assignment::AssignedTask;
 use model::secret_or_config::{FileTarget, SecretOrConfig, SecretOrConfigKind, TEMPLATING_GOLANG};
-use notation::template::{Value, service};
+use notation::template::{Budget, Value, service};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 /// The default directory of secrets, as in Docker.
 const SECRETS: &str = "/run/secrets";
@@ -16,13 +18,32 @@ const SECRETS: &str = "/run/secrets";
 const CONFIGS: &str = "/";
 /// Permission bits that a file can have.
 const MODE_BITS: u32 = 0o7777;
+/// The threads that expand templated secrets and configs. Each may need several times the bytes of its budget.
+static EXPANDING: Semaphore = Semaphore::const_new(2);
 
 fn invalid<T>(text: impl Into<String>) -> Result<T, CreateError> {
     Err(CreateError::Invalid(text.into()))
 }
 
 /// The files and variables to inject into the task's container. `env` is its environment with templates expanded.
-pub(crate) fn injected(
+pub(crate) async fn prepare(
+    task: &AssignedTask,
+    node: &NodeContext,
+    secrets_and_configs: &SecretsAndConfigs,
+    env: &[String],
+) -> Result<Injected, CreateError> {
+    if secrets_and_configs
+        .values()
+        .all(|it| it.spec.templating.is_none())
+    {
+        return injected(task, node, secrets_and_configs, env);
+    }
+    let (task, node) = (task.clone(), node.clone());
+    let (all, env) = (secrets_and_configs.clone(), env.to_vec());
+    isolation::run_limited(&EXPANDING, move || injected(&task, &node, &all, &env)).await
+}
+
+fn injected(
     task: &AssignedTask,
     node: &NodeContext,
     secrets_and_configs: &SecretsAndConfigs,
@@ -35,8 +56,14 @@ pub(crate) fn injected(
     let source = Source {
         task,
         secrets_and_configs,
-        env,
+        // The first of several values counts.
+        env: env
+            .iter()
+            .rev()
+            .filter_map(|text| text.split_once('='))
+            .collect(),
         context: crate::template::context(task, node),
+        budget: Budget::for_files(),
     };
     let mut injected = Injected::default();
     for secret in &spec.secrets {
@@ -87,8 +114,9 @@ fn file(base: &str, target: &FileTarget, data: Arc<[u8]>) -> Result<InjectedFile
 struct Source<'a> {
     task: &'a AssignedTask,
     secrets_and_configs: &'a SecretsAndConfigs,
-    env: &'a [String],
+    env: BTreeMap<&'a str, &'a str>,
     context: Value,
+    budget: Budget,
 }
 
 impl Source<'_> {
@@ -124,9 +152,10 @@ impl Source<'_> {
                 let Ok(text) = std::str::from_utf8(data) else {
                     return invalid(format!("{} is not text", what()));
                 };
-                let expanded = service::expand_secret_or_config(text, &self.context, |f, a| {
-                    self.function(f, a)
-                });
+                let expanded =
+                    service::expand_secret_or_config(text, &self.context, &self.budget, |f, a| {
+                        self.function(f, a)
+                    });
                 match expanded {
                     Ok(text) => Ok(Arc::from(text.into_bytes())),
                     Err(why) => invalid(format!("{} cannot be expanded: {why}", what())),
@@ -139,16 +168,10 @@ impl Source<'_> {
     /// Docker's template functions for secrets and configs: `env`, `secret`, `config`. Results are not expanded again.
     fn function(&self, name: &str, wanted: &str) -> Result<String, String> {
         match name {
-            "env" => Ok(self.variable(wanted)),
+            "env" => Ok(self.env.get(wanted).copied().unwrap_or_default().to_owned()),
             "secret" => self.secret(wanted),
             _ => self.config(wanted),
         }
-    }
-
-    fn variable(&self, name: &str) -> String {
-        let mut variables = self.env.iter().filter_map(|text| text.split_once('='));
-        let found = variables.find(|(known, _)| *known == name);
-        found.map_or(String::new(), |(_, value)| value.to_owned())
     }
 
     fn secret(&self, target: &str) -> Result<String, String> {
@@ -301,5 +324,23 @@ mod tests {
             assert!(error.contains(why), "{error}");
             assert!(!error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_templated_files_of_a_task_share_one_budget() {
+        let text = r#"{{printf "%9999s" ""}}"#.repeat(100);
+        let wide = secret_or_config("c", SecretOrConfigKind::Config, &text, true);
+        let all = SecretsAndConfigs::from([(wide.id.clone(), wide)]);
+        let with = |count| task(|spec| spec.container.configs = vec![config("c", "/c"); count]);
+        assert_eq!(
+            prepare(&with(16), &node(), &all, &[])
+                .await
+                .unwrap()
+                .files
+                .len(),
+            16
+        );
+        let error = prepare(&with(17), &node(), &all, &[]).await.err().unwrap();
+        assert!(error.to_string().contains("bytes for results"), "{error}");
     }
 }

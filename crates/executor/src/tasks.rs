@@ -18,7 +18,7 @@ use model::logs::LogOptions;
 use model::service::RegistryAuth;
 use model::task::{ContainerStatus, TaskStatus};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 /// The containers of this host's tasks. Cheap to clone; there is one per engine.
@@ -56,7 +56,7 @@ struct Locks(Mutex<BTreeMap<TaskId, Arc<tokio::sync::Mutex<()>>>>);
 impl Locks {
     async fn lock(&self, task: &TaskId) -> OwnedMutexGuard<()> {
         let lock = {
-            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.0.lock().unwrap_or_else(isolation::poisoned);
             // Drop the locks that are neither held nor awaited.
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);
             Arc::clone(locks.entry(task.clone()).or_default())
@@ -67,7 +67,7 @@ impl Locks {
     /// Waits for the operations that are currently in progress to finish.
     async fn settle(&self) {
         let held: Vec<_> = {
-            let locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let locks = self.0.lock().unwrap_or_else(isolation::poisoned);
             locks.values().cloned().collect()
         };
         for lock in held {
@@ -132,7 +132,8 @@ impl Tasks {
             container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
         let volumes = crate::stack_volumes::label(&task.spec, &mut config);
         let check_volumes = || crate::stack_volumes::check(&self.engine, &task.spec, &volumes);
-        let injected = secrets_and_configs::injected(task, node, secrets_and_configs, &config.env)
+        let injected = secrets_and_configs::prepare(task, node, secrets_and_configs, &config.env)
+            .await
             .map_err(not_created)?;
         if let Some(view) = self.find(&task.id) {
             self.engine.inject(&view.record.id, injected);
@@ -159,8 +160,7 @@ impl Tasks {
                 .send_modify(|index| drop(index.insert(id, container)));
             Ok(())
         };
-        let made = tokio::spawn(work).await;
-        match made.unwrap_or_else(|error| Err(CreateError::Record(error.to_string()))) {
+        match isolation::run_to_completion(work).await {
             Ok(()) => check_volumes(),
             Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => check_volumes(),
             Err(error) => Err(not_created(error)),

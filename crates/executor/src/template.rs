@@ -2,14 +2,14 @@
 
 use crate::NodeContext;
 use model::assignment::AssignedTask;
-use notation::template::{Value, service};
+use notation::template::{Budget, Value, service};
 
 /// Expands the placeholders in a string.
 ///
 /// # Errors
-/// Fails if a placeholder is unknown or the template is malformed.
-pub(crate) fn expand(text: &str, context: &Value) -> Result<String, String> {
-    service::expand(text, context)
+/// Fails if a placeholder is unknown or the template is malformed or exceeds the budget.
+pub(crate) fn expand(text: &str, context: &Value, budget: &Budget) -> Result<String, String> {
+    service::expand_within(text, context, budget)
         .map_err(|why| format!("invalid template in {:?}: {why}", service::quotable(text)))
 }
 
@@ -55,7 +55,7 @@ mod tests {
             ("{{.Task.ID", Err(())),
         ];
         for (text, expected) in cases {
-            let got = expand(text, &context);
+            let got = expand(text, &context, &Budget::for_fields());
             assert_eq!(got.as_deref().map_err(|_| ()), expected, "{text}: {got:?}");
         }
     }
@@ -65,7 +65,31 @@ mod tests {
         let mut task = task(|_| {});
         task.slot = 0;
         let context = context(&task, &node());
-        let text = expand("{{.Task.Slot}} {{.Task.Name}}", &context).unwrap();
+        let text = expand(
+            "{{.Task.Slot}} {{.Task.Name}}",
+            &context,
+            &Budget::for_fields(),
+        )
+        .unwrap();
         assert_eq!(text, "node1 web.node1.task1");
+    }
+
+    #[test]
+    fn a_stored_costly_template_rejects_its_task() {
+        let doubling =
+            r#"{{$a := printf "%9999s" ""}}"#.to_owned() + &"{{$a = print $a $a}}".repeat(20);
+        let wide = r#"A={{printf "%9999s" ""}}"#.to_owned();
+        for task in [
+            task(|spec| spec.container.env = vec![format!("A={doubling}")]),
+            task(|spec| spec.container.env = vec![wide; 250]),
+            task(|spec| spec.container.hostname.clone_from(&doubling)),
+        ] {
+            let error = crate::container_config(&task, &node(), &Default::default()).unwrap_err();
+            assert!(error.is_permanent());
+            assert!(
+                error.to_string().contains("the templates need more than"),
+                "{error}"
+            );
+        }
     }
 }

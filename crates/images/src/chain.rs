@@ -9,7 +9,7 @@ mod keep;
 mod tests;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use crate::catalog::{Images, Inner};
 use crate::digest::Digest;
@@ -73,7 +73,7 @@ impl Drop for LayerLocation {
 
 impl Link {
     fn location(&self) -> MutexGuard<'_, LayerLocation> {
-        self.location.lock().unwrap_or_else(PoisonError::into_inner)
+        self.location.lock().unwrap_or_else(isolation::poisoned)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tracks which blobs and layers are in use: by pulls whose image is not recorded yet, by containers, and by saves.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::digest::Digest;
 
@@ -57,7 +57,7 @@ impl Holds {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 }
 

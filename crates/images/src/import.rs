@@ -76,7 +76,7 @@ impl Images {
         let inner = self.inner.clone();
         let mut tar = SyncIoBridge::new(tar);
         let work =
-            tokio::task::spawn_blocking(move || commit::make(&inner, &mut tar, &commit, &platform));
+            isolation::spawn_blocking(move || commit::make(&inner, &mut tar, &commit, &platform));
         work.await
             .unwrap_or_else(|error| Err(StoreError::new("import the image", error.into()).into()))
     }

@@ -51,7 +51,7 @@ impl Images {
         platforms.sort_by_key(|platform| *platform != Wanted::host());
         let inner = self.inner.clone();
         let tar = SyncIoBridge::new(tar);
-        let work = tokio::task::spawn_blocking(move || load(&inner, tar, &platforms, &progress));
+        let work = isolation::spawn_blocking(move || load(&inner, tar, &platforms, &progress));
         work.await
             .unwrap_or_else(|error| Err(StoreError::new("load the images", error.into()).into()))
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
@@ -92,7 +92,7 @@ impl Progress {
         let (progress, id) = (self.clone(), id.to_owned());
         let next = Mutex::new(Instant::now());
         move |current| {
-            let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut next = next.lock().unwrap_or_else(isolation::poisoned);
             let now = Instant::now();
             if now >= *next || current == total {
                 *next = now + INTERVAL;

@@ -275,7 +275,7 @@ async fn pull_from(
             .collect(),
         names: vec![name.clone(), reference.with_digest(resolved.top.clone())],
     };
-    let work = tokio::task::spawn_blocking(move || {
+    let work = isolation::spawn_blocking(move || {
         let _holds = fetched.publish(&inner, &documents)?;
         inner.record(&[naming], Origin::Registry)?;
         Ok(())

@@ -303,6 +303,6 @@ fn remember(inner: &Inner, naming: Naming, manifest: &[u8]) -> Result<(), PushEr
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, PushError> + Send + 'static,
 ) -> Result<T, PushError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::spawn_blocking(work).await;
     done.map_err(|error| StoreError::new("push the image", error.into()))?
 }

@@ -39,7 +39,8 @@ impl Images {
         }
         let mut images: Vec<Saved> = Vec::new();
         let mut records = Vec::new();
-        for name in names {
+        let mut seen = BTreeSet::new();
+        for name in names.iter().filter(|name| seen.insert(*name)) {
             for (record, tag) in self.resolve(name)? {
                 match images.iter_mut().find(|image| image.id == record.id) {
                     Some(image) => image.names.extend(tag),
@@ -155,10 +156,11 @@ fn write(
         tar: tar::Builder::new(chunks),
         written: BTreeSet::new(),
     };
-    let result = archive
-        .write(images)
-        .and_then(|()| archive.tar.into_inner()?.flush());
-    if let Err(error) = result {
+    let result = isolation::catch(move || {
+        archive.write(images)?;
+        archive.tar.into_inner()?.flush()
+    });
+    if let Err(error) = result.unwrap_or_else(|panicked| Err(io::Error::other(panicked))) {
         // If the reader has disconnected, there is no need to report the error.
         let _ = sender.blocking_send(Err(error));
     }

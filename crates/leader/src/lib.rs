@@ -40,9 +40,13 @@ use model::{IdSource, NodeId, Proposal, ServiceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use store::{Dirty, Store};
 
+/// Runs the checks of one request, which change nothing. If they panic, it may return the text of an error instead.
+pub type Isolate = fn(&mut dyn FnMut()) -> Result<(), String>;
+
 /// The leader's non-replicated state. A follower has one too, which stays idle.
 pub struct Leader {
     limits: Limits,
+    isolate: Isolate,
     /// The node that this manager runs on.
     own: Option<NodeId>,
     leading: bool,
@@ -80,6 +84,10 @@ impl Leader {
     pub fn new(limits: Limits) -> Leader {
         Leader {
             limits,
+            isolate: |checks| {
+                checks();
+                Ok(())
+            },
             own: None,
             leading: false,
             next_token: 0,
@@ -103,6 +111,13 @@ impl Leader {
     #[must_use]
     pub fn on_node(mut self, own: NodeId) -> Leader {
         self.own = Some(own);
+        self
+    }
+
+    /// Runs the checks of each request through `isolate`.
+    #[must_use]
+    pub fn isolating(mut self, isolate: Isolate) -> Leader {
+        self.isolate = isolate;
         self
     }
 

@@ -10,7 +10,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -199,18 +199,18 @@ impl Connector {
 
     /// Notes the address and the channel of the agent's session, or its end, for this connector and its clones.
     pub fn note_session(&self, session: Option<(String, Channel)>) {
-        *self.session.lock().unwrap_or_else(PoisonError::into_inner) = session;
+        *self.session.lock().unwrap_or_else(isolation::poisoned) = session;
     }
 
     /// Notes this node's turn at the managers after one of them is lost.
     pub fn note_turn(&self, delay: Duration, window: Duration) {
-        *self.turn.lock().unwrap_or_else(PoisonError::into_inner) = (delay, window);
+        *self.turn.lock().unwrap_or_else(isolation::poisoned) = (delay, window);
     }
 
     /// The time for which this node lets others go first, and the time in which all have their turn. Both are zero in a
     /// small swarm.
     pub fn turn(&self) -> (Duration, Duration) {
-        *self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.turn.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// For a connection that every node opens at about the same time.
@@ -227,7 +227,7 @@ impl Connector {
     /// after an election, memory, pings and a file descriptor.
     pub(crate) async fn leader_channel(&self, leader: &str) -> io::Result<Channel> {
         let session = (self.session.lock())
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(isolation::poisoned)
             .clone();
         match session {
             Some((addr, channel)) if addr == leader => Ok(channel),

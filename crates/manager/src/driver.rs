@@ -87,7 +87,9 @@ impl Driver {
         let (answers, answering) = mpsc::channel(COMMAND_QUEUE);
         let (refused_later, refusals) = mpsc::unbounded_channel();
         let driver = Driver {
-            leader: Leader::new(limits).on_node(own),
+            leader: Leader::new(limits)
+                .on_node(own)
+                .isolating(|checks| isolation::catch(checks).map_err(|it| it.to_string())),
             limits,
             clock: Clock::start(),
             ids: OsIds,

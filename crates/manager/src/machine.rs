@@ -12,7 +12,7 @@ use model::audit::AuditRecord;
 use model::{Refusal, Timestamp};
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard};
 use store::{Event, Store};
 use tokio::sync::{broadcast, mpsc, watch};
 
@@ -220,7 +220,7 @@ impl consensus::StateMachine for Machine {
         let trust = self.trust.clone();
         Ok(Box::new(move || {
             events.skip_to(new.index());
-            let mut store = store.write().unwrap_or_else(PoisonError::into_inner);
+            let mut store = store.write().unwrap_or_else(isolation::poisoned);
             let old = std::mem::replace(&mut *store, new);
             publish_trust(&trust, &store);
             drop(store);

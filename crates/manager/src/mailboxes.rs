@@ -1,7 +1,7 @@
 //! Hands each node's call its own orders. Only the calls whose orders have changed wake up.
 
 use model::NodeId;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -22,7 +22,7 @@ impl<T> Default for Mailboxes<T> {
 
 impl<T> Mailboxes<T> {
     fn lock(&self) -> MutexGuard<'_, Open<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// The mailbox is empty until the next round, because earlier orders may be from another term.

@@ -12,7 +12,7 @@ use prometheus_client::encoding::prometheus_text;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -112,7 +112,7 @@ struct Pages {
 
 impl Pages {
     fn current(&self) -> MutexGuard<'_, Option<Pending>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock().unwrap_or_else(isolation::poisoned)
     }
 
     async fn get(self: Arc<Self>) -> Option<Bytes> {

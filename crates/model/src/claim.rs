@@ -4,7 +4,7 @@
 use crate::container::{Mount, MountKind};
 use crate::moves::{Leftover, Move};
 use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
-use notation::template::{Value, service};
+use notation::template::{Budget, Value, service};
 
 /// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
 pub const CLAIM_LABEL: &str = "starling.claim";
@@ -115,14 +115,16 @@ type Owner<'a> = (&'a ServiceId, &'a str, &'a Labels);
 
 fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolume> {
     let mut volumes: Vec<LocalVolume> = Vec::new();
+    // The node has the same budget for all sources, so it rejects a task whose volumes are missing here.
+    let (budget, of_next) = (Budget::for_names(), Budget::for_names());
     for mount in mounts.iter().filter(|mount| slot > 0 && is_local(mount)) {
-        let Some(name) = expand(&mount.source, owner, slot) else {
+        let Some(name) = expand(&mount.source, owner, slot, &budget) else {
             continue;
         };
         match volumes.iter_mut().find(|known| known.name == name) {
             Some(known) => known.writable |= !mount.read_only,
             None => volumes.push(LocalVolume {
-                per_slot: expand(&mount.source, owner, slot + 1).as_ref() != Some(&name),
+                per_slot: expand(&mount.source, owner, slot + 1, &of_next).as_ref() != Some(&name),
                 name,
                 writable: !mount.read_only,
             }),
@@ -150,7 +152,12 @@ fn is_local(mount: &Mount) -> bool {
 
 /// Expands a volume name. Returns `None` for an anonymous volume and for a name that depends on the node or the task
 /// ID, because no later task on another node refers to the same volume.
-fn expand(source: &str, (id, name, labels): Owner<'_>, slot: u64) -> Option<String> {
+fn expand(
+    source: &str,
+    (id, name, labels): Owner<'_>,
+    slot: u64,
+    budget: &Budget,
+) -> Option<String> {
     if !source.contains("{{") {
         return Some(source.to_owned()).filter(|name| !name.is_empty());
     }
@@ -164,7 +171,7 @@ fn expand(source: &str, (id, name, labels): Owner<'_>, slot: u64) -> Option<Stri
         ("Service", Value::from_iter(of_service)),
         ("Task", Value::from_iter([("Slot", slot.to_string())])),
     ]);
-    let name = service::expand(source, &context).ok()?;
+    let name = service::expand_within(source, &context, budget).ok()?;
     Some(name).filter(|name| !name.is_empty())
 }
 

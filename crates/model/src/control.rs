@@ -332,6 +332,9 @@ pub enum ControlError {
     /// This node is not a manager of a swarm.
     #[error("{0}")]
     NotManager(String),
+    /// A bug ended the request before it changed anything. It is not retried.
+    #[error("{0}")]
+    Internal(String),
 }
 
 impl ControlError {

@@ -36,7 +36,7 @@ use crate::nft::{Filter, LocalRules};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -94,7 +94,7 @@ struct Shared {
     upstreams: Upstreams,
     /// Changed only while `state` is locked. It can be read without waiting for the kernel.
     shown: Mutex<Snapshot>,
-    state: tokio::sync::Mutex<State>,
+    state: isolation::Mutex<State>,
     events: broadcast::Sender<NetworkEvent>,
 }
 
@@ -155,7 +155,7 @@ impl LocalNetworks {
     }
 
     fn shown(&self) -> MutexGuard<'_, Snapshot> {
-        self.0.shown.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.shown.lock().unwrap_or_else(isolation::poisoned)
     }
 
     fn emit(&self, event: NetworkEvent) {

@@ -18,12 +18,13 @@ use crate::kernel::{KernelContext, KernelError, Kind, Link, Links, Namespace, sy
 use crate::plane::{LEAST_OF_TUNNELS, PlaneError};
 use driver::Driver;
 use ipnet::IpNet;
+use isolation::Mutex;
 use key::Key;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::OnceLock;
-use tokio::sync::{Mutex, broadcast, watch};
+use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 
 /// The overhead per packet: WireGuard 32, UDP 8, and IPv6 40, which a peer may use even if this host does not.

@@ -10,7 +10,7 @@ use images::{Auth, Images};
 use manager::Connector;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -79,7 +79,7 @@ impl Copies {
             return;
         }
         let once = {
-            let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut awaited = self.awaited.lock().unwrap_or_else(isolation::poisoned);
             Arc::clone(awaited.entry(id.to_owned()).or_default())
         };
         let ask = || async {
@@ -189,7 +189,7 @@ impl Copies {
         let ids = orders.report.iter().filter_map(|it| it.parse().ok());
         let (images, ids) = (self.images.clone(), ids.collect());
         drop(tokio::task::spawn_blocking(move || images.set_pinned(ids)).await);
-        let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut awaited = self.awaited.lock().unwrap_or_else(isolation::poisoned);
         awaited.retain(|id, _| orders.report.contains(id));
     }
 }

@@ -12,7 +12,7 @@ use model::control::ControlError;
 use model::doctor::Problem;
 use model::{Network, NetworkId, NodeId};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{sleep, timeout};
@@ -83,7 +83,7 @@ fn no_leader() -> ControlError {
 
 impl StandaloneContainers {
     fn in_use(&self) -> MutexGuard<'_, BTreeSet<LeaseKey>> {
-        self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
+        self.in_use.lock().unwrap_or_else(isolation::poisoned)
     }
 
     fn link(&self) -> Option<Arc<Link>> {

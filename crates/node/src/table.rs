@@ -12,7 +12,7 @@ use notation::error::with_causes;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -70,7 +70,7 @@ fn digest(key: &[u8], value: &[u8]) -> u64 {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unwrap_or_else(isolation::poisoned)
 }
 
 impl Table {

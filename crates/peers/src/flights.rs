@@ -5,7 +5,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use images::ImageId;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -36,7 +36,7 @@ pub(crate) struct Flights(Mutex<BTreeMap<String, Flight>>);
 
 impl Flights {
     fn running(&self) -> MutexGuard<'_, BTreeMap<String, Flight>> {
-        let mut flights = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flights = self.0.lock().unwrap_or_else(isolation::poisoned);
         flights.retain(|_, flight| flight.stage.has_changed().is_ok());
         flights
     }

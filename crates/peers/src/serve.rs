@@ -5,7 +5,7 @@ use crate::channel::{Connection, PIECE};
 use images::{ImageId, Outgoing};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
@@ -44,14 +44,14 @@ impl Default for Uploads {
 
 impl Uploads {
     fn is_full(&self, id: &ImageId) -> bool {
-        let by_image = self.by_image.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_image = self.by_image.lock().unwrap_or_else(isolation::poisoned);
         by_image
             .get(id)
             .is_some_and(|it| it.available_permits() == 0)
     }
 
     fn admit(&self, id: &ImageId) -> Option<OwnedSemaphorePermit> {
-        let mut by_image = self.by_image.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_image = self.by_image.lock().unwrap_or_else(isolation::poisoned);
         by_image.retain(|_, receivers| Arc::strong_count(receivers) > 1);
         let receivers = by_image.entry(id.clone());
         let receivers = receivers.or_insert_with(|| Arc::new(Semaphore::new(RECEIVERS_PER_IMAGE)));

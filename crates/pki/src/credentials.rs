@@ -3,7 +3,7 @@
 use crate::Identity;
 use crate::tls::{self, TlsError};
 use rustls::{ClientConfig, ServerConfig};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 
 /// This node's identity and the TLS configurations derived from it. New connections use the latest.
 pub struct Credentials {
@@ -30,14 +30,14 @@ impl Credentials {
 
     /// Returns the newest identity.
     pub fn get(&self) -> Arc<Current> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read().unwrap_or_else(isolation::poisoned);
         Arc::clone(&current)
     }
 
     /// Uses a renewed identity for new connections.
     pub fn replace(&self, identity: Identity) -> Result<(), TlsError> {
         let new = Arc::new(Current::new(identity)?);
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.current.write().unwrap_or_else(isolation::poisoned) = new;
         Ok(())
     }
 }

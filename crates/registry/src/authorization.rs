@@ -12,6 +12,10 @@ use crate::retry::Attempts;
 
 /// Token servers require a client ID, and many accept only Docker's.
 const CLIENT_ID: &str = "docker";
+/// The bytes of a token server's answer. Tokens have a few KiB, and must fit in a header.
+const MAX_TOKEN_ANSWER: u64 = 1 << 20;
+/// How many scopes of a challenge are requested. A registry names one, or two to mount a blob.
+const MAX_SCOPES: usize = 64;
 
 /// The credentials for one registry and the tokens obtained with them.
 pub(crate) struct Authorization {
@@ -96,7 +100,7 @@ impl Connection {
             ) => {
                 // Requests share the token, so a request with a narrower scope must not narrow it for the others.
                 let mut scopes: Vec<&str> = self.authorization.scope.split_whitespace().collect();
-                for asked in scope.split_whitespace() {
+                for asked in scope.split_whitespace().take(MAX_SCOPES) {
                     if !scopes.contains(&asked) {
                         scopes.push(asked);
                     }
@@ -197,7 +201,7 @@ impl Connection {
             }
             answer => answer?,
         };
-        let bytes = answer.bytes().await.map_err(|error| self.broken(&error))?;
+        let bytes = self.read(answer, MAX_TOKEN_ANSWER).await?;
         serde_json::from_slice(&bytes).map_err(|_| {
             RegistryError::Answer(format!(
                 "the token server {realm} did not return valid JSON"

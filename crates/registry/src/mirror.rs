@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::PoisonError;
 
 use reqwest::Url;
 
@@ -43,7 +42,7 @@ impl fmt::Display for Mirror {
 impl Registries {
     /// Replaces the mirrors for future operations.
     pub fn set_mirrors(&self, mirrors: Vec<Mirror>) {
-        *self.mirrors.write().unwrap_or_else(PoisonError::into_inner) = mirrors;
+        *self.mirrors.write().unwrap_or_else(isolation::poisoned) = mirrors;
     }
 
     /// The mirrors for the registry of `reference`. Only Docker Hub has mirrors: a mirror sees names without their
@@ -54,7 +53,7 @@ impl Registries {
         }
         self.mirrors
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(isolation::poisoned)
             .clone()
     }
 

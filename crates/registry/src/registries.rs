@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{PoisonError, RwLock};
+use std::sync::RwLock;
 use std::time::{Duration, SystemTime};
 
 use reqwest::header::{ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, RANGE, RETRY_AFTER};
@@ -82,10 +82,7 @@ impl Registries {
     /// Fails, and keeps the old list, if an entry is invalid.
     pub fn set_insecure(&self, entries: &[String]) -> Result<(), SettingsError> {
         let new = Insecure::parse(entries)?;
-        *self
-            .insecure
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = new;
+        *self.insecure.write().unwrap_or_else(isolation::poisoned) = new;
         Ok(())
     }
 
@@ -105,7 +102,7 @@ impl Registries {
         let insecure = self
             .insecure
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(isolation::poisoned)
             .clone();
         insecure.allows(domain).await
     }

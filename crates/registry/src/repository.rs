@@ -1,5 +1,6 @@
 //! A repository of a registry: manifests, small blobs and tags.
 
+use reqwest::Response;
 use reqwest::header::{CONTENT_TYPE, LINK};
 use serde::Deserialize;
 
@@ -12,6 +13,8 @@ use crate::retry::Attempts;
 const MAX_DOCUMENT: u64 = 8 << 20;
 /// The maximum number of tag pages to read. Registries return 100 to 1,000 tags per page.
 pub(crate) const MAX_PAGES: usize = 1000;
+/// The bytes of all pages of a tag list: about 400,000 tags of 40 characters.
+const MAX_TAG_BYTES: usize = 16 << 20;
 
 /// A small file from a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,11 +93,19 @@ impl Repository {
     /// # Errors
     /// Fails if the repository does not exist or the registry rejects the request.
     pub async fn tags(&self) -> Result<Vec<String>, RegistryError> {
-        let mut tags = Vec::new();
+        let (mut tags, mut bytes) = (Vec::new(), 0);
         let mut next = Some(format!("/v2/{}/tags/list", self.path));
         for _ in 0..MAX_PAGES {
             let Some(path) = next else { break };
             let (document, link) = self.connection.page(&path, &[], Missing::Name).await?;
+            bytes += document.bytes.len();
+            if bytes > MAX_TAG_BYTES {
+                return Err(RegistryError::Answer(format!(
+                    "the tag list of {} is larger than {} MiB: name a tag",
+                    self.path,
+                    MAX_TAG_BYTES >> 20
+                )));
+            }
             let page: Tags = serde_json::from_slice(&document.bytes).map_err(|_| {
                 RegistryError::Answer(format!(
                     "{} did not return a valid tag list",
@@ -144,27 +155,37 @@ impl Connection {
         &self,
         request: Request<'_>,
     ) -> Result<(Document, Option<String>), RegistryError> {
-        let mut answer = self.send_get(request).await?;
+        let answer = self.send_get(request).await?;
         let header = |name| {
             let value = answer.headers().get(name)?;
             value.to_str().ok().map(str::to_owned)
         };
         let media_type = header(CONTENT_TYPE).unwrap_or_default();
         let next = header(LINK).as_deref().and_then(next_page);
-        let mut bytes = Vec::new();
-        while let Some(chunk) = answer.chunk().await.map_err(|error| self.broken(&error))? {
-            bytes.extend_from_slice(&chunk);
-            if bytes.len() as u64 > MAX_DOCUMENT {
-                let text = format!("{} is larger than 8 MiB", answer.url().path());
-                return Err(RegistryError::Answer(text));
-            }
-        }
+        let bytes = self.read(answer, MAX_DOCUMENT).await?;
         let document = Document {
             digest: Digest::of(&bytes),
             bytes,
             media_type,
         };
         Ok((document, next))
+    }
+
+    /// Reads a body of at most `limit` bytes.
+    pub(crate) async fn read(
+        &self,
+        mut answer: Response,
+        limit: u64,
+    ) -> Result<Vec<u8>, RegistryError> {
+        let mut bytes = Vec::new();
+        while let Some(chunk) = answer.chunk().await.map_err(|error| self.broken(&error))? {
+            bytes.extend_from_slice(&chunk);
+            if bytes.len() as u64 > limit {
+                let text = format!("{} is larger than {} MiB", answer.url().path(), limit >> 20);
+                return Err(RegistryError::Answer(text));
+            }
+        }
+        Ok(bytes)
     }
 }
 

@@ -4,7 +4,7 @@ use crate::host::Host;
 use api_types::system::{DeviceInfo, Info, Runtime};
 use engine::cdi::{Offer, Registry, Settings, Watch};
 use node::Swarm;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The pause between a change and reading the files, so that a tool that deletes its file and writes it again does not
@@ -26,7 +26,7 @@ impl Devices {
 
     pub(crate) fn offer(&self) -> Offer {
         let offer = self.offer.lock();
-        offer.unwrap_or_else(PoisonError::into_inner).clone()
+        offer.unwrap_or_else(isolation::poisoned).clone()
     }
 
     /// Reads the files, and returns whether the offer has changed.
@@ -35,7 +35,7 @@ impl Devices {
         let before = self.offer();
         let now = registry.offer(&self.settings.configured_kinds, &before);
         let has_changed = now != before;
-        *self.offer.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.offer.lock().unwrap_or_else(isolation::poisoned) = now;
         has_changed
     }
 

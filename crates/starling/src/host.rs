@@ -14,7 +14,7 @@ use nix::sys::utsname::uname;
 use node::{DiskSpace, HostSettings, unix_nanos};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 
 /// Starling's own version.
 const VERSION: &str = api::ENGINE_VERSION;
@@ -43,12 +43,12 @@ impl Host {
 
     /// The current configuration.
     pub(crate) fn config(&self) -> Arc<Config> {
-        let config = self.config.read().unwrap_or_else(PoisonError::into_inner);
+        let config = self.config.read().unwrap_or_else(isolation::poisoned);
         Arc::clone(&config)
     }
 
     pub(crate) fn set_config(&self, config: Config) {
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        *self.config.write().unwrap_or_else(isolation::poisoned) = Arc::new(config);
     }
 
     /// The engine's permanent ID.
@@ -80,7 +80,7 @@ impl node::Host for Host {
 
     fn set_network_warnings(&self, warnings: Vec<String>) {
         let known = self.network_warnings.write();
-        let mut known = known.unwrap_or_else(PoisonError::into_inner);
+        let mut known = known.unwrap_or_else(isolation::poisoned);
         for new in warnings.iter().filter(|new| !known.contains(new)) {
             tracing::warn!("{new}");
         }

@@ -23,6 +23,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    isolation::abort_by_default();
     network::use_linked_services_only();
     let args: Vec<OsString> = std::env::args_os().collect();
     let code = match args.get(1).and_then(|arg| arg.to_str()) {

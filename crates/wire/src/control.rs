@@ -278,6 +278,7 @@ impl From<&ControlError> for pb::Error {
             ControlError::OutOfSequence => (Kind::OutOfSequence, ""),
             ControlError::Unavailable(text) => (Kind::Unavailable, text.as_str()),
             ControlError::NotManager(text) => (Kind::NotManager, text.as_str()),
+            ControlError::Internal(text) => (Kind::Internal, text.as_str()),
         };
         pb::Error {
             kind: kind.into(),
@@ -301,6 +302,7 @@ impl TryFrom<pb::Error> for ControlError {
             Ok(Kind::OutOfSequence) => Ok(ControlError::OutOfSequence),
             Ok(Kind::Unavailable) => Ok(ControlError::Unavailable(text)),
             Ok(Kind::NotManager) => Ok(ControlError::NotManager(text)),
+            Ok(Kind::Internal) => Ok(ControlError::Internal(text)),
             Ok(Kind::Unspecified) | Err(_) => Err(DecodeError::UnknownEnum {
                 what: "the kind of an error",
                 value: error.kind,

@@ -152,6 +152,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("migrate", &["notation", "api-types", "client", "commands"]),
     ("dashboard", &["client"]),
     ("disk", &[]),
+    (FOR_ALL, &[]),
     (
         "leader",
         &[
@@ -194,6 +195,9 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// The crate that needs no arrow: every crate that is not pure may use it.
+const FOR_ALL: &str = "isolation";
 
 /// The binary and the packages of tests may use every crate.
 const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
@@ -271,7 +275,7 @@ fn arrows_go_down_only() {
         };
         let used: BTreeSet<&str> = normal_dependencies(package)
             .into_iter()
-            .filter(|used| ours.contains(used))
+            .filter(|used| ours.contains(used) && *used != FOR_ALL)
             .collect();
         let allowed: BTreeSet<&str> = allowed.iter().copied().collect();
         wrong.extend(
@@ -419,6 +423,37 @@ fn no_recursive_deletion_can_cross_a_mount() {
         wrong.extend(calls.map(|(number, _)| format!("{}:{number}", inner.display())));
     }
     assert!(wrong.is_empty(), "use rooted::remove_tree: {wrong:#?}");
+}
+
+#[test]
+fn every_profile_unwinds_and_the_binary_aborts_by_default() {
+    let read = |path: &str| std::fs::read_to_string(root().join(path)).expect("the file exists");
+    let settings = read("Cargo.toml") + &read(".cargo/config.toml");
+    let strategies = settings
+        .lines()
+        .filter(|line| line.contains("panic") && !line.starts_with('#'));
+    // Tests always unwind, so only then do they show what a release does.
+    assert_eq!(Vec::from_iter(strategies), [r#"panic = "unwind""#]);
+    let main = read("crates/starling/src/main.rs");
+    assert!(main.contains("fn main() -> ExitCode {\n    isolation::abort_by_default();"));
+}
+
+#[test]
+fn no_code_continues_with_a_poisoned_lock() {
+    let mut wrong = Vec::new();
+    for (path, content) in sources() {
+        let Ok(inner) = path.strip_prefix(root().join("crates")) else {
+            continue;
+        };
+        if inner.starts_with(FOR_ALL) || inner.iter().any(|it| it == "tests" || it == "tests.rs") {
+            continue;
+        }
+        let uses = code_lines(&content)
+            .into_iter()
+            .filter(|(_, line)| line.contains("PoisonError"));
+        wrong.extend(uses.map(|(number, _)| format!("{}:{number}", inner.display())));
+    }
+    assert!(wrong.is_empty(), "use isolation::poisoned: {wrong:#?}");
 }
 
 #[test]

@@ -124,6 +124,7 @@ impl Executor for Host {
         progress: &ProgressFn,
     ) -> Result<(), ExecError> {
         self.call("prepare", &task.id);
+        assert_ne!(task.id.as_str(), "panics-in-prepare");
         for id in secrets_and_configs.keys() {
             self.call("give", &id.as_str().into());
         }
@@ -147,6 +148,7 @@ impl Executor for Host {
 
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {
         self.call("start", task);
+        assert_ne!(task.as_str(), "panics-in-start");
         if self.stuck_starts.lock().unwrap().contains(task) {
             std::future::pending::<()>().await;
         }

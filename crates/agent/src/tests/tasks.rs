@@ -363,3 +363,20 @@ async fn a_new_session_lists_the_assigned_tasks() {
     let held = model::assignment::HeldAssignments::try_from(hello.held.unwrap()).unwrap();
     assert_eq!(held.tasks, [("a".into(), Running)].into());
 }
+
+#[tokio::test]
+async fn a_panic_of_the_executor_fails_only_its_task() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let node = Node::default();
+    let _agent = node.start(&[&manager.addr]).await;
+    let mut session = open_session(&manager).await;
+    for (number, id, state) in [
+        (1, "panics-in-prepare", TaskState::Rejected),
+        (2, "panics-in-start", TaskState::Failed),
+        (3, "a", TaskState::Running),
+    ] {
+        session.assign(number, true, &[task(id, Running)]).await;
+        let error = session.wait_for_state(id, state).await.error;
+        assert_eq!(error.starts_with("internal error"), id != "a", "{error}");
+    }
+}

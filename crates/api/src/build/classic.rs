@@ -50,9 +50,9 @@ pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
     let task = AbortOnDropHandle::new(tokio::spawn({
         let feed = feed.clone();
         async move {
-            let built = run_build(builds, call, &feed).await;
+            let built = isolation::catch_async(run_build(builds, call, &feed)).await;
             feed.close();
-            built
+            built.map_err(Error::failed)?
         }
     }));
     if !is_quiet {

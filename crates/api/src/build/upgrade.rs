@@ -34,7 +34,7 @@ fn upgrade<F: Future<Output = ()> + Send>(
             "no upgrade proto in request: send `Connection: Upgrade` and `Upgrade: h2c`",
         ));
     };
-    tokio::spawn(async move {
+    isolation::spawn(async move {
         if let Ok(stream) = upgrade.await {
             serve(TokioIo::new(stream)).await;
         }

@@ -80,7 +80,7 @@ impl Hijack {
         };
         match self.hijack_kind {
             HijackKind::Upgrade(upgrade) => {
-                tokio::spawn(async move {
+                isolation::spawn(async move {
                     if let Ok(stream) = upgrade.await {
                         serve(Box::new(TokioIo::new(stream))).await;
                     }
@@ -91,7 +91,7 @@ impl Hijack {
                 let stream = connection.take();
                 let head =
                     format!("HTTP/1.1 200 OK\r\nContent-Type: {MEDIA_TYPE_RAW_STREAM}\r\n\r\n");
-                tokio::spawn(async move {
+                isolation::spawn(async move {
                     if let Some(mut stream) = stream
                         && send(&mut stream, head.as_bytes()).await.is_ok()
                     {

@@ -60,7 +60,7 @@ impl Websocket {
         response
             .headers_mut()
             .insert(header::SEC_WEBSOCKET_ACCEPT, self.accept);
-        tokio::spawn(async move {
+        isolation::spawn(async move {
             if let Ok(stream) = self.upgrade.await {
                 serve(stream, relay, self.is_binary).await;
             }

@@ -91,7 +91,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST "/exec/{id}/resize" "exec.resize"  Exec Exec Tunnel |call, id| exec::resize(call, id).await;
     GET  "/exec/{id}/json"   "exec.inspect" Read Exec Tunnel |call, id| exec::inspect(&call, id);
 
-    GET    "/images/json"             "image.list"      Read  Image Client |call| images::list(call);
+    GET    "/images/json"             "image.list"      Read  Image Client |call| images::list(call).await;
     POST   "/images/create"           "image.create"    Write Image Client |call| images::create(call).await;
     POST   "/images/prune"            "image.prune"     Write Image Client |call| images::prune(call).await;
     POST   "/images/load"             "image.load"      Write Image Client |call| images::load(call).await;

@@ -173,7 +173,7 @@ pub(crate) async fn tag(call: Call, name: &str) -> Result<Response<Body>, ApiErr
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::spawn_blocking(work).await;
     done.unwrap_or_else(|error| {
         Err(ApiError::internal(format!(
             "the operation ended unexpectedly: {error}"

@@ -4,7 +4,7 @@ use crate::body::{self, Body, json, json_with, read_json};
 use crate::convert::local_network;
 use crate::convert::own_labels::{self, Labelled};
 use crate::events::event;
-use crate::filter::Expressions;
+use crate::filter::{self, Expressions};
 use crate::router::Call;
 use crate::routes::{network_members, network_status};
 use crate::version::Version;
@@ -63,7 +63,7 @@ fn container_sandboxes(api: &Api) -> Vec<Arc<NetworkSandbox>> {
 async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, NetworkError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let done = tokio::spawn(work).await;
+    let done = isolation::spawn(work).await;
     Ok(done.map_err(|error| ApiError::internal(error.to_string()))??)
 }
 
@@ -90,18 +90,16 @@ async fn all(api: &Api) -> Result<Vec<Network>, ApiError> {
     Ok(networks)
 }
 
-fn is_listed(filters: &Filters, network: &Network) -> Result<bool, ApiError> {
+fn is_listed(filters: &Filters, network: &Network) -> bool {
     let kind = if is_predefined(network) {
         "builtin"
     } else {
         "custom"
     };
-    Ok(filters.exact("driver", &network.driver)
+    filters.exact("driver", &network.driver)
         && filters.exact("scope", &network.scope)
-        && Expressions::read(filters, "id")?.is_match(&network.id)
-        && Expressions::read(filters, "name")?.is_match(&network.name)
         && filters.labels("label", &network.labels)
-        && filters.any("type", |wanted| wanted == kind))
+        && filters.any("type", |wanted| wanted == kind)
 }
 
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
@@ -114,12 +112,20 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             "invalid filter: 'type' must be 'builtin' or 'custom'",
         ));
     }
-    let mut listed = Vec::new();
-    for network in all(&call.api).await? {
-        if is_listed(&filters, &network)? {
-            listed.push(network);
-        }
-    }
+    let (mut networks, asked) = (all(&call.api).await?, filters.clone());
+    let is_costly = ["id", "name"]
+        .iter()
+        .any(|it| Expressions::are_costly(&filters, it));
+    let listed = filter::apply(is_costly, move || {
+        let (ids, names) = (
+            Expressions::read(&asked, "id")?,
+            Expressions::read(&asked, "name")?,
+        );
+        networks
+            .retain(|it| is_listed(&asked, it) && ids.is_match(&it.id) && names.is_match(&it.name));
+        Ok::<_, ApiError>(networks)
+    });
+    let mut listed = listed.await?;
     if filters.values("dangling").next().is_some() {
         let used = used(&call.api).await?;
         listed.retain(|network| {

@@ -64,7 +64,7 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let mut response = exchange(api, &node.id, request).await?;
     refuse_redirect(&target.node, response.status())?;
     if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
-        tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
+        isolation::spawn(splice(client, hyper::upgrade::on(&mut response)));
     }
     Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
 }
@@ -96,7 +96,7 @@ pub(crate) async fn exchange(
     let (mut sender, connection) = http1::handshake(TokioIo::new(tunnel))
         .await
         .map_err(broken)?;
-    tokio::spawn(connection.with_upgrades());
+    isolation::spawn(connection.with_upgrades());
     sender.send_request(request).await.map_err(broken)
 }
 

@@ -11,6 +11,10 @@ use model::SecretOrConfig;
 use model::control::{ControlError, Query, Selector, Write, Written};
 use model::secret_or_config::SecretOrConfigKind;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// The thread that tries out templates. It may need several times the bytes of their budget.
+static EXPANDING: Semaphore = Semaphore::const_new(1);
 
 const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
@@ -78,10 +82,16 @@ pub(crate) async fn create(
     model::validate::secret_or_config(kind, &spec)
         .map_err(|error| ControlError::InvalidArgument(error.to_string()))?;
     own_labels::check(Labelled::SecretOrConfig, &spec.labels, None)?;
-    let write = Write::CreateSecretOrConfig {
-        kind,
-        spec: Arc::new(spec),
-    };
+    let spec = Arc::new(spec);
+    if spec.templating.is_some() {
+        let spec = Arc::clone(&spec);
+        isolation::run_limited(&EXPANDING, move || {
+            model::validate::templated_data(kind, &spec)
+        })
+        .await
+        .map_err(|error| ControlError::InvalidArgument(error.to_string()))?;
+    }
+    let write = Write::CreateSecretOrConfig { kind, spec };
     if call.query.boolean("dryRun")? {
         return super::services::plan(&call.api, write, Vec::new()).await;
     }

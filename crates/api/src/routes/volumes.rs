@@ -3,7 +3,7 @@
 use crate::ApiError;
 use crate::body::{self, Body, json, json_with, malformed, read_json_if_any};
 use crate::convert::own_labels::{self, Labelled};
-use crate::filter::Expressions;
+use crate::filter::{self, Expressions};
 use crate::router::Call;
 use crate::version::Version;
 use api_types::filters::FilterError;
@@ -35,11 +35,16 @@ fn has_labels(filters: &Filters, volume: &Volume) -> bool {
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&LIST_FILTERS)?;
     let dangling = filters.boolean("dangling").map_err(bad)?;
-    let names = Expressions::read(&filters, "name")?;
+    let (is_costly, asked) = (Expressions::are_costly(&filters, "name"), filters.clone());
     let mut volumes = call.api.volumes.list().await?;
+    let by_name = filter::apply(is_costly, move || {
+        let names = Expressions::read(&asked, "name")?;
+        volumes.retain(|v| names.is_match(&v.volume.name));
+        Ok::<_, ApiError>((names, volumes))
+    });
+    let (names, mut volumes) = by_name.await?;
     volumes.retain(|v| {
         has_labels(&filters, &v.volume)
-            && names.is_match(&v.volume.name)
             && filters.exact("driver", &v.volume.driver)
             && dangling.is_none_or(|dangling| dangling != v.in_use)
     });
@@ -47,13 +52,18 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     if call.query.flag("claims") && call.api.swarm.local().control_available {
         match super::claims::list(&call.api).await {
             Ok(mut claims) => {
+                let by_name = filter::apply(is_costly, move || {
+                    claims.retain(|claim| names.is_match(&claim.volume));
+                    claims
+                });
+                let mut claims = by_name.await;
                 // For a volume on another host, only the name is known here.
                 let by_name_only = !["dangling", "driver", "label"]
                     .iter()
                     .any(|f| filters.contains(f));
-                claims.retain(|claim| match by_name_only {
-                    true => names.is_match(&claim.volume),
-                    false => claim.local && volumes.iter().any(|v| v.volume.name == claim.volume),
+                claims.retain(|claim| {
+                    by_name_only
+                        || (claim.local && volumes.iter().any(|v| v.volume.name == claim.volume))
                 });
                 answer.starling = Some(StarlingVolumeList { claims });
             }

@@ -54,6 +54,8 @@ pub(crate) struct FakeState {
     pub(crate) diagnosis: Option<Diagnosis>,
     /// The number of writes that fail first, as if a concurrent write had won.
     pub(crate) conflicts: u32,
+    /// Whether listing volumes panics.
+    pub(crate) panics: bool,
 }
 
 #[derive(Clone)]
@@ -605,6 +607,8 @@ fn no_volume(name: &str) -> ApiError {
 #[async_trait]
 impl Volumes for Fake {
     async fn list(&self) -> Result<Vec<ListedVolume>, ApiError> {
+        let panics = self.state().panics;
+        assert!(!panics, "hunter2");
         let state = self.state();
         let listed = state.volumes.values().map(|volume| ListedVolume {
             volume: volume.clone(),

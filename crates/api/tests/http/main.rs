@@ -11,6 +11,7 @@ mod fake;
 #[path = "../../../registry/tests/client/mock.rs"]
 mod mock;
 mod objects;
+mod panics_and_costs;
 mod random;
 mod registries;
 mod requests;

@@ -2,10 +2,15 @@
 
 use std::time::SystemTime;
 
-use regex::Regex;
+use regex::RegexBuilder;
 
 use super::time;
 use crate::{Error, Record, RecordKind, Result};
+
+/// The bytes of all terms. It allows a list of 100 IDs.
+const MAX_BYTES: usize = 4 << 10;
+/// The bytes of the compiled expressions of all terms. `\w` takes about 50 KiB.
+const MAX_COMPILED_BYTES: usize = 16 << 20;
 
 type Test = Box<dyn Fn(&Record) -> bool>;
 
@@ -15,12 +20,19 @@ pub(super) struct Filter(Vec<Test>);
 impl Filter {
     /// See [`crate::Prune::filters`]; `now` is in nanoseconds since 1970.
     pub(super) fn parse(texts: &[String], now: i64) -> Result<Self> {
+        if texts.iter().map(String::len).sum::<usize>() > MAX_BYTES {
+            return Err(Error::invalid(format!(
+                "invalid filter: the filters are longer than {MAX_BYTES} bytes in all"
+            )));
+        }
         let terms = texts
             .iter()
             .flat_map(|text| text.split(','))
             .filter(|term| !term.is_empty());
+        let share = MAX_COMPILED_BYTES / terms.clone().count().max(1);
         let tests = terms.map(|term| {
-            test(term, now).map_err(|why| Error::invalid(format!("invalid filter '{term}': {why}")))
+            test(term, now, share)
+                .map_err(|why| Error::invalid(format!("invalid filter '{term}': {why}")))
         });
         tests.collect::<Result<_>>().map(Self)
     }
@@ -30,7 +42,7 @@ impl Filter {
     }
 }
 
-fn test(term: &str, now: i64) -> Result<Test, String> {
+fn test(term: &str, now: i64, compiled_bytes: usize) -> Result<Test, String> {
     let (key, rest) = term.split_at(term.find(['=', '!', '~']).unwrap_or(term.len()));
     let split = |operator| Some((operator, rest.strip_prefix(operator)?));
     let (operator, value) = match ["==", "!=", "~=", "="].into_iter().find_map(split) {
@@ -58,7 +70,10 @@ fn test(term: &str, now: i64) -> Result<Test, String> {
     // Listings show only a prefix of the ID.
     if operator == "~=" || (key == "id" && operator != "!=") {
         let start = if operator == "~=" { "" } else { "^" };
-        let pattern = Regex::new(&format!("{start}{value}")).map_err(|error| error.to_string())?;
+        let pattern = RegexBuilder::new(&format!("{start}{value}"))
+            .size_limit(compiled_bytes)
+            .build();
+        let pattern = pattern.map_err(|error| error.to_string())?;
         return Ok(Box::new(move |record| pattern.is_match(&field(record))));
     }
     let equal = operator != "!=";
@@ -121,5 +136,12 @@ mod tests {
         for text in ["label=a", "until=soon", "id~=(", "id!a"] {
             assert_eq!(passes(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn the_terms_share_their_limits() {
+        let parses = |term: &str, count| Filter::parse(&vec![term.to_owned(); count], 0).is_ok();
+        assert!(parses(r"id~=\w{9}", 2) && !parses(r"id~=\w{9}", 400));
+        assert!(parses("inuse", 100) && !parses("inuse", 1000));
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
 
 use images::Digest;
@@ -42,7 +42,7 @@ impl Mirror {
 
 impl Mirrors {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Mirror>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Returns the contexts received under `key`, newest first.

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 use std::{fs, io};
 
@@ -132,7 +132,7 @@ impl Caches {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Cache>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Returns a lease for each request. All are acquired atomically, so two steps cannot deadlock.
@@ -281,7 +281,7 @@ impl Lease {
 
     /// Creates the cache if it is new, and records its use. Blocks.
     fn prepare(&self, request: &CacheRequest) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock().unwrap_or_else(isolation::poisoned);
         let data = self.path();
         let description = data.with_file_name(DESCRIPTION);
         if !description.exists() || !data.is_dir() {

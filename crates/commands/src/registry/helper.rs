@@ -4,9 +4,11 @@ use super::Credentials;
 use client::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::process::{Command, Stdio};
 
+/// The bytes of a helper's answer. Credentials have a few KiB.
+const MAX_ANSWER: u64 = 1 << 20;
 /// The username that marks an identity token.
 const TOKEN: &str = "<token>";
 /// The message of a helper that has no credentials. It is not an error.
@@ -112,15 +114,26 @@ impl Helper {
             // A helper that does not read its input reports the reason through its exit status.
             let _ = stdin.write_all(input);
         }
-        let output = child
-            .wait_with_output()
-            .map_err(|err| self.failed(verb, &err.to_string()))?;
-        if output.status.success() {
-            return Ok(Ok(output.stdout));
+        let failed = |err: io::Error| self.failed(verb, &err.to_string());
+        let mut output = Vec::new();
+        if let Some(stdout) = child.stdout.take() {
+            stdout
+                .take(MAX_ANSWER + 1)
+                .read_to_end(&mut output)
+                .map_err(failed)?;
         }
-        let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        if output.len() as u64 > MAX_ANSWER {
+            // It may have exited already.
+            let _ = (child.kill(), child.wait());
+            return Err(self.failed(verb, &format!("it printed more than {MAX_ANSWER} bytes")));
+        }
+        let status = child.wait().map_err(failed)?;
+        if status.success() {
+            return Ok(Ok(output));
+        }
+        let printed = String::from_utf8_lossy(&output).trim().to_owned();
         Ok(Err(if printed.is_empty() {
-            output.status.to_string()
+            status.to_string()
         } else {
             printed
         }))
@@ -140,6 +153,7 @@ case $1 in
   get) if [ -f "$kept" ]; then cat "$kept"; else echo "credentials not found in native keychain"; exit 1; fi ;;
   erase) rm "$kept" ;;
   list) echo '{"a:5000":"ann"}' ;;
+  flood) exec yes ;;
   *) echo "no such verb"; exit 1 ;;
 esac
 "#;
@@ -172,6 +186,8 @@ esac
         assert_eq!(helper.list().unwrap(), ["a:5000"]);
         helper.erase("a:5000").unwrap();
         assert!(helper.run("dance", b"").unwrap().is_err());
+        let flooded = helper.run("flood", b"").unwrap_err().to_string();
+        assert!(flooded.contains("printed more than"), "{flooded}");
         rooted::remove_tree(&directory).unwrap();
         let why = helper.get("a").unwrap_err().to_string();
         assert!(why.contains("is not installed"), "{why}");

@@ -196,9 +196,11 @@ pub(super) fn stream(
     let (pieces, queue) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
-            let made =
-                tokio::task::spawn_blocking(move || piece(&mut tar).map(|piece| (piece, tar)))
-                    .await;
+            let made = tokio::task::spawn_blocking(move || {
+                let piece = isolation::catch(|| piece(&mut tar)).map_err(io::Error::other)?;
+                piece.map(|piece| (piece, tar))
+            })
+            .await;
             match check().and(made.unwrap_or_else(|error| Err(error.into()))) {
                 Ok((piece, rest)) => {
                     let is_last = piece.len() < PIECE;

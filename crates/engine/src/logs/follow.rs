@@ -73,7 +73,8 @@ pub(super) fn spawn(
         notices,
     };
     tokio::spawn(async move {
-        if let Err(error) = reader.run(start, container).await {
+        let read = isolation::catch_async(reader.run(start, container)).await;
+        if let Err(error) = read.unwrap_or_else(|panicked| Err(io::Error::other(panicked))) {
             tracing::warn!(%error, "a container's log could not be read to its end");
         }
     });
@@ -83,7 +84,7 @@ pub(super) fn spawn(
 impl Reader {
     async fn run(mut self, start: Start, mut container: Watched) -> io::Result<()> {
         let log = Arc::clone(&self.log);
-        self.parts = tokio::task::spawn_blocking(move || start.finish(&log)).await??;
+        self.parts = isolation::spawn_blocking(move || start.finish(&log)).await??;
         loop {
             // Check both before reading: a file is complete once a newer one exists or the container has exited.
             let over = container.is_over();
@@ -120,7 +121,7 @@ impl Reader {
         };
         if part.is_compressed {
             let log = Arc::clone(&self.log);
-            part = tokio::task::spawn_blocking(move || log.inflate(part)).await??;
+            part = isolation::spawn_blocking(move || log.inflate(part)).await??;
         }
         self.parts.push_front(part);
         let mut chunk = vec![0; CHUNK];

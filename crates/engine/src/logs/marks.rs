@@ -2,15 +2,19 @@
 
 use crate::host;
 use crate::record::ContainerRecord;
-use notation::template::{Template, docker};
-use regex::Regex;
+use notation::template::{Budget, Template, docker};
+use regex::{Regex, RegexBuilder};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Map = BTreeMap<String, String>;
 
 /// Digits of a short id.
 const SHORT: usize = 12;
+/// The bytes of a regular expression: enough to list a hundred names. Parsing one byte can take several KiB.
+const MAX_EXPRESSION_BYTES: usize = 4 << 10;
+/// The bytes of a compiled one. `\w` takes about 50 KiB.
+const MAX_COMPILED_BYTES: usize = 2 << 20;
 
 #[derive(Default)]
 pub(super) struct LogAttributes {
@@ -35,7 +39,9 @@ impl LogAttributes {
             .filter_map(|pair| pair.split_once('='));
         let mut chosen = choose(options, "labels", labels)?;
         chosen.extend(choose(options, "env", variables)?);
-        let tag = template(options)?.map(|tag| tag.render(&template_fields(record), &docker::call));
+        let expand =
+            |tag: &String| docker::expand(tag, &template_fields(record), &Budget::for_names());
+        let tag = options.get("tag").map(expand);
         let tag = tag.transpose().map_err(|why| wrong("tag", why))?;
         // A line feed would start another syslog message.
         let tag = tag.map(|tag| tag.replace(char::is_control, " "));
@@ -64,14 +70,29 @@ pub fn check_marks(options: &Map) -> Result<(), String> {
     for kind in ["labels", "env"] {
         choose(options, kind, std::iter::empty())?;
     }
-    template(options).map(drop)
+    let Some(tag) = options.get("tag") else {
+        return Ok(());
+    };
+    let (sample, budget) = (
+        template_fields(&ContainerRecord::default()),
+        Budget::for_names(),
+    );
+    let checked = match docker::expand(tag, &sample, &budget) {
+        // A mistake in the form is wrong for every container. Other errors may be due to the sample.
+        Err(_) if !budget.is_exceeded() => Template::parse(tag, docker::FUNCTIONS).map(drop),
+        expanded => expanded.map(drop),
+    };
+    checked.map_err(|why| wrong("tag", why))
 }
 
-fn template(options: &Map) -> Result<Option<Template>, String> {
-    let template = options
-        .get("tag")
-        .map(|text| Template::parse(text, docker::FUNCTIONS));
-    template.transpose().map_err(|why| wrong("tag", why))
+fn compile(text: &str) -> Result<Regex, String> {
+    if text.len() > MAX_EXPRESSION_BYTES {
+        return Err(format!("it is longer than {MAX_EXPRESSION_BYTES} bytes"));
+    }
+    let compiled = RegexBuilder::new(text)
+        .size_limit(MAX_COMPILED_BYTES)
+        .build();
+    compiled.map_err(|why| why.to_string())
 }
 
 fn choose<'a>(
@@ -82,12 +103,13 @@ fn choose<'a>(
     let option = format!("{kind}-regex");
     let pattern = options.get(&option).filter(|text| !text.is_empty());
     let pattern = pattern
-        .map(|text| Regex::new(text))
+        .map(|text| compile(text))
         .transpose()
         .map_err(|why| wrong(&option, why))?;
     let named = options.get(kind).map_or("", String::as_str);
+    let named = BTreeSet::from_iter(named.split_terminator(','));
     let wanted = all.filter(|(name, _)| {
-        named.split_terminator(',').any(|named| named == *name)
+        named.contains(name)
             || pattern
                 .as_ref()
                 .is_some_and(|pattern| pattern.is_match(name))
@@ -127,4 +149,29 @@ fn template_fields(record: &ContainerRecord) -> Value {
 
 pub(super) fn short(id: &str) -> &str {
     id.get(..SHORT).unwrap_or(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn costly_tags_and_expressions_are_refused() {
+        let doubling =
+            r#"{{$a := printf "%9999s" ""}}"#.to_owned() + &"{{$a = print $a $a}}".repeat(20);
+        for (option, value, why) in [
+            ("tag", doubling, "bytes for values"),
+            ("tag", "{{.ID".to_owned(), "unclosed"),
+            ("env-regex", r"\w".repeat(3000), "longer than"),
+            ("labels-regex", r"\w{100}".to_owned(), "size limit"),
+        ] {
+            let mut record = ContainerRecord::default();
+            record.config.log.options = [(option.to_owned(), value)].into();
+            let error = check_marks(&record.config.log.options).unwrap_err();
+            assert!(error.contains(why), "{option}: {error}");
+            assert_eq!(attributes(&record), Err(error));
+        }
+        let of_argument = [("tag".to_owned(), "{{index .ContainerArgs 0}}".to_owned())];
+        assert_eq!(check_marks(&of_argument.into()), Ok(()));
+    }
 }

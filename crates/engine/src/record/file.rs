@@ -15,7 +15,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// The format version of a line. Format 1 was database rows; see [`super::released`]. Fields may be added to a format.
 /// A line of a newer format is not read, and its container is left untouched.
@@ -142,7 +142,7 @@ impl RecordFile {
     pub(crate) fn turn(&self) -> WriteGuard<'_> {
         WriteGuard {
             path: &self.path,
-            _held: self.writing.lock().unwrap_or_else(PoisonError::into_inner),
+            _held: self.writing.lock().unwrap_or_else(isolation::poisoned),
         }
     }
 }

@@ -4,7 +4,7 @@ use super::{StreamError, TerminalSize, Wanted};
 use crate::container::Container;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 /// Finished execs that can still be inspected. Clients do that immediately. This covers a few seconds at a host's
@@ -115,7 +115,7 @@ struct Table {
 
 impl Execs {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Adds an exec. It stays open until it exits or the container's current run does.

@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use tokio::sync::broadcast;
 
 /// The format version of `volume.json`. A volume with another version is left untouched.
@@ -81,7 +81,7 @@ pub(crate) struct Store {
 pub(crate) struct Claim(Arc<Entry>);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unwrap_or_else(isolation::poisoned)
 }
 
 impl Store {

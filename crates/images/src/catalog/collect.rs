@@ -1,7 +1,7 @@
 //! Garbage collection: removes unused images that can be pulled again, when they exceed a size limit.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::state::CatalogEntry;
@@ -14,7 +14,7 @@ const GRACE: Duration = Duration::from_secs(10 * 60);
 
 impl Inner {
     pub(super) fn uses(&self) -> MutexGuard<'_, BTreeMap<ImageId, Instant>> {
-        self.uses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.uses.lock().unwrap_or_else(isolation::poisoned)
     }
 
     pub(crate) fn note_use(&self, id: &ImageId) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use tokio::sync::watch;
 
@@ -37,11 +36,7 @@ impl Images {
 
     /// Replaces the set of images that services are pinned to. Blocks to store a change.
     pub fn set_pinned(&self, ids: BTreeSet<ImageId>) {
-        let mut pinned = self
-            .inner
-            .pinned
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut pinned = self.inner.pinned.lock().unwrap_or_else(isolation::poisoned);
         if pinned.as_ref() == Some(&ids) {
             return;
         }
@@ -55,11 +50,7 @@ impl Images {
 
     /// Whether a service is, or may be, pinned to this image. Its copies have no name, but are in use.
     pub fn is_pinned(&self, id: &ImageId) -> bool {
-        let pinned = self
-            .inner
-            .pinned
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let pinned = self.inner.pinned.lock().unwrap_or_else(isolation::poisoned);
         pinned.as_ref().is_none_or(|ids| ids.contains(id))
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError, RwLockReadGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard};
 
 use serde::{Deserialize, Serialize};
 
@@ -246,11 +246,11 @@ impl State {
 
 impl Inner {
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read().unwrap_or_else(isolation::poisoned)
     }
 
     pub(super) fn lock_writes(&self) -> MutexGuard<'_, ()> {
-        self.write.lock().unwrap_or_else(PoisonError::into_inner)
+        self.write.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Makes a change durable and visible. An image that gains a name is written before the one that loses it, so a
@@ -277,7 +277,7 @@ impl Inner {
             self.store
                 .remove_durably(&Stored::record_path(&self.store, id))?;
         }
-        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.write().unwrap_or_else(isolation::poisoned);
         for id in removals {
             state.remove(id);
             self.uses().remove(id);

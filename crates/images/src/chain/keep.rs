@@ -1,7 +1,6 @@
 //! Turns drafts into stored layers.
 
 use std::fs;
-use std::sync::PoisonError;
 
 use super::{Chain, Link};
 use crate::catalog::Images;
@@ -32,7 +31,7 @@ impl Images {
         let location = link.unpinned.wait_while(link.location(), |location| {
             location.pins > 0 && location.hold.is_none()
         });
-        let mut location = location.unwrap_or_else(PoisonError::into_inner);
+        let mut location = location.unwrap_or_else(isolation::poisoned);
         let (None, Some(draft)) = (&location.hold, &location.draft) else {
             return Ok(());
         };

@@ -43,7 +43,7 @@ pub(crate) fn between<P, T: Send>(
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("images-unpack".to_owned());
-        let consumer = thread.spawn_scoped(scope, move || consume(relayed))?;
+        let consumer = thread.spawn_scoped(scope, isolation::inherit(move || consume(relayed)))?;
         let produced = produce(&mut Feeder { send, reuse });
         let consumed = consumer
             .join()

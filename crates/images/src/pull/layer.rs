@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::{Buf, Bytes};
 use registry::{RegistryError, Repository};
@@ -34,7 +34,7 @@ pub(super) struct BlobLocks(Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>
 
 impl BlobLocks {
     fn of(&self, digest: &Digest) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock().unwrap_or_else(isolation::poisoned);
         locks.retain(|_, lock| lock.strong_count() > 0);
         if let Some(lock) = locks.get(digest).and_then(Weak::upgrade) {
             return lock;
@@ -243,6 +243,6 @@ pub(super) fn failure(blob: &Digest, error: LayerError) -> PullError {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, PullError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::spawn_blocking(work).await;
     done.map_err(|error| PullError::Interrupted(error.to_string()))
 }

@@ -63,7 +63,7 @@ impl Images {
         let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
         let mut bytes = SyncIoBridge::new(StreamReader::new(pieces));
         let (images, parent) = (self.clone(), parent.clone());
-        let consumer = tokio::task::spawn_blocking(move || images.add_packed(&parent, &mut bytes));
+        let consumer = isolation::spawn_blocking(move || images.add_packed(&parent, &mut bytes));
         let meter = progress.meter(layer.digest.short(), "Downloading", layer.size);
         let mut received = 0;
         let take = move |piece: Bytes| {

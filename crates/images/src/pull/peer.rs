@@ -318,6 +318,6 @@ fn unpack(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReceiveError> + Send + 'static,
 ) -> Result<T, ReceiveError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::spawn_blocking(work).await;
     done.map_err(|error| StoreError::new("receive the image", error.into()))?
 }

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -64,7 +64,7 @@ impl Flights {
             let subscribers = Subscribers::default();
             let (sender, outcome) = watch::channel(None);
             let pull = start(subscribers.progress());
-            let task = tokio::spawn(async move {
+            let task = isolation::spawn(async move {
                 let result = pull.await;
                 sender.send_replace(Some(result));
             });
@@ -87,7 +87,7 @@ impl Flights {
     }
 
     fn flights(&self) -> MutexGuard<'_, HashMap<Request, Flight>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 }
 
@@ -115,7 +115,7 @@ impl Drop for Waiter {
             return;
         };
         flight.waiting -= 1;
-        let finished = flight.outcome.borrow().is_some();
+        let finished = flight.outcome.borrow().is_some() || flight.task.is_finished();
         if finished || flight.waiting == 0 {
             flight.task.abort();
             flights.remove(&self.request);
@@ -165,6 +165,6 @@ impl Subscribers {
     }
 
     fn state(&self) -> MutexGuard<'_, SubscribersState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 }

@@ -132,6 +132,16 @@ impl RequestContext<'_> {
 const FOREIGN_SERVICE: &str = "a service outside of your stacks";
 
 impl Leader {
+    fn isolated<T>(
+        &self,
+        checks: impl FnOnce() -> Result<T, ControlError>,
+    ) -> Result<T, ControlError> {
+        let (mut checks, mut result) = (Some(checks), None);
+        (self.isolate)(&mut || result = checks.take().map(|checks| checks()))
+            .map_err(ControlError::Internal)?;
+        result.expect("the checks have run")
+    }
+
     pub(super) fn request(
         &mut self,
         step: &mut Step<'_>,
@@ -150,7 +160,7 @@ impl Leader {
                 let text = ControlError::FORGOTTEN.to_owned();
                 return reply(step, token, Err(ControlError::Unavailable(text)));
             }
-            match access::admit(step.view, &request.actor, request.write) {
+            match self.isolated(|| access::admit(step.view, &request.actor, request.write)) {
                 Ok(write) => request.write = write,
                 Err(error) => return reply(step, token, Err(error)),
             }
@@ -180,10 +190,14 @@ impl Leader {
         };
         let again = names_no_version(&asked.write).then(|| asked.clone());
         let releases_claim = matches!(asked.write, Write::ReleaseClaim(_));
-        let record = audit::record(&context, &asked);
-        match decide(&mut context, asked.write) {
-            Err(Rejected(error)) => reply(step, token, Err(error)),
-            Ok((mut changes, written)) => {
+        let decided = self.isolated(|| {
+            let record = audit::record(&context, &asked);
+            let planned = decide(&mut context, asked.write);
+            Ok((planned.map_err(|Rejected(error)| error)?, record))
+        });
+        match decided {
+            Err(error) => reply(step, token, Err(error)),
+            Ok(((mut changes, written), record)) => {
                 changes.extend(record);
                 let proposal = Proposal {
                     request: Some(request),

@@ -258,3 +258,47 @@ fn a_retry_that_may_have_been_forgotten_is_not_applied_again() {
     let forgotten = ControlError::Unavailable(ControlError::FORGOTTEN.into());
     assert_eq!(retry(&mut harness, 100, first), Err(forgotten));
 }
+
+#[test]
+fn a_panic_while_a_request_is_decided_fails_only_that_request() {
+    struct Broken;
+    impl model::IdSource for Broken {
+        fn next_id(&mut self) -> [u8; model::id::ID_BYTES] {
+            panic!("a bug");
+        }
+    }
+    let mut harness = Harness::new(&["a"]);
+    harness.leader.isolate = |checks| {
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(checks))
+            .map_err(|_| "panicked".into())
+    };
+    let request = WriteRequest {
+        id: RequestId(1000),
+        actor: model::Actor::root().into(),
+        write: Write::CreateService(Arc::new(replicated("web", 1))),
+        retry_after: None,
+    };
+    let input = Input::Request {
+        token: RequestToken(1000),
+        request,
+    };
+    let outputs = harness
+        .leader
+        .step(harness.now, input, &harness.store, &mut Broken);
+    let is_refusal = |it: &Output| {
+        matches!(
+            it,
+            Output::Reply {
+                result: Err(ControlError::Internal(_)),
+                ..
+            }
+        )
+    };
+    assert!(outputs.iter().any(is_refusal));
+    assert!(
+        !outputs
+            .iter()
+            .any(|it| matches!(it, Output::Propose { .. }))
+    );
+    harness.create(replicated("web", 1));
+}

@@ -322,6 +322,7 @@ pub(crate) fn status(error: &ControlError) -> Status {
         ControlError::OutOfSequence => Code::Aborted,
         ControlError::PermissionDenied(_) => Code::PermissionDenied,
         ControlError::Unavailable(_) => Code::Unavailable,
+        ControlError::Internal(_) => Code::Internal,
     };
     Status::new(code, error.to_string())
 }

@@ -83,6 +83,7 @@ impl LocalControl {
         let Some(raft_id) = member else {
             return Ok(());
         };
+        let _membership = isolation::critical();
         match self.raft.remove_member(raft_id).await {
             Ok(()) | Err(MembershipError::NotFound(_)) => {}
             Err(error) => {
@@ -100,6 +101,11 @@ impl LocalControl {
 
     /// Runs a linearizable query: the result includes every write that was acknowledged before it.
     pub(crate) async fn query(&self, query: &Query) -> Result<Found, ControlError> {
+        let answer = isolation::catch_async(self.answer(query)).await;
+        answer.unwrap_or_else(|panicked| Err(ControlError::Internal(panicked.to_string())))
+    }
+
+    async fn answer(&self, query: &Query) -> Result<Found, ControlError> {
         self.raft.read_barrier().await.map_err(unavailable)?;
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
@@ -164,8 +170,11 @@ impl LocalControl {
         older::is_known(write, state.format().max(common_format))?;
         let (limits, write) = (self.driver.limits(), write.clone());
         let plan =
-            tokio::task::spawn_blocking(move || plan_as(&grant, state, wall(), &limits, write));
-        let ended = |_| ControlError::Unavailable("this manager is shutting down".into());
+            isolation::spawn_blocking(move || plan_as(&grant, state, wall(), &limits, write));
+        let ended = |error: tokio::task::JoinError| match error.is_panic() {
+            true => ControlError::Internal(isolation::Panicked.to_string()),
+            false => ControlError::Unavailable("this manager is shutting down".into()),
+        };
         let plan = plan.await.map_err(ended)??;
         Ok(Found {
             plan: Some(plan),

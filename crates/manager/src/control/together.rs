@@ -3,7 +3,7 @@
 use super::ATTEMPT_TIMEOUT;
 use super::forward::{self, Failed, classify_status};
 use model::control::WriteRequest;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -36,7 +36,7 @@ impl Outbox {
         let (reply, answer) = oneshot::channel();
         let is_first = {
             let write = pb::WriteRequest::from(write);
-            let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = self.0.lock().unwrap_or_else(isolation::poisoned);
             waiting.writes.push((write, reply));
             waiting.leader.replace(leader).is_none()
         };
@@ -53,7 +53,7 @@ impl Outbox {
 async fn send_waiting(waiting: Arc<Mutex<Waiting>>) {
     // The requests that can run now join this call. No write waits for a timer or for another write's answer.
     tokio::task::yield_now().await;
-    let waiting = std::mem::take(&mut *waiting.lock().unwrap_or_else(PoisonError::into_inner));
+    let waiting = std::mem::take(&mut *waiting.lock().unwrap_or_else(isolation::poisoned));
     let Some(leader) = waiting.leader else { return };
     for writes in calls(waiting.writes) {
         let call = call(leader.clone(), writes);

@@ -8,7 +8,7 @@ use model::assignment::Assignments;
 use model::network::Facts;
 use model::{NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::Instant;
@@ -92,7 +92,7 @@ pub(crate) fn message(message: Message) -> ToAgent {
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Opens a session; `welcome` is its first message.

@@ -18,7 +18,7 @@ use model::doctor::Diagnosis;
 use pki::random;
 use questions::{ProbePlan, probe_plan};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -65,7 +65,7 @@ impl Doctor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Examines the paths between all nodes that have a session. Returns `None` if this manager stops meanwhile.

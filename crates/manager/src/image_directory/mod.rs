@@ -10,7 +10,7 @@ use crate::mailboxes::{self, Mailboxes};
 use leader::images::{Directory, Holdings, Orders};
 use model::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use store::{Event, Store};
 use tokio::sync::{Notify, watch};
@@ -55,7 +55,7 @@ impl ImageDirectory {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Runs `ask` on the directory, the replicated state and the latest orders.

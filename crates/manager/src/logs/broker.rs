@@ -8,7 +8,7 @@ use leader::SessionId;
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -68,7 +68,7 @@ impl LogBroker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Streams the logs of the selected tasks until all logs end or the stream is dropped.

@@ -3,7 +3,7 @@
 
 use super::EventBatch;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;
 
 /// The number of retained events. This covers a few minutes of a busy cluster, enough for a client to find another
@@ -56,7 +56,7 @@ impl Default for Ring {
 
 impl Ring {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// Adds the events of an entry. The newest batch is always retained, regardless of its size.

@@ -6,7 +6,7 @@ use crate::driver::ProposalError;
 use model::network::StandaloneContainer;
 use model::{Change, Network, NetworkId, NodeId, Refusal};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use store::{FindError, Store};
 use tonic::{Request, Response, Status};
 use wire::pb::guests::guests_server::Guests;
@@ -82,7 +82,7 @@ impl StandaloneContainerService {
                 "this node has {MAX_STANDALONE_CONTAINERS_PER_NODE} containers on overlay networks: stop some"
             )));
         }
-        let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut memory = self.memory.lock().unwrap_or_else(isolation::poisoned);
         let addresses = allocator::standalone_container_addresses(
             &view,
             &mut memory,

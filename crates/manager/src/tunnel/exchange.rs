@@ -10,7 +10,7 @@ use futures_util::stream::BoxStream;
 use model::{NodeId, NodeState};
 use pki::random;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::io::DuplexStream;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -62,7 +62,7 @@ impl TunnelBroker {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock().unwrap_or_else(isolation::poisoned);
         waiting.retain(|_, asker| !asker.is_closed());
         waiting
     }

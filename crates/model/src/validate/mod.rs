@@ -33,6 +33,7 @@ pub use secret_or_config::secret_or_config;
 pub use service::{MAX_REPLICAS, service};
 pub use syslog::{LogAddress, LogFormat, SyslogFormat};
 pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
+pub use template::templated_data;
 pub use user::user;
 
 /// An invalid request, with a message for the user.

@@ -1,10 +1,13 @@
-//! Checks Go templates in the environment, host name and mounts without expanding them. The node would reject a task
-//! with any of these errors.
+//! Checks Go templates in the environment, host name and mounts. The node would reject a task with any of these errors.
 //!
-//! Only the form is checked: balanced braces and blocks, and known functions and fields. Errors that depend on values,
-//! such as indexing something that is not a map, are detected only on the node.
+//! The form is checked, and the cost with sample values. Other errors that depend on values, such as indexing something
+//! that is not a map, are detected only on the node.
 
 use super::{Invalid, invalid};
+use crate::container::MountKind;
+use crate::secret_or_config::{SecretOrConfigKind, SecretOrConfigSpec};
+use crate::{Labels, ServiceSpec};
+use notation::template::{Budget, Value, service};
 
 /// Fields that templates of services have (`swarmkit/template/context.go`).
 const FIELDS: [&str; 9] = [
@@ -27,14 +30,86 @@ pub(super) fn is_in(text: &str) -> bool {
 
 /// Checks that a node can expand every `{{…}}` in `text`; `what` names the field as Docker does.
 pub(super) fn check(what: &str, text: &str) -> Result<(), Invalid> {
-    let outcome = notation::template::service::fields(text)
-        .and_then(|paths| paths.iter().try_for_each(|path| field(path)));
+    let outcome =
+        service::fields(text).and_then(|paths| paths.iter().try_for_each(|path| field(path)));
     outcome.or_else(|why| {
         invalid(format!(
             "expanding {what} failed: {:?}: {why}",
-            notation::template::service::quotable(text)
+            service::quotable(text)
         ))
     })
+}
+
+/// Checks that a task's templates stay within the budgets that its node has for them.
+pub(super) fn cost(spec: &ServiceSpec) -> Result<(), Invalid> {
+    let container = &spec.task.container;
+    let (hostname, sources) = (Budget::for_names(), Budget::for_names());
+    let fields = Budget::for_fields();
+    let mut texts = vec![("hostname", &container.hostname, &hostname)];
+    texts.extend(container.env.iter().map(|text| ("env", text, &fields)));
+    for mount in &container.mounts {
+        texts.extend([
+            ("mounts", &mount.source, &sources),
+            ("mounts", &mount.target, &fields),
+        ]);
+        if let MountKind::Volume(Some(options)) = &mount.kind {
+            let driver = options.driver.iter().flat_map(|it| it.options.values());
+            let values = options.labels.values().chain(driver);
+            texts.extend(values.map(|text| ("mounts", text, &fields)));
+        }
+    }
+    texts.retain(|(_, text, _)| is_in(text));
+    if texts.is_empty() {
+        return Ok(());
+    }
+    let context = sample(&spec.name, &spec.labels);
+    for (what, text, budget) in texts {
+        if let Err(why) = service::expand_within(text, &context, budget)
+            && budget.is_exceeded()
+        {
+            let shown = service::quotable(text);
+            return invalid(format!("expanding {what} failed: {shown:?}: {why}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the cost of a templated secret or config, as far as it is known without a task. This may take 100 ms.
+///
+/// # Errors
+/// Fails if the template alone exceeds the budget of a task.
+pub fn templated_data(kind: SecretOrConfigKind, spec: &SecretOrConfigSpec) -> Result<(), Invalid> {
+    let (Some(_), Ok(text)) = (&spec.templating, std::str::from_utf8(&spec.data.0)) else {
+        return Ok(());
+    };
+    let (context, budget) = (sample("service", &Labels::new()), Budget::for_files());
+    match service::expand_secret_or_config(text, &context, &budget, |_, _| Ok("value".into())) {
+        Err(why) if budget.is_exceeded() => invalid(format!(
+            "the template of {} {} cannot be expanded: {why}",
+            kind.name(),
+            spec.name
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// What a task of this service might see.
+fn sample(name: &str, labels: &Labels) -> Value {
+    fn map<const N: usize>(entries: [(&str, Value); N]) -> Value {
+        Value::from_iter(entries)
+    }
+    let id = || ("ID", Value::from(crate::id::encode(Default::default())));
+    let name = || ("Name", Value::from(name));
+    let labels = Value::from_iter(labels.iter().map(|(k, v)| (k.as_str(), v.as_str())));
+    let platform = map([("OS", "linux".into()), ("Architecture", "x86_64".into())]);
+    map([
+        ("Service", map([id(), name(), ("Labels", labels)])),
+        ("Task", map([id(), name(), ("Slot", "1".into())])),
+        (
+            "Node",
+            map([id(), ("Hostname", "node".into()), ("Platform", platform)]),
+        ),
+    ])
 }
 
 /// Checks that `path` is a known field or the parent of one.

@@ -9,7 +9,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -99,9 +99,7 @@ impl Upstreams {
     }
 
     fn unanswered(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
-        self.unanswered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.unanswered.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// The servers in the order to try `now`: the configured order, with unresponsive servers last.
@@ -134,7 +132,7 @@ impl Upstreams {
 
 impl File {
     fn servers(&self) -> Vec<SocketAddr> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock().unwrap_or_else(isolation::poisoned);
         // Get the version before reading, so that a change in between causes another read next time.
         let version = version(&self.path);
         if version.is_none() || read.version != version {

@@ -8,7 +8,7 @@ use model::doctor::Heard;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::AsRawFd as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
@@ -104,7 +104,7 @@ impl ReceivedProbes {
             return;
         };
         {
-            let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut heard = self.heard.lock().unwrap_or_else(isolation::poisoned);
             what(&mut heard[index]);
         }
         self.there
@@ -160,7 +160,7 @@ impl ProbeSockets {
         probes
             .heard
             .into_inner()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(isolation::poisoned)
     }
 }
 

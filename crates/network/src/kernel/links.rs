@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 
 /// The connection. It keeps its namespace alive, so do not hold on to one for a container's namespace.
@@ -127,14 +127,14 @@ impl Links {
     pub(crate) async fn look(&self) -> Result<Arc<BTreeMap<String, Link>>, KernelError> {
         let changes = self.changes.load(Ordering::Acquire);
         let all = Arc::new(self.all().await?);
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = (changes, Arc::clone(&all));
+        *self.seen.lock().unwrap_or_else(isolation::poisoned) = (changes, Arc::clone(&all));
         Ok(all)
     }
 
     /// The cached device list, refreshed if this connection has changed a device since it was read.
     pub(crate) async fn known(&self) -> Result<Arc<BTreeMap<String, Link>>, KernelError> {
         let seen = self.seen.lock();
-        let (changes, all) = seen.unwrap_or_else(PoisonError::into_inner).clone();
+        let (changes, all) = seen.unwrap_or_else(isolation::poisoned).clone();
         match changes == self.changes.load(Ordering::Acquire) {
             true => Ok(all),
             false => self.look().await,

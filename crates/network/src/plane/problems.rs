@@ -8,7 +8,7 @@ use crate::kernel::Links;
 use model::NetworkId;
 use model::doctor::Problem;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// A group of problems that are updated together: each result replaces the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +81,7 @@ impl Failed {
 
 impl Problems {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Topic, Vec<Problem>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(isolation::poisoned)
     }
 
     pub(super) fn set(&self, topic: Topic, problems: impl IntoIterator<Item = Problem>) {

@@ -23,6 +23,7 @@ use crate::nft::{self, Filter, HostRules};
 use crate::secure::Secure;
 use futures_util::{StreamExt as _, stream};
 use ipnet::Ipv4Net;
+use isolation::Mutex;
 use model::doctor::Examination;
 use model::network::{Attachment, Facts, Port, TunnelKey};
 use model::{NetworkId, NodeId, TaskId};
@@ -33,7 +34,7 @@ use std::future::ready;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
 /// The number of containers updated concurrently. Each briefly needs a thread, and the kernel serializes part of the
 /// work anyway.

@@ -3,6 +3,7 @@
 use super::local_node::{self, LocalNode, RETRY_DELAY};
 use super::state::Paths;
 use super::{Swarm, SwarmError, enter};
+use isolation::MutexGuard;
 use manager::{Connector, Manager};
 use model::cluster::UnlockKey;
 use model::control::{ControlError, Found, Query};
@@ -11,7 +12,6 @@ use pki::{Identity, WrappingKey};
 use std::sync::Arc;
 use std::time::Duration;
 use store::Event;
-use tokio::sync::MutexGuard;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, timeout_at};
 

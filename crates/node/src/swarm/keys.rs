@@ -9,7 +9,7 @@ use super::state::{Paths, remove_dir};
 use model::{Cluster, NodeId, Role};
 use pki::{CertificateAuthority, Credentials, Identity, IdentityError, Issued, WrappingKey};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The storage key, in memory, while the file `lock` exists and has been opened. The mutex is held while the TLS key is
 /// written, so that a renewal cannot store it in the form that autolock has just left.
@@ -39,7 +39,7 @@ impl Paths {
     }
 
     fn opened(&self) -> MutexGuard<'_, Option<Opened>> {
-        self.keys.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.0.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// The fingerprint of the unlock key that this running manager will need, if any.

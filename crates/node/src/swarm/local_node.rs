@@ -9,7 +9,7 @@ use manager::{End, Manager, ManagerConfig};
 use model::{NodeId, Role};
 use pki::Credentials;
 use pki::Identity;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use store::Event;
 use tokio::net::TcpListener;
@@ -38,7 +38,7 @@ pub(super) struct LocalNode {
     pub(super) hint: crate::announce::Hint,
     leader: watch::Receiver<Option<String>>,
     credentials: Arc<Credentials>,
-    pub(super) renewals: tokio::sync::Mutex<Renewals>,
+    pub(super) renewals: isolation::Mutex<Renewals>,
     /// Why the CA refuses this node, or an empty string.
     pub(super) refusal: watch::Sender<String>,
     pub(super) connector: Connector,
@@ -169,7 +169,7 @@ impl LocalNode {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(isolation::poisoned)
     }
 
     /// The known managers other than this one. The leader comes first, because one that was demoted as well takes

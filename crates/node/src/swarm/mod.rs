@@ -39,6 +39,7 @@ pub use recover::{Addresses, Recover};
 pub use user_port::{UserPort, fingerprint};
 
 use crate::announce::Hint;
+use isolation::Mutex;
 use local_node::LocalNode;
 use manager::Connector;
 use manager::{End, Manager};
@@ -49,9 +50,9 @@ use restore::{Found, MIN_STABLE_UPTIME};
 use state::{Paths, State};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex as Lock, PoisonError};
+use std::sync::{Arc, Mutex as Lock};
 use std::time::Duration;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
 /// The configuration of a swarm node.
 #[derive(Clone, Debug)]
@@ -316,12 +317,12 @@ impl Swarm {
     /// Records why this node cannot listen for other nodes, or that nothing prevents it.
     pub(crate) fn note_peer_port(&self, problem: Option<Problem>) {
         let noted = self.inner.peer_port_problem.lock();
-        *noted.unwrap_or_else(PoisonError::into_inner) = problem;
+        *noted.unwrap_or_else(isolation::poisoned) = problem;
     }
 
     pub(crate) fn peer_port_problem(&self) -> Option<Problem> {
         let noted = self.inner.peer_port_problem.lock();
-        noted.unwrap_or_else(PoisonError::into_inner).clone()
+        noted.unwrap_or_else(isolation::poisoned).clone()
     }
 
     pub(crate) fn hint(&self) -> Hint {

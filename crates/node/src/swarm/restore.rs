@@ -3,12 +3,13 @@
 use super::local_node::{self, LocalNode};
 use super::state::{self, State};
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, enter, regroup};
+use isolation::Mutex;
 use pki::Credentials;
 use pki::Identity;
 use pki::random;
-use std::sync::{Arc, Mutex as Lock, PoisonError};
+use std::sync::{Arc, Mutex as Lock};
 use std::time::{Duration, SystemTime};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
 /// The initial delay before retrying a node that failed to start (its port is in use, its address does not exist yet,
 /// or the disk is full). It doubles with each attempt.
@@ -120,12 +121,12 @@ impl Swarm {
     /// Resets the retry delay to its initial value.
     pub(super) fn reset_pause(&self) {
         let pause = &self.inner.pause;
-        *pause.lock().unwrap_or_else(PoisonError::into_inner) = RETRY;
+        *pause.lock().unwrap_or_else(isolation::poisoned) = RETRY;
     }
 
     fn next_pause(&self) -> Duration {
         let pause = &self.inner.pause;
-        let mut pause = pause.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pause = pause.lock().unwrap_or_else(isolation::poisoned);
         let next = (2 * *pause).min(RETRY_MAX);
         std::mem::replace(&mut pause, next)
     }

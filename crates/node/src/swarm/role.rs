@@ -7,7 +7,7 @@ use super::init::with_port;
 use super::local_node::LocalNode;
 use super::restore::Found;
 use super::state::{RaftState, State};
-use super::{Phase, PoisonError, Swarm, SwarmError, enter, repair};
+use super::{Phase, Swarm, SwarmError, enter, repair};
 use model::{ClusterSpec, Role};
 use pki::random;
 use pki::{Credentials, Identity};
@@ -60,7 +60,7 @@ impl Swarm {
     fn note_held_back(&self, error: Option<SwarmError>) {
         let why = error.map(|error| format!("this node has not changed its role yet: {error}"));
         let held_back = &self.inner.held_back;
-        let mut known = held_back.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = held_back.lock().unwrap_or_else(isolation::poisoned);
         if *known != why {
             if let Some(why) = &why {
                 tracing::warn!("{why}");
@@ -72,7 +72,7 @@ impl Swarm {
     /// The reason the node has not taken its assigned role, or an empty string.
     pub(super) fn held_back(&self) -> String {
         let held_back = &self.inner.held_back;
-        let known = held_back.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = held_back.lock().unwrap_or_else(isolation::poisoned);
         known.clone().unwrap_or_default()
     }
 

@@ -8,7 +8,7 @@ use pki::tls::TlsError;
 use rustls::ServerConfig;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::Event;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
@@ -85,13 +85,13 @@ impl Swarm {
     /// Records why this manager cannot listen for users, or that it can.
     pub fn note_user_port(&self, error: Option<String>) {
         let noted = self.inner.user_port_error.lock();
-        *noted.unwrap_or_else(PoisonError::into_inner) = error;
+        *noted.unwrap_or_else(isolation::poisoned) = error;
     }
 
     /// The reason why this manager does not listen for users.
     pub(crate) fn user_port_problem(&self) -> Option<Problem> {
         let noted = self.inner.user_port_error.lock();
-        let error = noted.unwrap_or_else(PoisonError::into_inner).clone()?;
+        let error = noted.unwrap_or_else(isolation::poisoned).clone()?;
         let remedy = "free the port, or choose another with 'starling swarm update --api-port'";
         Some(Problem::severe("users", error, remedy))
     }

@@ -1,5 +1,6 @@
 //! The template functions that Docker adds for `--format` and log tags.
 
+use super::Budget;
 use super::functions::{kind, one, print, text, wrong_count};
 use serde_json::Value;
 
@@ -7,6 +8,11 @@ use serde_json::Value;
 pub const FUNCTIONS: &[&str] = &[
     "json", "join", "upper", "lower", "title", "split", "pad", "truncate",
 ];
+
+/// Expands a template that may use these functions.
+pub fn expand(text: &str, dot: &Value, budget: &Budget) -> Result<String, String> {
+    super::expand(text, FUNCTIONS, dot, &call, budget)
+}
 
 /// Calls a function by name.
 pub fn call(name: &str, values: &[Value]) -> Result<Value, String> {

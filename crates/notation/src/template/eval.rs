@@ -1,17 +1,22 @@
 //! Evaluates a template.
 
 use super::parser::{Base, Node, Operand, Pipeline};
-use super::{Dialect, Found, functions};
+use super::{Budget, Dialect, Found, functions};
 use serde_json::Value;
+use std::borrow::Cow;
 
-/// The output limit in bytes. Secrets and configs are at most 1000 KiB, and the values they include are smaller.
-const MAX_OUTPUT: usize = 16 << 20;
-
-pub(super) fn run(nodes: &[Node], data: &Value, dialect: &dyn Dialect) -> Result<String, String> {
+pub(super) fn run(
+    nodes: &[Node],
+    data: &Value,
+    dialect: &dyn Dialect,
+    budget: &Budget,
+) -> Result<String, String> {
     let mut state = State {
         out: String::new(),
-        variables: vec![(String::new(), data.clone().into())],
+        root: Cow::Borrowed(data),
+        variables: Vec::new(),
         dialect,
+        budget,
     };
     state.nodes(nodes, data)?;
     Ok(state.out)
@@ -19,32 +24,45 @@ pub(super) fn run(nodes: &[Node], data: &Value, dialect: &dyn Dialect) -> Result
 
 struct State<'a> {
     out: String,
-    /// Innermost last; the first is `$`.
+    /// The value of `$`.
+    root: Cow<'a, Value>,
+    /// Innermost last.
     variables: Vec<(String, Found)>,
     dialect: &'a dyn Dialect,
+    budget: &'a Budget,
 }
 
 impl State<'_> {
     fn nodes(&mut self, nodes: &[Node], dot: &Value) -> Result<(), String> {
+        self.budget.steps(1 + nodes.len())?;
         let scope = self.variables.len();
         for node in nodes {
             self.node(node, dot)?;
-            if self.out.len() > MAX_OUTPUT {
-                return Err(format!("the result is larger than {MAX_OUTPUT} bytes"));
-            }
         }
         self.variables.truncate(scope);
         Ok(())
     }
 
+    fn write(&mut self, text: &str) -> Result<(), String> {
+        self.budget.output(text)?;
+        self.out.push_str(text);
+        Ok(())
+    }
+
+    /// Pays for comparing a name with those of all variables, or for copying it.
+    fn search(&self, name: &str) -> Result<(), String> {
+        self.budget
+            .bytes((name.len() + 1) * (self.variables.len() + 1))
+    }
+
     fn node(&mut self, node: &Node, dot: &Value) -> Result<(), String> {
         match node {
-            Node::Text(text) => self.out.push_str(text),
+            Node::Text(text) => self.write(text)?,
             Node::Print(pipeline) => {
                 let found = self.pipeline(pipeline, dot)?;
                 if pipeline.variables.is_empty() {
                     let text = self.dialect.print(&found, last_field(pipeline))?;
-                    self.out.push_str(&text);
+                    self.write(&text)?;
                 }
             }
             Node::If(condition, yes, no) => {
@@ -76,15 +94,17 @@ impl State<'_> {
     }
 
     fn call(&self, name: &str, arguments: Vec<Found>) -> Result<Found, String> {
+        self.budget.steps(1)?;
+        self.budget.admit_call(name, &arguments)?;
         if let ("index", Some(map)) = (name, arguments.first().filter(|it| it.absent.is_some())) {
             // An absent field that the dialect cannot print is a mistake, not an empty map.
             self.dialect.print(map, None)?;
         }
         if functions::NAMES.contains(&name) {
-            return functions::call(name, arguments);
+            return self.budget.value(functions::call(name, arguments)?);
         }
         let values: Vec<Value> = arguments.into_iter().map(|found| found.value).collect();
-        self.dialect.call(name, &values).map(Found::from)
+        self.budget.value(self.dialect.call(name, &values)?.into())
     }
 
     fn range(
@@ -119,6 +139,7 @@ impl State<'_> {
             return self.nodes(otherwise, dot);
         }
         for (key, value) in items {
+            (pipeline.variables.iter()).try_for_each(|name| self.search(name))?;
             let scope = self.variables.len();
             match pipeline.variables.as_slice() {
                 [one] => self.variables.push((one.clone(), value.clone().into())),
@@ -138,6 +159,7 @@ impl State<'_> {
     fn pipeline(&mut self, pipeline: &Pipeline, dot: &Value) -> Result<Found, String> {
         let found = self.commands(pipeline, dot)?;
         if let Some(name) = pipeline.variables.first() {
+            self.search(name)?;
             if pipeline.declares {
                 self.variables.push((name.clone(), found.clone()));
             } else {
@@ -146,8 +168,11 @@ impl State<'_> {
                     .iter_mut()
                     .rev()
                     .find(|(there, _)| there == name);
-                slot.ok_or_else(|| format!("undefined variable: ${name}"))?
-                    .1 = found.clone();
+                match slot {
+                    Some(slot) => slot.1 = found.clone(),
+                    None if name.is_empty() => self.root = Cow::Owned(found.value.clone()),
+                    None => return Err(format!("undefined variable: ${name}")),
+                }
             }
         }
         Ok(found)
@@ -170,9 +195,13 @@ impl State<'_> {
         let (first, rest) = command.split_first().ok_or("missing value for command")?;
         match first {
             Operand::Function(name) => {
+                let key = match rest {
+                    [_, Operand::Literal(key)] if name == "index" => key.as_str(),
+                    _ => None,
+                };
                 let mut arguments = Vec::new();
                 for operand in rest {
-                    let found = self.operand(operand, dot)?;
+                    let found = self.operand(operand, dot, key)?;
                     // As in Go, these two evaluate nothing after the operand that decides.
                     match (name.as_str(), functions::truth(&found.value)) {
                         ("and", false) | ("or", true) => return Ok(found),
@@ -183,10 +212,10 @@ impl State<'_> {
                 self.call(name, arguments)
             }
             operand => {
-                let found = self.operand(operand, dot)?;
+                let found = self.operand(operand, dot, None)?;
                 let mut arguments = rest
                     .iter()
-                    .map(|operand| self.operand(operand, dot))
+                    .map(|operand| self.operand(operand, dot, None))
                     .collect::<Result<Vec<_>, _>>()?;
                 arguments.extend(piped);
                 match (operand, arguments.as_slice()) {
@@ -202,30 +231,47 @@ impl State<'_> {
         }
     }
 
-    fn operand(&mut self, operand: &Operand, dot: &Value) -> Result<Found, String> {
+    /// If the result is a map, the caller reads only its entry `key`, if that is given.
+    fn operand(
+        &mut self,
+        operand: &Operand,
+        dot: &Value,
+        key: Option<&str>,
+    ) -> Result<Found, String> {
+        self.budget.steps(1)?;
         match operand {
-            Operand::Literal(value) => Ok(value.clone().into()),
-            Operand::Dot => Ok(dot.clone().into()),
+            Operand::Literal(value) => self.budget.value(value.clone().into()),
+            Operand::Dot => self.budget.value(needed(dot, &[], key).into()),
             Operand::Function(name) => self.call(name, Vec::new()),
             Operand::Fields(base, names) => {
                 let start = match base.as_ref() {
-                    Base::Dot => dot.clone().into(),
+                    Base::Dot => needed(dot, names, key).into(),
                     Base::Variable(name) => {
-                        let found = self.variables.iter().rev().find(|(there, _)| there == name);
-                        found
-                            .ok_or_else(|| format!("undefined variable: ${name}"))?
-                            .1
-                            .clone()
+                        self.search(name)?;
+                        match self.variables.iter().rev().find(|(there, _)| there == name) {
+                            Some((_, found)) if found.value.is_object() => {
+                                needed(&found.value, names, key).into()
+                            }
+                            Some((_, found)) => found.clone(),
+                            None if name.is_empty() => needed(&self.root, names, key).into(),
+                            None => return Err(format!("undefined variable: ${name}")),
+                        }
                     }
                     Base::Group(pipeline) => self.commands(pipeline, dot)?,
                 };
                 let mut holder = None;
-                names.iter().try_fold(start, |found, name| {
-                    let special = self
-                        .dialect
-                        .special(&found, holder.replace(name.as_str()), name);
-                    special.unwrap_or_else(|| self.field(found, name))
-                })
+                names
+                    .iter()
+                    .try_fold(self.budget.value(start)?, |found, name| {
+                        let special =
+                            self.dialect
+                                .special(&found, holder.replace(name.as_str()), name);
+                        let found = special.unwrap_or_else(|| self.field(found, name))?;
+                        // The name of an absent field grows with each step.
+                        self.budget
+                            .bytes(1 + found.absent.as_ref().map_or(0, String::len))?;
+                        Ok(found)
+                    })
             }
         }
     }
@@ -248,6 +294,19 @@ impl State<'_> {
                 functions::kind(&other)
             )),
         }
+    }
+}
+
+/// Copies only what the fields `names`, and then the entry `key`, lead to. The rest may be large.
+fn needed(value: &Value, names: &[String], key: Option<&str>) -> Value {
+    match (value, names, key) {
+        (Value::Object(map), [name, rest @ ..], _) if map.contains_key(name) => {
+            Value::from_iter([(name.as_str(), needed(&map[name], rest, key))])
+        }
+        (Value::Object(map), [], Some(key)) => {
+            Value::from_iter(map.get(key).map(|entry| (key, entry.clone())))
+        }
+        _ => value.clone(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Splits a template into text and the tokens between braces.
 
+use super::Budget;
 use serde_json::{Number, Value};
 
 /// A template token.
@@ -25,7 +26,7 @@ pub(super) enum Token {
     Symbol(&'static str),
 }
 
-pub(super) fn lex(text: &str) -> Result<Vec<Token>, String> {
+pub(super) fn lex(text: &str, budget: &Budget) -> Result<Vec<Token>, String> {
     let mut tokens = Vec::new();
     let mut rest = text;
     let mut trim_next = false;
@@ -42,7 +43,7 @@ pub(super) fn lex(text: &str) -> Result<Vec<Token>, String> {
         if !before.is_empty() {
             tokens.push(Token::Text(before.to_owned()));
         }
-        let (length, trim) = action(inside, &mut tokens)?;
+        let (length, trim) = action(inside, &mut tokens, budget)?;
         trim_next = trim;
         rest = &inside[length..];
     }
@@ -59,7 +60,8 @@ fn trims(inside: &str) -> bool {
 }
 
 /// Reads through the closing braces. Returns the length and whether to trim the following whitespace.
-fn action(inside: &str, tokens: &mut Vec<Token>) -> Result<(usize, bool), String> {
+fn action(inside: &str, tokens: &mut Vec<Token>, budget: &Budget) -> Result<(usize, bool), String> {
+    budget.steps(1)?;
     let start = inside.len() - inside.trim_start().len();
     if inside[start..].starts_with("/*") {
         let end = inside.find("*/").ok_or("unclosed comment")? + 2;
@@ -84,6 +86,7 @@ fn action(inside: &str, tokens: &mut Vec<Token>) -> Result<(usize, bool), String
         let joined = at > 0
             && !inside[..at]
                 .ends_with(|c: char| c.is_whitespace() || matches!(c, '(' | '|' | ',' | '='));
+        budget.steps(1)?;
         at += token(&inside[at..], next, joined, tokens)?;
     }
 }

@@ -1,6 +1,7 @@
 //! Go's text/template: fields, pipelines, `if`, `range`, `with`, variables, comments and Go's functions. Errors never
 //! include values, because the data may contain secrets.
 
+mod budget;
 pub mod docker;
 mod eval;
 mod functions;
@@ -9,6 +10,7 @@ mod parser;
 mod printf;
 pub mod service;
 
+pub use budget::Budget;
 pub use functions::print;
 pub use serde_json::{Map, Value};
 
@@ -19,16 +21,33 @@ pub struct Template {
 }
 
 impl Template {
-    /// Parses a template that may use `functions` in addition to Go's built-ins.
+    /// Parses a template that may use `functions` in addition to Go's built-ins. This and [`Template::render`] are for
+    /// clients. A daemon uses [`service`] or [`docker::expand`], which have a [`Budget`].
     pub fn parse(text: &str, functions: &[&str]) -> Result<Self, String> {
-        let nodes = parser::parse(&lexer::lex(text)?, functions)?;
+        Template::parse_within(text, functions, &Budget::for_client())
+    }
+
+    fn parse_within(text: &str, functions: &[&str], budget: &Budget) -> Result<Self, String> {
+        let nodes = parser::parse(&lexer::lex(text, budget)?, functions, budget)?;
         Ok(Template { nodes })
     }
 
     /// Renders the template.
     pub fn render(&self, data: &Value, dialect: &dyn Dialect) -> Result<String, String> {
-        eval::run(&self.nodes, data, dialect)
+        eval::run(&self.nodes, data, dialect, &Budget::for_client())
     }
+}
+
+/// Parses and renders a template within a budget.
+fn expand(
+    text: &str,
+    functions: &[&str],
+    data: &Value,
+    dialect: &dyn Dialect,
+    budget: &Budget,
+) -> Result<String, String> {
+    let template = Template::parse_within(text, functions, budget)?;
+    eval::run(&template.nodes, data, dialect, budget)
 }
 
 /// The result of a lookup in a template's data.

@@ -1,7 +1,7 @@
 //! Builds the syntax tree of a template.
 
-use super::functions;
 use super::lexer::Token;
+use super::{Budget, functions};
 use serde_json::Value;
 
 /// A part of a template that prints something or decides what is printed.
@@ -43,10 +43,15 @@ pub(super) enum Base {
     Group(Pipeline),
 }
 
-pub(super) fn parse(tokens: &[Token], functions: &[&str]) -> Result<Vec<Node>, String> {
+pub(super) fn parse(
+    tokens: &[Token],
+    functions: &[&str],
+    budget: &Budget,
+) -> Result<Vec<Node>, String> {
     let mut parser = Parser {
         tokens: tokens.iter().cloned().peekable(),
         functions,
+        budget,
         depth: 0,
     };
     let (nodes, end) = parser.nodes()?;
@@ -63,6 +68,7 @@ struct Parser<'a> {
     tokens: std::iter::Peekable<std::iter::Cloned<std::slice::Iter<'a, Token>>>,
     /// The functions allowed in addition to Go's built-ins.
     functions: &'a [&'a str],
+    budget: &'a Budget,
     depth: usize,
 }
 
@@ -102,7 +108,8 @@ impl Parser<'_> {
     fn deeper(&mut self) -> Result<(), String> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            Err(format!("nested more than {MAX_DEPTH} levels deep"))
+            self.budget
+                .exceed(format!("nested more than {MAX_DEPTH} levels deep"))
         } else {
             Ok(())
         }

@@ -3,6 +3,9 @@
 use super::functions::{print, text, wrong_count};
 use serde_json::Value;
 
+/// The largest width and precision, in characters. No real table is wider.
+pub(super) const MAX_WIDTH: usize = 10_000;
+
 /// The verbs of Go's Printf that make sense for JSON: `%s %v %d %q %t %f %x`, with width, `-`, `0` and precision.
 pub(super) fn printf(values: &[Value]) -> Result<String, String> {
     let (format, arguments) = values
@@ -56,8 +59,6 @@ fn verb_text(verb: char, options: &str, value: &Value) -> String {
         },
         (verb, value) => format!("%!{verb}({})", print(value)),
     };
-    // No real table is wider than this. The limit keeps a typo from exhausting memory.
-    const MAX_WIDTH: usize = 10_000;
     let missing = width.min(MAX_WIDTH).saturating_sub(shown.chars().count());
     match (left, zeros) {
         (true, _) => shown + &" ".repeat(missing),

@@ -2,7 +2,8 @@
 //! error, as in Docker (`missingkey=error`).
 
 use super::parser::{Base, Node, Operand, Pipeline};
-use super::{Template, Value};
+use super::{Budget, Template, Value};
+use std::collections::BTreeSet;
 
 const FUNCTIONS: &[&str] = &["join"];
 const SECRET_OR_CONFIG_FUNCTIONS: &[&str] = &["join", "env", "secret", "config"];
@@ -13,18 +14,25 @@ pub fn quotable(text: &str) -> String {
         .map_or_else(|| text.to_owned(), |(name, _)| format!("{name}=…"))
 }
 
-/// Expands the template actions in a string.
+/// Expands the template actions in a single name, such as a hostname.
 pub fn expand(text: &str, dot: &Value) -> Result<String, String> {
+    expand_within(text, dot, &Budget::for_names())
+}
+
+/// Expands the template actions in one of the strings that share `budget`.
+pub fn expand_within(text: &str, dot: &Value, budget: &Budget) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
     }
-    Template::parse(text, FUNCTIONS)?.render(dot, &|_: &str, arguments: &[Value]| join(arguments))
+    let call = |_: &str, arguments: &[Value]| join(arguments);
+    super::expand(text, FUNCTIONS, dot, &call, budget)
 }
 
 /// Like [`expand`], for a secret or config. `look_up` receives `env`, `secret` or `config`, and the requested name.
 pub fn expand_secret_or_config(
     text: &str,
     dot: &Value,
+    budget: &Budget,
     look_up: impl Fn(&str, &str) -> Result<String, String>,
 ) -> Result<String, String> {
     let call = |function: &str, arguments: &[Value]| match arguments {
@@ -32,7 +40,7 @@ pub fn expand_secret_or_config(
         [Value::String(name)] => look_up(function, name).map(Value::from),
         _ => Err(format!("{function} requires exactly one name")),
     };
-    Template::parse(text, SECRET_OR_CONFIG_FUNCTIONS)?.render(dot, &call)
+    super::expand(text, SECRET_OR_CONFIG_FUNCTIONS, dot, &call, budget)
 }
 
 /// Here the separator comes first, unlike in `--format`.
@@ -46,10 +54,11 @@ fn join(arguments: &[Value]) -> Result<Value, String> {
 
 /// Lists the fields that a template for [`expand`] uses, such as `.Task.Slot`. Fails if it is invalid for any data.
 pub fn fields(text: &str) -> Result<Vec<String>, String> {
-    let template = Template::parse(text, FUNCTIONS)?;
+    let template = Template::parse_within(text, FUNCTIONS, &Budget::for_fields())?;
     let mut survey = Survey {
         fields: Vec::new(),
-        variables: vec![""],
+        variables: Vec::new(),
+        in_scope: BTreeSet::from([""]),
     };
     survey.nodes(&template.nodes, true)?;
     Ok(survey.fields)
@@ -58,7 +67,9 @@ pub fn fields(text: &str) -> Result<Vec<String>, String> {
 /// Visits all branches. `top` is whether the dot still refers to the root of the data.
 struct Survey<'a> {
     fields: Vec<String>,
+    /// In the order of their declarations.
     variables: Vec<&'a str>,
+    in_scope: BTreeSet<&'a str>,
 }
 
 impl<'a> Survey<'a> {
@@ -75,11 +86,11 @@ impl<'a> Survey<'a> {
                     self.pipeline(head, top)?;
                     self.nodes(yes, top && matches!(node, Node::If(..)))?;
                     self.nodes(no, top)?;
-                    self.variables.truncate(before);
+                    self.leave(before);
                 }
             }
         }
-        self.variables.truncate(outer);
+        self.leave(outer);
         Ok(())
     }
 
@@ -104,15 +115,23 @@ impl<'a> Survey<'a> {
         }
         for name in &pipeline.variables {
             match pipeline.declares {
-                true => self.variables.push(name),
+                true if self.in_scope.insert(name) => self.variables.push(name),
+                true => {}
                 false => self.known(name)?,
             }
         }
         Ok(())
     }
 
+    /// Ends the scope of all but the first `outer` variables.
+    fn leave(&mut self, outer: usize) {
+        for name in self.variables.drain(outer..) {
+            self.in_scope.remove(name);
+        }
+    }
+
     fn known(&self, name: &str) -> Result<(), String> {
-        match self.variables.contains(&name) {
+        match self.in_scope.contains(name) {
             true => Ok(()),
             false => Err(format!("undefined variable: ${name}")),
         }
@@ -127,10 +146,15 @@ mod tests {
         let labels = serde_json::json!({"tier": "front", "zone": "a"});
         let dot =
             serde_json::json!({"Service": {"Name": "web", "Labels": labels}, "Task": {"Slot": 3}});
-        expand_secret_or_config(text, &dot, |function, name| match function {
-            "env" => Ok(format!("<{name}>")),
-            _ => Err(format!("secret target {name} not found")),
-        })
+        expand_secret_or_config(
+            text,
+            &dot,
+            &Budget::for_files(),
+            |function, name| match function {
+                "env" => Ok(format!("<{name}>")),
+                _ => Err(format!("secret target {name} not found")),
+            },
+        )
     }
 
     #[test]
@@ -194,6 +218,7 @@ mod tests {
                 r#"{{(index .Service.Labels "tier") | printf "%s!"}}"#,
                 "front!",
             ),
+            ("{{if 1}}{{$ = 2}}{{end}}{{$}}", "2"),
             (r#"{{or "" .Service.Name}}{{and "a" "b"}}"#, "webb"),
             ("{{\"a\\n\\\"\"}}", "a\n\""),
         ] {

@@ -384,3 +384,30 @@ async fn a_search_queries_the_index_or_reads_the_catalogue() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_token_is_read_with_a_limit() {
+    let padded =
+        |spaces| with_tokens(move |_| Reply::new(200, " ".repeat(spaces) + r#"{"token":"good"}"#));
+    assert!(repository(&padded(1 << 19), Some(user())).await.0.is_ok());
+    let mock = padded(2 << 20);
+    let error = repository(&mock, Some(user())).await.0.err().unwrap();
+    assert!(
+        error.to_string().contains("/token is larger than 1 MiB"),
+        "{error}"
+    );
+    assert_eq!(mock.count("/token"), 1);
+}
+
+#[tokio::test]
+async fn the_pages_of_a_tag_list_share_one_limit() {
+    let page = format!(r#"{{"tags":["{}"]}}"#, "a".repeat(4 << 20));
+    let mock = Mock::start(move |head| match head.path.contains("/tags/") {
+        true => Reply::new(200, page.clone()).with("Link: </v2/app/tags/list>; rel=next"),
+        false => Reply::new(200, "{}"),
+    });
+    let repository = repository(&mock, None).await.0.unwrap();
+    let error = repository.tags().await.err().unwrap();
+    assert!(error.to_string().contains("larger than 16 MiB"), "{error}");
+    assert_eq!(mock.count("/tags/"), 4);
+}

@@ -25,7 +25,7 @@ mod sessions;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::mpsc;
 
@@ -264,7 +264,7 @@ impl Supervisor {
 
 impl Inner {
     fn holders(&self) -> MutexGuard<'_, HashMap<String, usize>> {
-        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holders.lock().unwrap_or_else(isolation::poisoned)
     }
 
     fn older_supervisors(&self) -> impl Iterator<Item = &OlderSupervisor> {

@@ -330,6 +330,7 @@ pub(crate) fn control_error() -> impl Strategy<Value = ControlError> {
         text().prop_map(ControlError::AlreadyExists),
         text().prop_map(ControlError::FailedPrecondition),
         text().prop_map(ControlError::Unimplemented),
+        text().prop_map(ControlError::Internal),
         Just(ControlError::OutOfSequence),
         text().prop_map(ControlError::Unavailable),
         text().prop_map(ControlError::NotManager),

@@ -3,12 +3,14 @@
 use crate::ApiError;
 use crate::body::{Body, json};
 use crate::container::{signed, summary};
-use crate::filter::Expressions;
+use crate::filter::{self, Expressions};
 use crate::router::Call;
 use api_types::Filters;
 use api_types::container::{Port, Summary};
 use engine::{ContainerView, Engine, Phase, State};
 use http::Response;
+use images::ImageId;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 /// How many ancestors of an image are checked: more than any build creates, and a bound on cycles in loaded archives.
@@ -55,7 +57,6 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
     crate::monitor::admit_filters(&call.api.actor, &filters)?;
     let engine = call.engine()?;
-    let wanted = ContainerFilters::read(&engine, filters)?;
     let limit = match call.query.get("limit") {
         "" => 0,
         text => text
@@ -63,16 +64,36 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             .map_err(|_| ApiError::bad_request(format!("invalid limit '{text}'")))?,
     };
     let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0);
-    let of_any_state = ["status", "exited"]
-        .iter()
-        .any(|it| wanted.filters.contains(it));
+    let of_any_state = ["status", "exited"].iter().any(|it| filters.contains(it));
     let all = call.query.flag("all") || limit.is_some() || of_any_state;
+    let (now, listed) = (call.api.host.now(), engine.clone());
+    let is_costly = Expressions::are_costly(&filters, "name") || filters.contains("ancestor");
+    let mut found =
+        filter::apply(is_costly, move || select(&listed, filters, all, limit, now)).await?;
+    if call.query.flag("size") {
+        for line in &mut found {
+            // A container that was removed in the meantime has no size.
+            if let Ok(size) = engine.container_size(&line.id).await {
+                (line.size_rw, line.size_root_fs) = (signed(size.writable), signed(size.total));
+            }
+        }
+    }
+    Ok(json(&found))
+}
 
+/// The newest containers that pass the filters. Those that do not run are listed only with `all`.
+fn select(
+    engine: &Engine,
+    filters: Filters,
+    all: bool,
+    limit: Option<usize>,
+    now: i64,
+) -> Result<Vec<Summary>, ApiError> {
+    let wanted = ContainerFilters::read(engine, filters)?;
     let mut views = engine.list();
     views.retain(|view| (all || view.state.is_up()) && wanted.admits(view));
     views.sort_by_key(|view| std::cmp::Reverse(view.record.created_at));
-    let now = call.api.host.now();
-    let known = views.iter().map(|view| summary(&engine, view, now));
+    let known = views.iter().map(|view| summary(engine, view, now));
     let nothing = ContainerView {
         record: Default::default(),
         state: State::default(),
@@ -92,15 +113,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         line.names.extend(more.unwrap_or_default());
         line.names.sort();
     }
-    if call.query.flag("size") {
-        for line in &mut found {
-            // A container that was removed in the meantime has no size.
-            if let Ok(size) = engine.container_size(&line.id).await {
-                (line.size_rw, line.size_root_fs) = (signed(size.writable), signed(size.total));
-            }
-        }
-    }
-    Ok(json(&found))
+    Ok(found)
 }
 
 /// The entry for a container known only to exist. `dead` is Docker's state for a container that it cannot handle.
@@ -119,6 +132,8 @@ struct ContainerFilters {
     engine: Engine,
     filters: Filters,
     names: Expressions,
+    /// Those of the filter's images that exist.
+    ancestors: BTreeSet<ImageId>,
     exit_codes: Vec<i32>,
     /// The creation times of the containers that these filters name.
     before: Vec<u64>,
@@ -143,9 +158,11 @@ impl ContainerFilters {
                 .map(|name| Ok(engine.inspect(name)?.record.created_at))
                 .collect()
         };
+        let image = |name| Some(engine.images().inspect(name).ok()?.id.clone());
         Ok(ContainerFilters {
             engine: engine.clone(),
             names: Expressions::read(&filters, "name")?,
+            ancestors: filters.values("ancestor").filter_map(image).collect(),
             exit_codes: parsed(&filters, "exited", |text| text.parse().ok())?,
             before: times("before")?,
             since: times("since")?,
@@ -173,15 +190,15 @@ impl ContainerFilters {
             && filters.exact("health", health)
             && filters.exact("isolation", "default")
             && filters.any("is-task", |it| matches!(it, "true" | "1") == is_task)
-            && filters.any("ancestor", |it| self.descends(&record.image_id, it))
+            && (filters.values("ancestor").next().is_none() || self.descends(&record.image_id))
     }
 
-    /// Whether `image` is `ancestor`, or was built from it on this host.
-    fn descends(&self, image: &str, ancestor: &str) -> bool {
+    /// Whether `image` is one of the ancestors, or was built from one on this host.
+    fn descends(&self, image: &str) -> bool {
         let find = |name: &str| self.engine.images().inspect(name).ok();
         let line = std::iter::successors(find(image), |it| find(it.parent.as_ref()?.as_str()));
-        find(ancestor)
-            .is_some_and(|ancestor| line.take(MAX_ANCESTORS).any(|it| it.id == ancestor.id))
+        line.take(MAX_ANCESTORS)
+            .any(|it| self.ancestors.contains(&it.id))
     }
 
     fn matches(&self, line: &Summary) -> bool {

@@ -4,7 +4,7 @@ use super::{signed, unix_seconds, users};
 use crate::ApiError;
 use crate::body::{Body, json};
 use crate::error::image_error;
-use crate::pattern::Pattern;
+use crate::pattern::Patterns;
 use crate::query::all_until;
 use crate::router::Call;
 use crate::version::Version;
@@ -15,16 +15,20 @@ use images::{ImageRecord, Reference, Usage};
 
 const FILTERS: [&str; 6] = ["before", "dangling", "label", "reference", "since", "until"];
 
-pub(crate) fn list(call: Call) -> Result<Response<Body>, ApiError> {
-    let images = &call.api.images;
+pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
+    let is_costly = filters.contains("reference") || !call.query.get("filter").is_empty();
+    crate::filter::apply(is_costly, move || filtered(call, filters)).await
+}
+
+fn filtered(call: Call, filters: Filters) -> Result<Response<Body>, ApiError> {
+    let images = &call.api.images;
     let dangling = dangling(&filters)?;
     // Clients before API 1.41 send the name in a separate parameter.
     let name = Some(call.query.get("filter"))
         .filter(|name| !name.is_empty() && call.version < Version(1, 41));
-    let patterns = filters.values("reference").chain(name);
-    let patterns = patterns.map(|text| Pattern::read("reference", text));
-    let patterns = patterns.collect::<Result<Vec<_>, _>>()?;
+    let references = Vec::from_iter(filters.values("reference").chain(name));
+    let patterns = Patterns::read("reference", &references)?;
     let times = |filter| -> Result<Vec<i64>, ApiError> {
         let found = filters
             .values(filter)
@@ -52,7 +56,7 @@ pub(crate) fn list(call: Call) -> Result<Response<Body>, ApiError> {
     });
     let line = |image: &ImageRecord| {
         let mut line = summary(&call, image, usage.as_ref(), call.version >= Version(1, 51));
-        if patterns.is_empty() {
+        if references.is_empty() {
             return Some(line);
         }
         line.repo_tags = matching(&image.tags, &patterns);
@@ -80,8 +84,8 @@ pub(super) fn dangling(filters: &Filters) -> Result<Option<bool>, ApiError> {
 }
 
 /// The names that match in their short or full form, with or without their tag or digest.
-fn matching(names: &[Reference], patterns: &[Pattern]) -> Vec<String> {
-    let matches = |text: String| patterns.iter().any(|pattern| pattern.is_match(&text));
+fn matching(names: &[Reference], patterns: &Patterns) -> Vec<String> {
+    let matches = |text: String| patterns.is_match(&text);
     let found = names.iter().filter(|name| {
         let forms = [
             name.familiar(),

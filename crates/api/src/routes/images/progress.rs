@@ -39,7 +39,7 @@ where
 {
     let (progress, mut receiver) = Progress::channel();
     // A separate task is not blocked by a slow client. Dropping `progress` ends the messages.
-    let task = tokio::spawn(work(progress));
+    let task = isolation::spawn(work(progress));
     let task = match abandoned {
         OnDisconnect::Continue => Either::Left(task),
         OnDisconnect::Cancel => Either::Right(AbortOnDropHandle::new(task)),

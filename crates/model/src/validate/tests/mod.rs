@@ -2,6 +2,7 @@
 
 mod container;
 mod network;
+mod template;
 
 use super::*;
 use crate::container::{ContainerSpec, Device};

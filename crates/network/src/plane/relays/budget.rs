@@ -3,7 +3,7 @@
 use nix::sys::resource::{Resource, getrlimit};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// A connection uses two file descriptors, and half of the daemon's descriptors are left for other work.
@@ -29,7 +29,7 @@ struct Budget {
 pub(super) struct Permit(Ipv6Addr);
 
 fn lock() -> MutexGuard<'static, Budget> {
-    BUDGET.lock().unwrap_or_else(PoisonError::into_inner)
+    BUDGET.lock().unwrap_or_else(isolation::poisoned)
 }
 
 fn prefix(client: Ipv6Addr, length: u32) -> (u128, u32) {

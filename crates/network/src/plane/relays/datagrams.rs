@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{SocketAddr, SocketAddrV6};
 use std::os::fd::AsRawFd as _;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -152,11 +152,11 @@ fn make_room(flows: &mut HashMap<Client, Flow>) {
 }
 
 fn touch(used: &Mutex<Instant>) {
-    *used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    *used.lock().unwrap_or_else(isolation::poisoned) = Instant::now();
 }
 
 fn last(used: &Mutex<Instant>) -> Instant {
-    *used.lock().unwrap_or_else(PoisonError::into_inner)
+    *used.lock().unwrap_or_else(isolation::poisoned)
 }
 
 async fn connect(host: &Namespace, to: SocketAddr) -> io::Result<UdpSocket> {
