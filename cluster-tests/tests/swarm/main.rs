@@ -19,6 +19,7 @@ mod healing;
 mod https;
 mod images_in_a_cluster;
 mod joining;
+mod limits;
 mod logs_and_limits;
 mod machines;
 mod main_path;

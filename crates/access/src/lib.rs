@@ -17,6 +17,7 @@ mod volumes;
 use model::actor::{Grant, STACK_LABEL, UserRole};
 use model::control::{ControlError, Found, Write};
 use model::{Actor, Labels, Service, ServiceId, Task, stack};
+use std::collections::BTreeSet;
 use store::Store;
 
 pub use service::{back_to, same_registry};
@@ -123,8 +124,9 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
         // A removal gives no access, so the spec does not matter.
         Write::RemoveService(id) => existing(id, &|old| owned(grant, "service", &old.spec.labels))?,
         Write::RestartTasks(tasks) => {
-            for task in tasks.iter().filter_map(|id| view.task(id)) {
-                existing(&task.service, &manageable)?;
+            let tasks = tasks.iter().filter_map(|id| view.task(id));
+            for id in BTreeSet::from_iter(tasks.map(|task| &task.service)) {
+                existing(id, &manageable)?;
             }
         }
         Write::Rebalance(services) if services.is_empty() => {

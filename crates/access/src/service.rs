@@ -8,6 +8,7 @@ use model::network::{FREE_PORTS, Port};
 use model::service::EndpointSpec;
 use model::{Service, ServiceSpec, TaskSpec};
 use notation::reference::split_domain;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
 
@@ -95,7 +96,10 @@ fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a 
     template(stack, name, task)?;
     references::check(view, grant, stack, task)?;
     if let Some(EndpointSpec { ports, mode: _ }) = endpoint {
-        ports.iter().try_for_each(|one| port(grant, one))?;
+        // The check of an automatic port goes through the whole range, so each number is checked once.
+        let mut seen = BTreeSet::new();
+        let mut distinct = ports.iter().filter(|one| seen.insert(one.published));
+        distinct.try_for_each(|one| port(grant, one))?;
     }
     for name in depends_on.iter().map(|on| &on.service) {
         let is_own = match view.service_by_name(name) {
@@ -207,7 +211,8 @@ fn settle(
     spec: &mut Arc<ServiceSpec>,
 ) -> Verdict {
     let mut task = TaskSpec::clone(&spec.task);
-    let is_new = |source: &&str| old.is_none_or(|old| volumes::named(old).all(|it| it != *source));
+    let known = BTreeSet::from_iter(old.into_iter().flat_map(volumes::named));
+    let is_new = |source: &&str| !known.contains(source);
     for source in volumes::named(&task).filter(is_new) {
         volumes::new(view, grant, stack, &spec.name, source)?;
     }

@@ -4,6 +4,7 @@ use crate::{Verdict, names, only_if, require};
 use model::actor::Grant;
 use model::container::{MountKind, VolumeOptions};
 use model::{Driver, ServiceSpec, TaskSpec, stack};
+use std::collections::BTreeSet;
 use store::Store;
 
 /// The placeholders whose values a deployer cannot choose.
@@ -132,7 +133,8 @@ pub(crate) fn were_checked(stack: &str, task: &TaskSpec) -> Verdict {
 /// Checks that a rollback to `target` brings back no unchecked volume that the `later` template has dropped.
 pub(crate) fn were_kept(stack: &str, target: &TaskSpec, later: &TaskSpec) -> Verdict {
     let is_marked = target.volumes_of.as_deref() == Some(stack);
-    match named(target).find(|source| named(later).all(|it| it != *source)) {
+    let kept = BTreeSet::from_iter(named(later));
+    match named(target).find(|source| !kept.contains(source)) {
         Some(source) if !is_marked => Err(format!(
             "an admin chose the volume {source}, which was removed since: add it with an update, so that the node checks it"
         )),

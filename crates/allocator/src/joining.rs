@@ -7,6 +7,7 @@ use model::service::{EndpointMode, EndpointSpec};
 use model::{Network, NetworkId, NodeId, Service, ServiceId, Task, TaskSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use store::Store;
 
@@ -24,6 +25,8 @@ pub(crate) struct Allocation<'a> {
     view: &'a Store,
     addresses: BTreeSet<(NetworkId, IpAddr)>,
     ports: BTreeSet<(Protocol, u16)>,
+    /// The automatic ports that this decision has not looked at. It frees none, so no search needs to start over.
+    untried: BTreeMap<Protocol, RangeInclusive<u16>>,
     /// Subnets known to be full, because scanning all of their addresses is slow.
     full: BTreeSet<(NetworkId, IpNet)>,
     memory: &'a mut Memory,
@@ -40,6 +43,7 @@ impl<'a> Allocation<'a> {
             view,
             addresses: BTreeSet::new(),
             ports: BTreeSet::new(),
+            untried: BTreeMap::new(),
             full: BTreeSet::new(),
             memory,
         }
@@ -96,6 +100,9 @@ impl<'a> Allocation<'a> {
 
     /// Allocates all of a task's addresses, or none.
     pub(crate) fn task(&mut self, task: &Task) -> Result<Vec<Attachment>, Reason> {
+        if let Some(why) = task.spec.held_back() {
+            return Err(why.to_string());
+        }
         if let Some(reason) = self.memory.waiting.get(&task.service) {
             return Err(reason.clone());
         }
@@ -121,14 +128,13 @@ impl<'a> Allocation<'a> {
         let spec = serving.endpoint.clone().unwrap_or_default();
         let old = &service.endpoint;
         let mut ports: Vec<Port> = Vec::new();
+        // Of equal ports, the first one counts.
+        let had = old.ports.iter().rev();
+        let had = BTreeMap::from_iter(had.map(|port| (identity(port), port.published)));
         for asked in &spec.ports {
-            let is_same = |port: &&Port| {
-                let (a, b) = (asked, *port);
-                (&a.name, a.protocol, a.target, a.mode) == (&b.name, b.protocol, b.target, b.mode)
-            };
             let mut port = asked.clone();
             if port.published == 0 && port.mode == PublishMode::Ingress {
-                let kept = old.ports.iter().find(is_same).map(|port| port.published);
+                let kept = had.get(&identity(asked)).copied();
                 port.published = match kept.filter(|kept| *kept != 0) {
                     Some(kept) => kept,
                     None => self.free_port(port.protocol)?,
@@ -141,8 +147,9 @@ impl<'a> Allocation<'a> {
         }
         let mut addresses = Vec::new();
         if spec.mode.unwrap_or_default() == EndpointMode::Vip {
+            let had = BTreeMap::from_iter(old.addresses.iter().rev().map(|it| (&it.network, it)));
             for network in joined(self.view, Some(&spec), &serving.task)? {
-                let kept = old.addresses.iter().find(|a| a.network == network.id);
+                let kept = had.get(&network.id).copied();
                 addresses.push(match kept {
                     Some(kept) => kept.clone(),
                     None => self.attach(&network)?,
@@ -184,8 +191,9 @@ impl<'a> Allocation<'a> {
         ))
     }
 
-    fn free_port(&self, protocol: Protocol) -> Result<u16, Reason> {
-        let free = FREE_PORTS.clone().find(|port| {
+    fn free_port(&mut self, protocol: Protocol) -> Result<u16, Reason> {
+        let untried = self.untried.entry(protocol).or_insert(FREE_PORTS);
+        let free = untried.find(|port| {
             self.view.publisher(protocol, *port).is_none()
                 && !self.ports.contains(&(protocol, *port))
         });
@@ -197,6 +205,11 @@ impl<'a> Allocation<'a> {
             )
         })
     }
+}
+
+/// What makes a port the same one in the next spec.
+fn identity(port: &Port) -> (&str, Protocol, u16, PublishMode) {
+    (&port.name, port.protocol, port.target, port.mode)
 }
 
 /// The networks that tasks join, in order, starting with the ingress network.

@@ -16,6 +16,9 @@ use model::task::PENDING_MESSAGE;
 use model::{Change, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp};
 use store::{Dirty, Store};
 
+/// So many attachments of a task count as one more change in [`Limits::changes_per_decision`].
+const ATTACHMENTS_PER_CHANGE: usize = 4;
+
 /// The allocator's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -103,13 +106,16 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
         }
     }
     // The queue of new tasks is complete, so this does not depend on what is dirty.
+    let mut surplus = 0;
     for task in view.new_tasks() {
-        if decision.changes.len() >= ctx.limits.changes_per_decision {
+        if decision.changes.len() + surplus >= ctx.limits.changes_per_decision {
             break;
         }
-        decision
-            .changes
-            .extend(attach_task(ctx.now, &mut allocation, task));
+        let change = attach_task(ctx.now, &mut allocation, task);
+        if let Some(Change::AttachTask { attachments, .. }) = &change {
+            surplus += attachments.len() / ATTACHMENTS_PER_CHANGE;
+        }
+        decision.changes.extend(change);
     }
     decision
 }

@@ -164,9 +164,24 @@ fn free(
     others: &[&Network],
     mut cuts: impl Iterator<Item = IpNet>,
 ) -> Result<Subnet, NetworkError> {
-    let hosts: Vec<IpAddr> = hosts(view).collect();
-    let has_host = |net: &IpNet| hosts.iter().any(|host| net.contains(host));
-    let is_free = |net: &IpNet| !is_taken(others, net) && !has_host(net) && !overlap(net, &OUTSIDE);
+    let hosts = BTreeSet::from_iter(hosts(view));
+    let has_host = |net: &IpNet| {
+        hosts
+            .range(net.network()..=net.broadcast())
+            .next()
+            .is_some()
+    };
+    let taken = others.iter().flat_map(|network| &network.subnets);
+    let mut taken = Vec::from_iter(taken.map(|it| (it.net.network(), it.net.broadcast())));
+    taken.sort_unstable();
+    // Subnets do not overlap, so only the last one that starts before a candidate's end can reach into it.
+    let is_taken = |net: &IpNet| {
+        let after = taken.partition_point(|(first, _)| *first <= net.broadcast());
+        taken[..after]
+            .last()
+            .is_some_and(|(_, last)| *last >= net.network())
+    };
+    let is_free = |net: &IpNet| !is_taken(net) && !has_host(net) && !overlap(net, &OUTSIDE);
     let net = cuts.find(is_free);
     let net = net.ok_or(NetworkError::Exhausted)?;
     let (range, gateway) = (net, first(&net));

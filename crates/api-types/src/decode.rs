@@ -104,6 +104,11 @@ impl DecodeError {
 
 /// Decodes `text`, which must contain exactly one JSON value.
 pub fn from_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, DecodeError> {
+    from_value(parse_json(text)?)
+}
+
+/// Parses `text`, which must contain exactly one JSON value, for [`from_value`].
+pub fn parse_json(text: &[u8]) -> Result<Value, DecodeError> {
     if text.iter().all(u8::is_ascii_whitespace) {
         return Err(DecodeError::Empty);
     }
@@ -118,7 +123,7 @@ pub fn from_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, DecodeError> {
     {
         return Err(DecodeError::Trailing);
     }
-    from_value(value)
+    Ok(value)
 }
 
 /// Decodes an already parsed value.

@@ -36,7 +36,7 @@ pub mod usage;
 pub mod user;
 pub mod volume;
 
-pub use decode::{DecodeError, from_json, from_value};
+pub use decode::{DecodeError, from_json, from_value, parse_json};
 pub use filters::Filters;
 pub use time::Timestamp;
 

@@ -150,6 +150,15 @@ go_json! {
         image_id: String = "ImageID" omitempty,
         /// Why a restore has frozen the service; absent unless it is frozen.
         frozen: Option<String> = "Frozen" omitempty,
+        /// Set if the service starts no new task, because an older version stored a spec that is too large.
+        held_back: Option<HeldBack> = "HeldBack" omitempty,
+    }
+
+    /// What a service that is held back has too many of.
+    pub struct HeldBack {
+        what: String = "What",
+        count: u64 = "Count",
+        limit: u64 = "Limit",
     }
 
     /// A revision without its spec.

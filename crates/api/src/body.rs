@@ -1,6 +1,6 @@
 //! HTTP bodies: size-limited JSON requests, and JSON and streaming responses.
 
-use crate::ApiError;
+use crate::{ApiError, limits};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -153,7 +154,45 @@ pub(crate) async fn read_json_if_any<T: DeserializeOwned>(
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
-    api_types::from_json(bytes).map_err(malformed)
+    let sent = parse_unchecked(bytes)?;
+    limits::check(&sent)?;
+    api_types::from_value(sent).map_err(malformed)
+}
+
+fn parse_unchecked(bytes: &[u8]) -> Result<Value, ApiError> {
+    limits::check_text(bytes)?;
+    api_types::parse_json(bytes).map_err(malformed)
+}
+
+/// A body that replaces a stored object. Its limits depend on that object.
+pub(crate) struct Update(Value);
+
+impl Update {
+    /// Reads the body. An empty one is an error.
+    pub(crate) async fn read(headers: &HeaderMap, body: RequestBody) -> Result<Update, ApiError> {
+        let update = Update::read_if_any(headers, body).await?;
+        update.ok_or_else(|| malformed(api_types::DecodeError::Empty))
+    }
+
+    pub(crate) async fn read_if_any(
+        headers: &HeaderMap,
+        body: RequestBody,
+    ) -> Result<Option<Update>, ApiError> {
+        match read(headers, body).await? {
+            bytes if bytes.iter().all(u8::is_ascii_whitespace) => Ok(None),
+            bytes => Ok(Some(Update(parse_unchecked(&bytes)?))),
+        }
+    }
+
+    /// The JSON, if it exceeds no limit that the `stored` specs keep.
+    pub(crate) fn replacing<T: Serialize>(
+        self,
+        stored: impl IntoIterator<Item = T>,
+    ) -> Result<Value, ApiError> {
+        let json = |it| serde_json::to_value(it).expect("types of api-types have string keys only");
+        limits::check_update(&self.0, || stored.into_iter().map(json).collect())?;
+        Ok(self.0)
+    }
 }
 
 /// The error for JSON that does not match the expected type.

@@ -17,6 +17,7 @@ mod filter;
 mod frame;
 mod hijack;
 mod host_audit;
+pub mod limits;
 mod login;
 mod monitor;
 mod names;

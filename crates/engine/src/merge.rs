@@ -6,6 +6,7 @@ use crate::health;
 use crate::record::Process;
 use crate::signal;
 use images::ImageConfig;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Docker's search path when neither the image nor the user sets one.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -100,34 +101,30 @@ fn name_of(variable: &str) -> &str {
 
 /// In Docker's order: the user's, then the image's of other names.
 fn declared(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
-    let is_open = |variable: &&String| {
-        config
-            .env
-            .iter()
-            .all(|own| name_of(own) != name_of(variable))
-    };
-    let of_image = image.env.iter().filter(is_open);
+    let own = BTreeSet::from_iter(config.env.iter().map(|own| name_of(own)));
+    let of_image = image.env.iter().filter(|it| !own.contains(name_of(it)));
     config.env.iter().chain(of_image).cloned().collect()
 }
 
 /// Merges the defaults, the image's variables and the user's, in that order. A later variable replaces an earlier one
 /// of the same name, and a name without a value unsets it.
 fn environment(config: &ContainerConfig, image: &ImageConfig, hostname: &str) -> Vec<String> {
-    let mut env = vec![DEFAULT_PATH.to_owned(), format!("HOSTNAME={hostname}")];
-    for variable in image.env.iter().chain(&config.env) {
-        let known = env
-            .iter()
-            .position(|other| name_of(other) == name_of(variable));
-        match (known, variable.contains('=')) {
-            (Some(at), true) => env[at].clone_from(variable),
-            (None, true) => env.push(variable.clone()),
-            (Some(at), false) => {
-                env.remove(at);
-            }
-            (None, false) => {}
+    let defaults = [DEFAULT_PATH.to_owned(), format!("HOSTNAME={hostname}")];
+    let mut env: Vec<Option<&String>> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for variable in defaults.iter().chain(&image.env).chain(&config.env) {
+        let name = name_of(variable);
+        if variable.contains('=') {
+            let at = *positions.entry(name).or_insert_with(|| {
+                env.push(None);
+                env.len() - 1
+            });
+            env[at] = Some(variable);
+        } else if let Some(at) = positions.remove(name) {
+            env[at] = None;
         }
     }
-    env
+    env.into_iter().flatten().cloned().collect()
 }
 
 fn stop_signal(config: &ContainerConfig, image: &ImageConfig) -> Result<i32, CreateError> {

@@ -9,7 +9,7 @@ use crate::record::ContainerRecord;
 use sandbox::spec::{
     self, ContainerSpec, Device, InjectedFile, Mount, Network, Propagation, Rlimit, Rootfs, Seccomp,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// Mount propagation by Docker's name.
@@ -124,8 +124,9 @@ fn rlimit(ulimit: &crate::config::UlimitConfig) -> Rlimit {
 /// An injected variable replaces one of the same name.
 fn environment(env: &[String], injected: Vec<InjectedVariable>) -> Vec<String> {
     let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
-    let replaced = |variable: &&String| !injected.iter().any(|i| i.name == name(variable));
-    let mut env: Vec<String> = env.iter().filter(replaced).cloned().collect();
+    let names = BTreeSet::from_iter(injected.iter().map(|it| &it.name));
+    let stays = |variable: &&String| !names.contains(&name(variable));
+    let mut env: Vec<String> = env.iter().filter(stays).cloned().collect();
     env.extend(
         injected
             .into_iter()

@@ -12,6 +12,7 @@ use crate::record::{ContainerView, Phase};
 use crate::spec;
 use crate::volumes;
 use sandbox::Started;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Engine {
@@ -188,9 +189,10 @@ impl Engine {
         let work = move || {
             let store = &engine.0.volumes;
             let volumes = volumes::of(&record.config).enumerate();
+            let writable = record.config.mounts.iter().filter(|it| !it.read_only);
+            let writable = BTreeSet::from_iter(writable.map(|it| it.target.as_path()));
             let mounted = volumes.map(|(number, (target, volume))| {
-                let mut all = record.config.mounts.iter();
-                let writes = all.any(|mount| mount.target == target && !mount.read_only);
+                let writes = writable.contains(target);
                 let source = store.mount(volume, &record.id, number, (target.into(), writes))?;
                 Ok((target.to_owned(), source))
             });

@@ -176,9 +176,9 @@ pub(crate) fn resolve<'a>(
     of_image: impl Iterator<Item = &'a str>,
     new_name: impl Fn() -> std::io::Result<String>,
 ) -> std::io::Result<()> {
+    let mut taken = BTreeSet::from_iter(config.mounts.iter().map(|it| trimmed(&it.target)));
     for target in of_image {
-        let taken = |mount: &MountConfig| trimmed(&mount.target) == trimmed(Path::new(target));
-        if !config.mounts.iter().any(taken) {
+        if taken.insert(trimmed(Path::new(target))) {
             config.mounts.push(MountConfig {
                 origin: crate::MountOrigin::Declared,
                 target: target.into(),

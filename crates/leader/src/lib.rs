@@ -32,7 +32,7 @@ mod tests;
 pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 pub use orchestrator::Calendar;
-pub use plan::{MAX_ROUNDS, plan, plan_as};
+pub use plan::{MAX_NEW_SLOTS, MAX_ROUNDS, plan, plan_as};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
 
 use agenda::Agenda;

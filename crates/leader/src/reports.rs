@@ -10,6 +10,10 @@ use std::time::Duration;
 
 /// The maximum number of statuses per proposal. It keeps an entry well below the message size limit.
 const MAX_BATCH: usize = 4_000;
+/// The maximum bytes of all errors in a proposal, for the same reason.
+const MAX_BATCH_ERRORS: usize = 2 << 20;
+/// The bytes that are kept of a task's error. A node may quote a long value of the spec, for each task.
+const MAX_ERROR: usize = 4 << 10;
 /// How long the intermediate states of a starting task are held back. No decision depends on them, and most tasks are
 /// running by then.
 const PROGRESS_DELAY: Duration = Duration::from_millis(200);
@@ -88,6 +92,7 @@ impl Leader {
                 continue;
             };
             let known = self.reports.waiting.get(&id).unwrap_or(&task.status);
+            shorten(&mut status.error);
             keep_reason(task, known, &mut status);
             if task.node.as_ref() != Some(&node) || !is_new_status(known, &status) {
                 continue;
@@ -109,8 +114,8 @@ impl Leader {
             return;
         }
         self.reports.not_before = None;
-        let mut changes = Vec::new();
-        while changes.len() < MAX_BATCH {
+        let (mut changes, mut errors) = (Vec::new(), 0);
+        while changes.len() < MAX_BATCH && errors < MAX_BATCH_ERRORS {
             let Some((id, mut status)) = self.reports.waiting.pop_first() else {
                 break;
             };
@@ -120,6 +125,7 @@ impl Leader {
             };
             keep_reason(task, &task.status, &mut status);
             if is_new_status(&task.status, &status) {
+                errors += status.error.len();
                 changes.push(Change::SetTaskStatus { id, status });
             }
         }
@@ -149,6 +155,13 @@ impl Leader {
             changes,
             acks,
         });
+    }
+}
+
+fn shorten(error: &mut String) {
+    if error.len() > MAX_ERROR {
+        let end = (0..=MAX_ERROR).rfind(|end| error.is_char_boundary(*end));
+        *error = format!("{}…", &error[..end.unwrap_or(0)]);
     }
 }
 

@@ -5,6 +5,8 @@ use crate::container::{Mount, MountKind};
 use crate::moves::{Leftover, Move};
 use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
 use notation::template::{Budget, Value, service};
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
 /// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
 pub const CLAIM_LABEL: &str = "starling.claim";
@@ -117,14 +119,18 @@ fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolu
     let mut volumes: Vec<LocalVolume> = Vec::new();
     // The node has the same budget for all sources, so it rejects a task whose volumes are missing here.
     let (budget, of_next) = (Budget::for_names(), Budget::for_names());
+    let mut positions: BTreeMap<String, usize> = BTreeMap::new();
+    // A context has a copy of the labels, so all mounts share it, and only a template builds it.
+    let [own, next] = [slot, slot + 1].map(|slot| LazyCell::new(move || context(owner, slot)));
     for mount in mounts.iter().filter(|mount| slot > 0 && is_local(mount)) {
-        let Some(name) = expand(&mount.source, owner, slot, &budget) else {
+        let Some(name) = expand(&mount.source, &own, &budget) else {
             continue;
         };
-        match volumes.iter_mut().find(|known| known.name == name) {
+        let at = *positions.entry(name.clone()).or_insert(volumes.len());
+        match volumes.get_mut(at) {
             Some(known) => known.writable |= !mount.read_only,
             None => volumes.push(LocalVolume {
-                per_slot: expand(&mount.source, owner, slot + 1, &of_next).as_ref() != Some(&name),
+                per_slot: expand(&mount.source, &next, &of_next).as_ref() != Some(&name),
                 name,
                 writable: !mount.read_only,
             }),
@@ -154,25 +160,27 @@ fn is_local(mount: &Mount) -> bool {
 /// ID, because no later task on another node refers to the same volume.
 fn expand(
     source: &str,
-    (id, name, labels): Owner<'_>,
-    slot: u64,
+    context: &LazyCell<Value, impl FnOnce() -> Value>,
     budget: &Budget,
 ) -> Option<String> {
     if !source.contains("{{") {
         return Some(source.to_owned()).filter(|name| !name.is_empty());
     }
+    let name = service::expand_within(source, context, budget).ok()?;
+    Some(name).filter(|name| !name.is_empty())
+}
+
+fn context((id, name, labels): Owner<'_>, slot: u64) -> Value {
     let labels = labels.iter().map(|(k, v)| (k.as_str(), v.as_str()));
     let of_service = [
         ("ID", Value::from(id.as_str())),
         ("Name", Value::from(name)),
         ("Labels", Value::from_iter(labels)),
     ];
-    let context = Value::from_iter([
+    Value::from_iter([
         ("Service", Value::from_iter(of_service)),
         ("Task", Value::from_iter([("Slot", slot.to_string())])),
-    ]);
-    let name = service::expand_within(source, &context, budget).ok()?;
-    Some(name).filter(|name| !name.is_empty())
+    ])
 }
 
 impl Service {

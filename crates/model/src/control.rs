@@ -201,6 +201,8 @@ pub enum Query {
     Nodes(Selector<NodeId>),
     /// Services.
     Services(Selector<ServiceId>),
+    /// The services that are [held back](crate::held_back). A leader up to 0.3.0 answers all services.
+    HeldBack,
     /// The audit log; answers [`Found::audit`].
     Audit,
     /// Tasks.

@@ -19,6 +19,7 @@ pub mod cron;
 pub mod dependency;
 pub mod device;
 pub mod doctor;
+pub mod held_back;
 pub mod id;
 pub mod image;
 pub mod logs;

@@ -194,7 +194,7 @@ impl Protocol {
 }
 
 /// On which hosts a port is published.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PublishMode {
     /// On all hosts, each of which forwards to any task.
     #[default]

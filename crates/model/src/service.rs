@@ -43,6 +43,14 @@ pub struct Service {
     pub canary: Option<Canary>,
 }
 
+impl Service {
+    /// The current spec, and the previous one if there is one.
+    pub fn last_specs(&self) -> Vec<&ServiceSpec> {
+        let specs = [&self.spec].into_iter().chain(&self.previous_spec);
+        specs.map(AsRef::as_ref).collect()
+    }
+}
+
 /// The number of revisions kept, including the current one: enough to roll back past a few bad deployments, and few
 /// enough that a service stays small.
 pub const MAX_REVISIONS: usize = 10;

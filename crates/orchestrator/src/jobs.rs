@@ -142,8 +142,16 @@ fn start(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     };
     let live = |members: &Vec<Member>| members.iter().any(is_live);
     let mut running = plan.slots.values().filter(|members| live(members)).count() as u64;
+    let mut room = ctx.room_for_slots(&plan.service.spec);
     for number in 1..=total {
         let key = SlotKey::Replica(number);
+        if (room == 0 || running >= concurrent) && !plan.slots.contains_key(&key) {
+            // Only slots that have tasks can still get another, and most of a long job's have none.
+            match plan.slots.range(key..).next() {
+                Some(_) => continue,
+                None => break,
+            }
+        }
         if !is_free(plan, &key) {
             continue;
         }
@@ -160,6 +168,7 @@ fn start(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
             continue;
         }
         running += u64::from(!is_counted);
+        room -= u64::from(members.is_none());
         let start = slot::refill(ctx, plan, &key);
         plan.create(ctx, &key, start);
     }

@@ -55,6 +55,8 @@ pub struct Limits {
     /// The maximum changes in one decision, so that a log entry stays well below the largest message between managers
     /// (4 MiB, at about 200 bytes per change). The rest is left for the next decision.
     pub changes_per_decision: usize,
+    /// The maximum slots that one service gains in one decision, for the same reason. Their tasks make it dirty again.
+    pub new_slots_per_decision: u64,
     /// How long a node may be down before its tasks count as permanently lost: Docker's 24 hours.
     pub orphan_after: Duration,
 }
@@ -63,6 +65,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             changes_per_decision: 10_000,
+            new_slots_per_decision: 20_000,
             orphan_after: Duration::from_secs(24 * 3600),
         }
     }
@@ -78,6 +81,16 @@ pub struct Context<'a> {
     pub ids: &'a mut dyn IdSource,
     /// The limits.
     pub limits: &'a Limits,
+}
+
+impl Context<'_> {
+    /// How many slots the service may gain in this decision.
+    fn room_for_slots(&self, spec: &model::ServiceSpec) -> u64 {
+        match spec.has_too_many_tasks() {
+            Some(_) => 0,
+            None => self.limits.new_slots_per_decision,
+        }
+    }
 }
 
 /// The necessary changes, and when to reconcile again even if nothing happens.

@@ -39,7 +39,8 @@ fn shrink(plan: &mut ServicePlan<'_>, replicas: u64) {
 /// Adds tasks in the lowest free slots, and deletes the history of slots that stay empty.
 fn grow(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, replicas: u64) {
     let occupied = occupied(plan);
-    let mut missing = replicas.saturating_sub(occupied.len() as u64);
+    let missing = replicas.saturating_sub(occupied.len() as u64);
+    let mut missing = missing.min(ctx.room_for_slots(&plan.service.spec));
     let mut number = 1;
     while missing > 0 {
         let key = SlotKey::Replica(number);

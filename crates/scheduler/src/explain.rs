@@ -9,6 +9,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use store::Store;
 
+/// The unmet requirements of one node that are counted: more than a message has room for.
+const MAX_LACKS: usize = 32;
+/// The bytes of unmet requirements in a message. One log entry may set the errors of ten thousand tasks.
+const MAX_NEEDS_BYTES: usize = 300;
+
 /// How many nodes each filter rejected.
 #[derive(Default)]
 pub(crate) struct Tally<'a> {
@@ -20,7 +25,7 @@ pub(crate) struct Tally<'a> {
 impl<'a> Tally<'a> {
     pub(crate) fn add(&mut self, filter: Filter, demand: &'a Demand<'_>, seen: &NodeWithUsage<'_>) {
         self.refused[filter as usize] += 1;
-        for lack in demand.lacks(filter, seen) {
+        for lack in demand.lacks(filter, seen).into_iter().take(MAX_LACKS) {
             match self.lacks.iter_mut().find(|(known, _)| *known == lack) {
                 Some((_, count)) => *count += 1,
                 None => self.lacks.push((lack, 1)),
@@ -62,7 +67,14 @@ fn needs(lacks: &[(UnmetRequirement<'_>, u64)]) -> String {
     let lacks: Vec<String> = lacks.into_iter().map(|(_, what)| what).collect();
     match lacks.as_slice() {
         [] => String::new(),
-        lacks => format!(": needs {}", lacks.join(", ")),
+        lacks => {
+            let all = lacks.join(", ");
+            let fits = |end: &usize| all.is_char_boundary(*end);
+            match (0..=MAX_NEEDS_BYTES).rfind(fits) {
+                Some(end) if end < all.len() => format!(": needs {}…", &all[..end]),
+                _ => format!(": needs {all}"),
+            }
+        }
     }
 }
 

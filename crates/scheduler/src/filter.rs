@@ -55,7 +55,7 @@ pub(crate) struct Demand<'a> {
     confines_volumes: bool,
     /// Whether it has a monitor socket, which nodes up to 0.2.0 would omit.
     needs_monitor_socket: bool,
-    /// The host-mode ports, which it needs exclusively on its node.
+    /// The host-mode ports, which it needs exclusively on its node. Sorted.
     pub(crate) ports: Vec<HostPort>,
     /// 0 means no limit.
     pub(crate) max_replicas: u64,
@@ -147,6 +147,8 @@ impl<'a> Demand<'a> {
         rules: Arc<PlacementRules>,
     ) -> Demand<'a> {
         let placement = spec.placement.as_ref();
+        let mut ports = Vec::from_iter(ports::wanted(endpoint));
+        ports.sort_unstable();
         Demand {
             asked: spec.reservations(),
             generic: spec.generic_reservations(),
@@ -157,7 +159,7 @@ impl<'a> Demand<'a> {
             sets_swap: spec.swap() != model::task::Swap::default(),
             confines_volumes: spec.volumes_of.is_some(),
             needs_monitor_socket: spec.container.monitor_socket.is_some(),
-            ports: ports::wanted(endpoint).collect(),
+            ports,
             max_replicas: placement.map_or(0, |p| p.max_replicas),
         }
     }

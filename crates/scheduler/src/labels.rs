@@ -2,6 +2,7 @@
 
 use model::Node;
 use model::task::Placement;
+use std::collections::BTreeSet;
 
 /// A node label or an engine label.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,12 +44,14 @@ impl LabelKey {
         })
     }
 
-    /// The labels that `placement` spreads over, outermost first.
+    /// The labels that `placement` spreads over, outermost first. A repeated label divides nothing further.
     pub(crate) fn spread_keys(placement: Option<&Placement>) -> Vec<LabelKey> {
         let preferences = placement.map_or(&[][..], |p| &p.preferences);
         let labels = preferences.iter();
+        let mut seen = BTreeSet::new();
         labels
             .filter_map(|p| LabelKey::from_preference(p))
+            .filter(|label| seen.insert(label.clone()))
             .collect()
     }
 

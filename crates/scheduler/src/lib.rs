@@ -126,7 +126,7 @@ impl Scheduler {
     pub fn reconcile(&mut self, ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
         let mut decision = Decision::default();
         let mut tasks = Vec::new();
-        let groups = self.groups(ctx, view, dirty, &mut tasks, &mut decision.postponed);
+        let groups = self.groups(ctx, view, dirty, &mut tasks, &mut decision);
         if groups.is_empty() {
             return decision;
         }
@@ -142,7 +142,9 @@ impl Scheduler {
                 tasks: &tasks[of_group],
             });
         }
+        placer.changes.append(&mut decision.changes);
         decision.changes = placer.changes;
+        decision.postponed.extend(placer.postponed);
         decision
     }
 
@@ -155,14 +157,14 @@ impl Scheduler {
     }
 
     /// The groups to schedule, up to the limit of one decision, each with the range of its tasks in `all_tasks`. A task
-    /// causes at most one change, apart from its claims.
+    /// causes at most one change, apart from its claims. Tasks that are held back only get their explanation.
     fn groups<'a>(
         &mut self,
         ctx: &Context<'_>,
         view: &'a Store,
         dirty: &Dirty,
         all_tasks: &mut Vec<&'a Arc<Task>>,
-        postponed: &mut Vec<ServiceId>,
+        decision: &mut Decision,
     ) -> Vec<(&'a ServiceId, u64, Arc<PlacementRules>, Range<usize>)> {
         let all = dirty.everything || dirty.cluster || dirty.room || !dirty.nodes.is_empty();
         let limit = ctx.limits.changes_per_decision;
@@ -172,9 +174,17 @@ impl Scheduler {
                 continue;
             }
             let begin = all_tasks.len();
-            let room = limit - begin;
+            let room = limit - begin - decision.changes.len();
+            let mut tasks = tasks.peekable();
+            if let Some(why) = tasks.peek().and_then(|task| task.spec.held_back()) {
+                let why = why.to_string();
+                let mut errors = tasks.filter_map(|task| place::set_error(task, &why, ctx.now));
+                decision.changes.extend(errors.by_ref().take(room));
+                (decision.postponed).extend(errors.next().map(|_| service.clone()));
+                continue;
+            }
             if room < tasks.len() {
-                postponed.push(service.clone());
+                decision.postponed.push(service.clone());
             }
             all_tasks.extend(tasks.take(room));
             if let Some(first) = all_tasks.get(begin) {

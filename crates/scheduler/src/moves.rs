@@ -44,7 +44,8 @@ fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
         let total = spec
             .completions()
             .map_or(spec.replicas(), |(_, total)| total);
-        let last = match first.iter().any(|volume| volume.per_slot) {
+        let fills_slots = service.held_back().is_none();
+        let last = match fills_slots && first.iter().any(|volume| volume.per_slot) {
             true => total.max(spec.stopped.unwrap_or(0)),
             false => 1,
         };
@@ -112,7 +113,7 @@ fn try_node<'m, E>(
 ) -> Result<(), E> {
     let mut reserved = view.node_usage(&node.id).reserved;
     let mut generic = view.generic_use(&node.id).cloned().unwrap_or_default();
-    let (mut added, mut added_ports) = (BTreeMap::new(), Vec::new());
+    let (mut added, mut added_ports) = (BTreeMap::new(), BTreeSet::new());
     for mounter in mounters {
         let (service, demand) = (&mounter.service.id, &mounter.demand);
         let added: &mut u64 = added.entry(service).or_default();

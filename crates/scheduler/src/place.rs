@@ -48,7 +48,10 @@ pub(crate) struct Placer<'a> {
     placed: BTreeMap<HostNo, u32>,
     /// The claims that this decision creates, by volume.
     claimed: BTreeMap<String, Claim>,
+    claim_bytes: usize,
     pub(crate) changes: Vec<Change>,
+    /// The services with tasks whose claims did not fit into this decision.
+    pub(crate) postponed: Vec<ServiceId>,
 }
 
 impl<'a> Placer<'a> {
@@ -66,7 +69,9 @@ impl<'a> Placer<'a> {
             last: None,
             placed: BTreeMap::new(),
             claimed: BTreeMap::new(),
+            claim_bytes: 0,
             changes: Vec::new(),
+            postponed: Vec::new(),
         }
     }
 
@@ -199,20 +204,21 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// Sets the task's error to `text`, unless it already has that error.
     fn set_error(&mut self, task: &Task, text: &str) {
-        if task.status.error == text {
-            return;
-        }
-        self.changes.push(Change::SetTaskStatus {
-            id: task.id.clone(),
-            status: TaskStatus {
-                timestamp: self.now,
-                error: text.into(),
-                ..task.status.clone()
-            },
-        });
+        self.changes.extend(set_error(task, text, self.now));
     }
+}
+
+/// The change that sets the task's error to `text`, unless it already has that error.
+pub(crate) fn set_error(task: &Task, text: &str, now: Timestamp) -> Option<Change> {
+    (task.status.error != text).then(|| Change::SetTaskStatus {
+        id: task.id.clone(),
+        status: TaskStatus {
+            timestamp: now,
+            error: text.into(),
+            ..task.status.clone()
+        },
+    })
 }
 
 /// The ranking of a group's hosts, and which other hosts the search must consider.

@@ -15,11 +15,11 @@ pub(crate) fn wanted(endpoint: Option<&EndpointSpec>) -> impl Iterator<Item = Ho
     own.map(|port| (port.protocol, port.published))
 }
 
-/// Whether a task on the node has one of these ports.
+/// Whether a task on the node has one of these ports, which must be sorted.
 pub(crate) fn taken(view: &Store, node: &NodeId, ports: &[HostPort]) -> bool {
     let has_one = |task: &Task| {
         let mut own = wanted(task.endpoint.as_ref());
-        own.any(|port| ports.contains(&port))
+        own.any(|port| ports.binary_search(&port).is_ok())
     };
     let mut tasks = view.tasks_on_node(node);
     !ports.is_empty() && tasks.any(|task| task.holds_resources() && has_one(task))

@@ -61,6 +61,9 @@ fn rebalance_one<'a>(
     coming: &mut IncomingLoad<'a>,
     moves: &mut Vec<(TaskId, NodeId, NodeId)>,
 ) {
+    if service.held_back().is_some() {
+        return;
+    }
     let labels = LabelKey::spread_keys(service.spec.task.placement.as_ref());
     // A service that is held or has canaries would be placed by a template that its tasks do not have yet.
     let waits = service.hold.is_some() || service.canary.is_some();
@@ -266,15 +269,11 @@ fn emptiest(hosts: &[Host<'_>], among: &[usize], level: usize) -> Option<usize> 
         let usable = branches
             .values()
             .filter(|b| b.iter().any(|i| hosts[*i].takes));
-        let best = |b: &&Vec<usize>| {
-            let best = emptiest(hosts, b, level + 1);
-            (
-                tasks_of(hosts, b),
-                best.map(|i| (hosts[i].of_service, hosts[i].in_all)),
-            )
-        };
-        let emptiest_branch = usable.min_by_key(best)?;
-        return emptiest(hosts, emptiest_branch, level + 1);
+        // Each branch is searched once. A second search of the winner would double the work with each level.
+        let bests =
+            usable.filter_map(|b| Some((tasks_of(hosts, b), emptiest(hosts, b, level + 1)?)));
+        let best = bests.min_by_key(|(tasks, i)| (*tasks, hosts[*i].of_service, hosts[*i].in_all));
+        return best.map(|(_, i)| i);
     }
     let rank = |i: &&usize| {
         (

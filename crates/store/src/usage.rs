@@ -2,7 +2,7 @@
 
 use model::task::{GenericResource, GenericValue, Resources};
 use model::{Node, Task};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The total usage of the tasks on a node. Generic resources are in [`GenericUse`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -192,7 +192,7 @@ fn by_count(asked: &[GenericResource]) -> impl Iterator<Item = &GenericResource>
 
 /// The devices of `node` that `asked` names, each once. Absent if the node lacks one.
 fn by_name(node: &Node, asked: &[GenericResource]) -> Option<Vec<GenericResource>> {
-    let mut devices = Vec::new();
+    let (mut devices, mut seen) = (Vec::new(), BTreeSet::new());
     for resource in asked {
         let Some(name) = resource.name() else {
             continue;
@@ -205,7 +205,7 @@ fn by_name(node: &Node, asked: &[GenericResource]) -> Option<Vec<GenericResource
             return None;
         }
         for device in meant {
-            if !devices.contains(device) {
+            if seen.insert((&device.kind, device.name())) {
                 devices.push(device.clone());
             }
         }

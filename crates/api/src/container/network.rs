@@ -294,17 +294,19 @@ fn ports(
         (None, Some(task)) => task.ports.iter().map(binding).collect(),
         (None, None) => return Vec::new(),
     };
-    let mut exposed = config.networking.exposed.clone();
-    exposed.extend(bindings.iter().map(|binding| binding.port));
+    let exposed = config.networking.exposed.iter();
+    let mut by_port = BTreeMap::from_iter(exposed.map(|port| (*port, Vec::new())));
+    for binding in &bindings {
+        by_port.entry(binding.port).or_default().push(binding);
+    }
     let mut all = Vec::new();
-    for port in exposed {
+    for (port, bindings) in by_port {
         let bare = json::Port {
             private_port: port.number,
             kind: port.protocol.name().into(),
             ..Default::default()
         };
-        let bindings = bindings.iter().filter(|binding| binding.port == port);
-        let bound = list(bindings.map(|binding| json::Port {
+        let bound = list(bindings.into_iter().map(|binding| json::Port {
             ip: binding.host.ip().to_string(),
             public_port: binding.host.port(),
             ..bare.clone()

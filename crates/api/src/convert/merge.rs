@@ -15,6 +15,7 @@
 use crate::version::Version;
 use api_types::service::ServiceSpec;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 /// Whether a missing parent object is created to keep a field.
 #[derive(Clone, Copy, PartialEq)]
@@ -213,14 +214,17 @@ fn keep(sent: &mut Map<String, Value>, current: &Value, path: &[&str], parent: P
 /// Mounts are the same when they have the same target.
 fn keep_in_mounts(items: &mut [Value], current: &Value, path: &[&str], parent: Parent) {
     let current = current.as_array().map_or(&[][..], Vec::as_slice);
+    let by_target = current
+        .iter()
+        .filter_map(|it| Some((it.get("Target")?.as_str()?, it)));
+    let by_target = BTreeMap::from_iter(by_target);
     for item in items {
         let Some(item) = item.as_object_mut() else {
             continue;
         };
-        let same = |other: &&Value| {
-            other.get("Target") == find(item, "Target") && other.get("Type") == find(item, "Type")
-        };
-        if let Some(there) = current.iter().find(same) {
+        let target = find(item, "Target").and_then(Value::as_str);
+        let there = target.and_then(|target| by_target.get(target).copied());
+        if let Some(there) = there.filter(|it| it.get("Type") == find(item, "Type")) {
             keep(item, there, path, parent);
         }
     }

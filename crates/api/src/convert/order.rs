@@ -4,9 +4,8 @@
 //! every task of a service that was created with a different order.
 
 use model::ContainerSpec;
-
-/// Longer lists are compared as they are, because the search below is quadratic.
-const LONGEST: usize = 256;
+use std::collections::HashMap;
+use std::hash::Hash;
 
 /// Keeps the order of `current` in the lists of `new` that have the same items.
 pub(crate) fn keep_order(new: &mut ContainerSpec, current: &ContainerSpec) {
@@ -20,18 +19,18 @@ pub(crate) fn keep_order(new: &mut ContainerSpec, current: &ContainerSpec) {
     keep(&mut new.groups, &current.groups);
 }
 
-fn keep<T: PartialEq + Clone>(new: &mut Vec<T>, current: &[T]) {
-    if new.len() != current.len() || new.len() > LONGEST || new == current {
+fn keep<T: Eq + Hash + Clone>(new: &mut Vec<T>, current: &[T]) {
+    if new.len() != current.len() || new == current {
         return;
     }
-    let mut rest: Vec<&T> = new.iter().collect();
-    for item in current {
-        let Some(at) = rest.iter().position(|other| *other == item) else {
-            return;
-        };
-        rest.swap_remove(at);
+    let mut surplus: HashMap<&T, isize> = HashMap::new();
+    for (is, was) in new.iter().zip(current) {
+        *surplus.entry(is).or_default() += 1;
+        *surplus.entry(was).or_default() -= 1;
     }
-    *new = current.to_vec();
+    if surplus.into_values().all(|count| count == 0) {
+        *new = current.to_vec();
+    }
 }
 
 #[cfg(test)]

@@ -127,7 +127,8 @@ pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> V
     let Ok(claims) = list(api).await else {
         return Vec::new();
     };
-    let warning = |name: &str| match claims.iter().find(|claim| claim.volume == name) {
+    let claims = std::collections::BTreeMap::from_iter(claims.iter().map(|it| (&*it.volume, it)));
+    let warning = |name: &str| match claims.get(name) {
         Some(claim) => format!(
             "volume {name} is claimed on host {}: all replicas run there and share it",
             claim.host

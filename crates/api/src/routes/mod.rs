@@ -13,6 +13,7 @@ pub(crate) mod disk_usage;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
+mod held_back;
 pub(crate) mod images;
 mod ingress;
 pub(crate) mod life;

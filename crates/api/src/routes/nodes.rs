@@ -1,7 +1,7 @@
 //! `/nodes`.
 
 use super::services;
-use crate::body::{self, Body, json, malformed, read_json};
+use crate::body::{self, Body, Update, json, malformed};
 use crate::convert::own_labels::{self, Labelled};
 use crate::router::Call;
 use crate::{Api, ApiError, convert, filter};
@@ -10,7 +10,6 @@ use api_types::swarm::{NodeSpec, TlsInfo};
 use http::{Response, StatusCode};
 use model::Labels;
 use model::control::{ControlError, FoundNode, Query, Selector, Write};
-use serde_json::Value;
 
 const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 
@@ -81,10 +80,10 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
 pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let version = call.query.version("node")?;
     let dry_run = call.query.boolean("dryRun")?;
-    let sent: Value = read_json(&call.headers, call.body).await?;
+    let sent = Update::read(&call.headers, call.body).await?;
     let node = find(&call.api, id).await?.node;
     let printed = convert::node_spec_out(&node.spec);
-    let sent = convert::keep_unknown_of_node(sent, &printed);
+    let sent = convert::keep_unknown_of_node(sent.replacing([&printed])?, &printed);
     let sent: NodeSpec = api_types::from_value(sent).map_err(malformed)?;
     let spec = convert::node_spec(sent, &node.spec)?;
     own_labels::check(Labelled::Node, &spec.labels, Some(&node.spec.labels))?;

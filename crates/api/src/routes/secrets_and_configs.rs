@@ -1,6 +1,6 @@
 //! `/secrets` and `/configs`: the same routes for both.
 
-use crate::body::{self, Body, json, json_with, read_json};
+use crate::body::{self, Body, Update, json, json_with, malformed, read_json};
 use crate::convert::own_labels::{self, Labelled};
 use crate::router::Call;
 use crate::{Api, ApiError, convert, filter};
@@ -115,9 +115,11 @@ pub(crate) async fn update(
     id: &str,
 ) -> Result<Response<Body>, ApiError> {
     let version = call.query.version(kind.name())?;
-    let spec: SecretSpec = read_json(&call.headers, call.body).await?;
-    let spec = convert::secret_or_config_spec(kind, spec)?;
+    let sent = Update::read(&call.headers, call.body).await?;
     let secret_or_config = find(&call.api, kind, id).await?;
+    let sent = sent.replacing([convert::secret(&secret_or_config).spec])?;
+    let spec: SecretSpec = api_types::from_value(sent).map_err(malformed)?;
+    let spec = convert::secret_or_config_spec(kind, spec)?;
     let stored = Some(&secret_or_config.spec.labels);
     own_labels::check(Labelled::SecretOrConfig, &spec.labels, stored)?;
     let write = Write::UpdateSecretOrConfig {

@@ -1,7 +1,7 @@
 //! `POST /services/{id}/update`: applies a new spec, or rolls back to an old one.
 
 use super::services::{find, planned, validate};
-use crate::body::{Body, json, malformed, read_json_if_any};
+use crate::body::{Body, Update, json, malformed};
 use crate::router::Call;
 use crate::{ApiError, auth, convert, pins};
 use api_types::service as json_service;
@@ -77,7 +77,11 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     let Call {
         api, headers, body, ..
     } = call;
-    let sent: Option<Value> = read_json_if_any(&headers, body).await?;
+    let sent = Update::read_if_any(&headers, body).await?;
+    let stored = service.last_specs();
+    let printed = |spec| convert::service_spec_out(spec, false);
+    let sent = sent.map(|sent| sent.replacing(stored.into_iter().map(printed)));
+    let sent = sent.transpose()?;
     let mut note = None;
     let (write, new, mut warnings) = match params.back_to {
         Some(revision) => {
@@ -180,7 +184,7 @@ fn new_spec(
             .clone_from(&service.spec.task.volumes_of);
     }
     spec.registry_auth = registry_auth(service, params)?;
-    validate(&spec)?;
+    validate(&spec, &service.last_specs())?;
     Ok((spec, warnings))
 }
 

@@ -129,7 +129,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if spec.name.is_empty() {
         spec.name = names::generate(call.api.host.random());
     }
-    validate(&spec)?;
+    validate(&spec, &[])?;
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
     let note = pins::settle(&call.api, &mut spec, None, resolves).await?;
     let write = Write::CreateService(Arc::new(spec.clone()));
@@ -170,8 +170,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
 }
 
 /// Refuses a spec that a manager would refuse, with the same text.
-pub(super) fn validate(spec: &ServiceSpec) -> Result<(), ApiError> {
+pub(super) fn validate(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), ApiError> {
     model::validate::service(spec)
+        .and_then(|()| model::validate::size(spec, stored))
         .map_err(|error| ControlError::InvalidArgument(error.to_string()).into())
 }
 

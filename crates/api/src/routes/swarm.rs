@@ -2,7 +2,7 @@
 
 use super::swarm_ca;
 use crate::backend::{Init, Join};
-use crate::body::{self, Body, json, json_with, malformed, read_json};
+use crate::body::{self, Body, Update, json, json_with, malformed, read_json};
 use crate::router::Call;
 use crate::{Api, ApiError, convert};
 use api_types::starling::{AddressRequest, Token};
@@ -13,7 +13,6 @@ use model::control::{ControlError, Query, Write};
 use model::node::Availability;
 use model::trust::CaChange;
 use model::{Cluster, ClusterSpec};
-use serde_json::Value;
 use std::sync::Arc;
 
 pub(super) async fn cluster(api: &Api) -> Result<Arc<Cluster>, ApiError> {
@@ -241,8 +240,9 @@ pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
     let skip_absent = call.query.boolean("skipAbsentNodes")?;
     let rotate_worker_token = call.query.boolean("rotateWorkerToken")?;
     let rotate_manager_token = call.query.boolean("rotateManagerToken")?;
-    let sent: Value = read_json(&call.headers, call.body).await?;
+    let sent = Update::read(&call.headers, call.body).await?;
     let current = cluster(&call.api).await?;
+    let sent = sent.replacing([convert::cluster_info(&current, Default::default()).spec])?;
     let keeps_labels = convert::is_missing(&sent, "Labels");
     // A client that says nothing about encryption must not turn it off.
     let keeps_autolock = convert::is_missing(&sent, "EncryptionConfig");

@@ -135,6 +135,12 @@ async fn swarm_info(call: &Call) -> swarm::Info {
             let others = others.filter(|node| node.id.as_str() != info.node_id);
             let full = full_disks(others);
             info.warnings.extend(full);
+            match super::held_back::findings(&call.api).await {
+                Ok(findings) => info.warnings.extend(
+                    (findings.iter()).map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)),
+                ),
+                Err(error) => info.error = error.to_string(),
+            }
             let all = nodes.nodes.iter().map(|found| &*found.node);
             let rotation = cluster
                 .cluster

@@ -55,6 +55,7 @@ impl Swarm for Scoped {
             Query::Cluster
             | Query::Nodes(_)
             | Query::Services(_)
+            | Query::HeldBack
             | Query::Tasks(_)
             | Query::Replicas(_)
             | Query::SecretsAndConfigs(..)

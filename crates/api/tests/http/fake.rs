@@ -435,6 +435,8 @@ impl FakeState {
                     |p| p.spec.name.clone(),
                 );
             }
+            // As a leader of 0.3.0 does.
+            Query::HeldBack => found.services.clone_from(&self.services),
             Query::Claims => found.claims.clone_from(&self.claims),
             Query::Plan(..) => found.plan = Some(plan()),
             Query::Audit | Query::Images(_) => {}

@@ -51,12 +51,8 @@ impl Engine {
                 )
                 .await?;
             spec.network = Network::Joined(place.namespace.clone());
-            let is_set = |new: &String| {
-                spec.env
-                    .iter()
-                    .any(|own| own.split('=').next() == new.split('=').next())
-            };
-            linked.env.retain(|variable| !is_set(variable));
+            let own = BTreeSet::from_iter(spec.env.iter().map(|it| it.split('=').next()));
+            linked.env.retain(|it| !own.contains(&it.split('=').next()));
             spec.env.extend(linked.env);
             around.has_resolver = place.has_resolver();
             around.hosts = [linked.hosts, own_lines(record, &place)].concat();

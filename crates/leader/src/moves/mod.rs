@@ -141,10 +141,11 @@ fn unclaimed_use(view: &Store, volumes: &BTreeSet<String>, source: &Node) -> Opt
     let tasks = view.tasks_on_node(&source.id);
     let mut tasks = tasks.filter(|task| task.is_wanted() && task.holds_resources());
     tasks.find_map(|task| {
+        let followed = BTreeSet::from_iter(task.local_volumes().into_iter().map(|it| it.name));
         let mount = task.spec.container.mounts.iter().find(|mount| {
             matches!(mount.kind, MountKind::Volume(_))
                 && volumes.contains(&mount.source)
-                && task.local_volumes().iter().all(|it| it.name != mount.source)
+                && !followed.contains(&mount.source)
         })?;
         let (service, volume, host) = (&task.service_name, &mount.source, source.hostname());
         Some(format!(

@@ -12,13 +12,23 @@ use model::actor::{Grant, UserRole};
 use model::control::{ControlError, Write};
 use model::id::ID_BYTES;
 use model::plan::WritePlan;
-use model::{Change, IdSource, NodeId, Proposal, ServiceId, TaskId, Timestamp};
+use model::{Change, IdSource, NodeId, Proposal, ServiceId, SlotKey, TaskId, Timestamp};
 use std::collections::BTreeSet;
 use store::{Changed, Dirty, Event, Store};
 
 /// The maximum number of decisions in a plan. A service update takes about four per batch of its parallelism; the
 /// limit only stops plans that never converge.
 pub const MAX_ROUNDS: usize = 20_000;
+
+/// The maximum number of new slots in a plan, which takes about 30 MiB.
+pub const MAX_NEW_SLOTS: u64 = 10_000;
+
+/// A decision that adds slots counts as at least this many. A job may add one at a time, and each of its decisions goes
+/// through all slots so far.
+const MIN_SLOTS_PER_DECISION: u64 = 50;
+
+/// How often the decisions of a plan may go through a task: some seconds. An update of 1,500 tasks, one at a time, fits.
+const MAX_TASK_VISITS: usize = 20_000_000;
 
 /// The number of consecutive wake-ups without a change after which the state counts as converged. Restart windows and
 /// monitoring periods also expire without a change.
@@ -73,7 +83,8 @@ pub fn plan_as(
     world
         .apply(changes)
         .map_err(|refusal| ControlError::FailedPrecondition(refusal.to_string()))?;
-    let came_to_rest = world.run();
+    let ended_after = world.run();
+    let has_all_slots = world.room > 0;
     let mut plan = compare::compare(&before, &state);
     compare::leave_out(&mut plan, &without, subject.service(&before));
     if grant.role == UserRole::Deployer {
@@ -89,9 +100,15 @@ pub fn plan_as(
     let service = name.and_then(|name| state.service_by_name(name));
     plan.notes
         .extend(service.and_then(|it| next_runs(&it.spec, now)));
-    if !came_to_rest {
+    if let Some(rounds) = ended_after {
         plan.notes.push(format!(
-            "only the first {MAX_ROUNDS} steps are shown: there would be more"
+            "only the first {rounds} steps are shown: there would be more"
+        ));
+    }
+    if !has_all_slots {
+        let shown = plan.start.len() + plan.unplaced.len();
+        plan.notes.push(format!(
+            "only the first {shown} new tasks are shown: there may be more"
         ));
     }
     Ok(plan)
@@ -197,6 +214,10 @@ struct Simulation<'a> {
     loop_state: loops::LoopState,
     /// The tasks that changed since the agents last ran.
     changed_tasks: BTreeSet<TaskId>,
+    /// What is left of [`MAX_NEW_SLOTS`].
+    room: u64,
+    /// Counts towards [`MAX_TASK_VISITS`].
+    visits: usize,
     state: &'a mut Store,
 }
 
@@ -215,14 +236,19 @@ impl Simulation<'_> {
             dirty: Dirty::everything(),
             loop_state: loops::LoopState::default(),
             changed_tasks: state.tasks().map(|task| task.id.clone()).collect(),
+            room: MAX_NEW_SLOTS,
+            visits: 0,
             state,
         }
     }
 
-    /// Runs until the state converges. Returns `false` if that takes too many rounds.
-    fn run(&mut self) -> bool {
+    /// Runs until the state converges. If that is too much work, returns the rounds after which it stopped.
+    fn run(&mut self) -> Option<usize> {
         let mut idle = 0;
-        for _ in 0..MAX_ROUNDS {
+        for round in 0..MAX_ROUNDS {
+            if self.visits > MAX_TASK_VISITS {
+                return Some(round);
+            }
             let decided = self.decide();
             let changed_tasks = std::mem::take(&mut self.changed_tasks);
             let reports = agents::reports(self.state, self.now, &changed_tasks);
@@ -235,16 +261,14 @@ impl Simulation<'_> {
                 idle = 0;
                 continue;
             }
-            let Some(next) = self.due.first() else {
-                return true;
-            };
+            let next = self.due.first()?;
             idle += 1;
             if idle > MAX_IDLE {
-                return true;
+                return None;
             }
             self.now = self.now.max(next);
         }
-        false
+        Some(MAX_ROUNDS)
     }
 
     /// Runs the loops once. Returns whether anything changed.
@@ -254,6 +278,11 @@ impl Simulation<'_> {
             return false;
         }
         let dirty = self.dirty.take();
+        let tasks = |id| self.state.tasks_of_service(id).count();
+        self.visits += dirty.services.iter().map(tasks).sum::<usize>();
+        let mut limits = *self.limits;
+        let new_slots = &mut limits.orchestrator.new_slots_per_decision;
+        *new_slots = self.room.min(*new_slots);
         let Decided {
             proposals,
             wake,
@@ -263,12 +292,17 @@ impl Simulation<'_> {
             None,
             self.state,
             &mut self.ids,
-            self.limits,
+            &limits,
             &mut self.loop_state,
             &dirty,
         );
         self.due.extend(wake);
         self.dirty.services.extend(postponed);
+        let added = proposals.iter().flatten().filter(|it| self.adds_slot(it));
+        let added = added.count() as u64;
+        if added > 0 {
+            self.room = self.room.saturating_sub(added.max(MIN_SLOTS_PER_DECISION));
+        }
         let mut changed = false;
         for changes in proposals {
             match self.apply(changes) {
@@ -277,6 +311,15 @@ impl Simulation<'_> {
             }
         }
         changed
+    }
+
+    /// The slots of global services do not count, because the nodes limit them.
+    fn adds_slot(&self, change: &Change) -> bool {
+        let Change::CreateTask(new) = change else {
+            return false;
+        };
+        let slot = SlotKey::Replica(new.slot);
+        new.slot > 0 && self.state.tasks_in_slot(&new.service, &slot).is_empty()
     }
 
     /// Commits changes as one entry.

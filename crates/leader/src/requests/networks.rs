@@ -9,6 +9,7 @@ use model::{
     Change, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec,
     validate,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Holder;
 
@@ -234,52 +235,64 @@ pub(super) fn ports_are_free(
     spec: &ServiceSpec,
 ) -> Result<(), Rejected> {
     let asked = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    for port in asked.filter(|port| port.published != 0) {
-        if let Some(use_of_it) = own_use(context, port) {
+    let asked = Vec::from_iter(asked.filter(|port| port.published != 0));
+    if asked.is_empty() {
+        return Ok(());
+    }
+    let managers = manager_ports(context);
+    for port in &asked {
+        if let Some(use_of_it) = own_use(context, &managers, port) {
             return invalid(format!(
                 "port '{}' is reserved by Starling for {use_of_it}: publish another one",
                 port.published
             ));
         }
-        for other in context.view.services().filter(|s| Some(&s.id) != service) {
-            // The other service's requested ports may not be allocated yet.
-            let asked = other.spec.endpoint.iter().flat_map(|e| &e.ports);
-            let mut taken = other.endpoint.ports.iter().chain(asked);
-            let taken = taken.find(|taken| {
-                (taken.protocol, taken.published) == (port.protocol, port.published)
-                    && (taken.mode == PublishMode::Ingress || port.mode == PublishMode::Ingress)
-            });
-            if let Some(taken) = taken {
-                if !context.may_name(other) {
-                    return invalid(format!(
-                        "port '{}' is already in use by {FOREIGN_SERVICE}: publish another one",
-                        port.published
-                    ));
-                }
-                let kind = match taken.mode {
-                    PublishMode::Ingress => "an ingress port",
-                    PublishMode::Host => "a host-published port",
-                };
+    }
+    let asked = BTreeSet::from_iter(asked.iter().map(|it| (it.protocol, it.published, it.mode)));
+    let conflicts = |taken: &&Port| {
+        let is_asked = |mode| asked.contains(&(taken.protocol, taken.published, mode));
+        is_asked(PublishMode::Ingress)
+            || (taken.mode == PublishMode::Ingress && is_asked(PublishMode::Host))
+    };
+    for other in context.view.services().filter(|s| Some(&s.id) != service) {
+        // The other service's requested ports may not be allocated yet.
+        let requested = other.spec.endpoint.iter().flat_map(|e| &e.ports);
+        if let Some(port) = other.endpoint.ports.iter().chain(requested).find(conflicts) {
+            if !context.may_name(other) {
                 return invalid(format!(
-                    "port '{}' is already in use by service '{}' ({}) as {kind}",
-                    port.published, other.spec.name, other.id
+                    "port '{}' is already in use by {FOREIGN_SERVICE}: publish another one",
+                    port.published
                 ));
             }
+            let kind = match port.mode {
+                PublishMode::Ingress => "an ingress port",
+                PublishMode::Host => "a host-published port",
+            };
+            return invalid(format!(
+                "port '{}' is already in use by service '{}' ({}) as {kind}",
+                port.published, other.spec.name, other.id
+            ));
         }
     }
     Ok(())
 }
 
+fn manager_ports(context: &RequestContext<'_>) -> BTreeSet<u16> {
+    let nodes = context.view.nodes();
+    let managers = nodes.filter_map(|node| node.manager.as_ref());
+    let ports = managers.filter_map(|manager| manager.addr.rsplit_once(':')?.1.parse().ok());
+    ports.collect()
+}
+
 /// The purpose for which Starling itself uses a port, if any. Publishing it would disconnect the hosts.
-fn own_use(context: &RequestContext<'_>, port: &Port) -> Option<&'static str> {
-    let managers = context
-        .view
-        .nodes()
-        .filter_map(|node| node.manager.as_ref());
-    let mut managers = managers.filter_map(|manager| manager.addr.rsplit_once(':')?.1.parse().ok());
+fn own_use(
+    context: &RequestContext<'_>,
+    managers: &BTreeSet<u16>,
+    port: &Port,
+) -> Option<&'static str> {
     let networks = context.view.cluster().map(|c| c.spec.networks.data_port());
     match port.protocol {
-        Protocol::Tcp if managers.any(|own: u16| own == port.published) => Some("managers"),
+        Protocol::Tcp if managers.contains(&port.published) => Some("managers"),
         Protocol::Udp => {
             // The ports for plain tunnels, encrypted tunnels, and the tunnels inside those.
             let own = networks.map(|first| first..=first.saturating_add(2));

@@ -12,8 +12,12 @@ use model::{
 use std::sync::Arc;
 use store::Store;
 
+/// The maximum bytes of one task's secrets and configs, which its node keeps in memory.
+const MAX_INJECTED_BYTES: usize = 64 << 20;
+
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
+    is_within_limits(context.view, &spec, &[])?;
     schedule_is_valid(&spec)?;
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     if context.view.service_by_name(&spec.name).is_some() {
@@ -43,6 +47,7 @@ pub(super) fn update(
         return not_found("service", id.as_str());
     };
     validate::service(&spec)?;
+    is_within_limits(context.view, &spec, &service.last_specs())?;
     schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;
     let unimplemented = |text: &str| Err(Rejected(ControlError::Unimplemented(text.into())));
@@ -89,6 +94,7 @@ pub(super) fn rollback(
             (spec, RevisionCause::Rollback(number), message)
         }
     };
+    validate::not_held_back(&spec, Some(&service.spec))?;
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     ensure_no_cycle(context.view, &spec)?;
     let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
@@ -166,6 +172,32 @@ pub(super) fn ensure_not_frozen(view: &Store, id: &ServiceId) -> Result<(), Reje
         )),
         None => Ok(()),
     }
+}
+
+/// Checks the totals of a spec. Those of the `stored` specs stay allowed.
+fn is_within_limits(
+    view: &Store,
+    spec: &ServiceSpec,
+    stored: &[&ServiceSpec],
+) -> Result<(), Rejected> {
+    validate::size(spec, stored)?;
+    let has = injected_bytes(view, spec);
+    if has > MAX_INJECTED_BYTES && stored.iter().all(|it| has > injected_bytes(view, it)) {
+        return invalid(format!(
+            "the secrets and configs of each task would have {has} bytes, and the limit is {MAX_INJECTED_BYTES}: put large files into the image or a volume"
+        ));
+    }
+    Ok(())
+}
+
+/// Each reference counts, because a node makes a copy for each.
+fn injected_bytes(view: &Store, spec: &ServiceSpec) -> usize {
+    let container = &spec.task.container;
+    let ids = container.secrets.iter().map(|it| &it.id);
+    let ids = ids.chain(container.configs.iter().map(|it| &it.id));
+    let ids = ids.chain(container.secret_env.iter().map(|it| &it.id));
+    let known = ids.filter_map(|id| view.secret_or_config(id));
+    known.map(|it| it.spec.data.0.len()).sum()
 }
 
 fn schedule_is_valid(spec: &ServiceSpec) -> Result<(), Rejected> {

@@ -10,6 +10,7 @@ mod facts;
 mod images;
 mod ingress;
 mod large;
+mod limits;
 mod liveness;
 mod moves;
 mod plan;

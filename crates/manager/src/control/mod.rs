@@ -165,12 +165,19 @@ impl LocalControl {
 
     /// Runs the loops on a copy of the state. This uses a blocking thread, because it may take seconds.
     async fn plan(&self, grant: model::actor::Grant, write: &Write) -> Result<Found, ControlError> {
+        /// The dry runs at a time; others wait. Each has a thread and a copy of the state.
+        const MAX_PLANS: usize = 2;
+        static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(MAX_PLANS);
+        let turn = TURNS.acquire().await;
         let state = self.machine.view().clone();
         let common_format = *self.raft.common_format().borrow();
         older::is_known(write, state.format().max(common_format))?;
         let (limits, write) = (self.driver.limits(), write.clone());
-        let plan =
-            isolation::spawn_blocking(move || plan_as(&grant, state, wall(), &limits, write));
+        let plan = isolation::spawn_blocking(move || {
+            // The thread goes on if the caller leaves.
+            let _turn = turn;
+            plan_as(&grant, state, wall(), &limits, write)
+        });
         let ended = |error: tokio::task::JoinError| match error.is_panic() {
             true => ControlError::Internal(isolation::Panicked.to_string()),
             false => ControlError::Unavailable("this manager is shutting down".into()),

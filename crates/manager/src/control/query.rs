@@ -38,6 +38,10 @@ pub(crate) fn answer(
             found.nodes = nodes.collect();
         }
         Query::Services(selector) => found.services = select_services(view, selector)?,
+        Query::HeldBack => {
+            let held_back = view.services().filter(|it| it.held_back().is_some());
+            found.services = held_back.cloned().collect();
+        }
         Query::Tasks(selector) => {
             let tasks = select_tasks(view, selector)?;
             found.tasks = tasks

@@ -60,8 +60,8 @@ fn networks(defaults: &NetworkDefaults) -> Result<(), Invalid> {
             "subnet size is out of range: {size} is above {LONGEST_PREFIX}"
         ));
     }
-    let pools = defaults.pools();
-    for (at, pool) in pools.iter().enumerate() {
+    let mut pools = defaults.pools();
+    for pool in &pools {
         if pool.addr().is_ipv6() {
             return invalid(format!(
                 "the address pool {pool} is IPv6: specify an IPv4 pool; IPv6 subnets come from a separate pool"
@@ -72,12 +72,13 @@ fn networks(defaults: &NetworkDefaults) -> Result<(), Invalid> {
                 "the address pool {pool} is smaller than a subnet of size {size}"
             ));
         }
-        let overlaps = |other: &&IpNet| other.contains(pool) || pool.contains(*other);
-        if let Some(other) = pools[..at].iter().find(overlaps) {
-            return invalid(format!("the address pools {other} and {pool} overlap"));
-        }
     }
-    Ok(())
+    // In this order, a pool that contains others is followed by one of them.
+    pools.sort_by_key(IpNet::trunc);
+    match pools.windows(2).find(|pair| pair[0].contains(&pair[1])) {
+        Some([one, other]) => invalid(format!("the address pools {one} and {other} overlap")),
+        _ => Ok(()),
+    }
 }
 
 /// Validates a node's spec.

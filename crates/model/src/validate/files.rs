@@ -4,7 +4,7 @@ use super::{Invalid, invalid};
 use crate::SecretOrConfigId;
 use crate::container::ContainerSpec;
 use crate::secret_or_config::FileTarget;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of reference, with the directory that relative targets are in.
 const SECRET: (&str, &str) = ("secret", "/run/secrets");
@@ -83,6 +83,7 @@ fn target(kind: &str, name: &str, file: &FileTarget) -> Result<(), Invalid> {
 
 fn variables(spec: &ContainerSpec) -> Result<(), Invalid> {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
+    let plain = BTreeSet::from_iter(spec.env.iter().filter_map(|it| it.split('=').next()));
     for variable in &spec.secret_env {
         let name = variable.variable.as_str();
         if variable.id.as_str().is_empty() || variable.name.is_empty() {
@@ -103,8 +104,7 @@ fn variables(spec: &ContainerSpec) -> Result<(), Invalid> {
                 variable.name
             ));
         }
-        let is_set = |env: &String| env.split('=').next() == Some(name);
-        if spec.env.iter().any(is_set) {
+        if plain.contains(name) {
             return invalid(format!(
                 "Starling.SecretEnv: the variable {name} is also set in Env"
             ));

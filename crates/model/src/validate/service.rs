@@ -13,7 +13,7 @@ const MIN_SCHEDULE_LIMIT: Duration = Duration::from_secs(1);
 /// The maximum bytes of a cron expression and its time zone. A list of all 60 minutes has 169.
 const MAX_SCHEDULE_LEN: usize = 1024;
 /// The maximum dependencies of one service. The leader checks all of them whenever one changes.
-const MAX_DEPENDENCIES: usize = 256;
+pub const MAX_DEPENDENCIES: usize = 256;
 
 /// Validates a service's spec.
 ///

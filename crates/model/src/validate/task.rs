@@ -3,6 +3,7 @@
 use super::{Invalid, container, invalid, log_settings};
 use crate::constraint;
 use crate::task::{GenericResource, GenericValue, Placement, Swap, TaskSpec};
+use std::collections::BTreeMap;
 
 /// The minimum CPU request: the kernel's quota is in steps of 1 ms per 100 ms at best.
 pub const MIN_NANO_CPUS: i64 = 1_000_000;
@@ -76,7 +77,11 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
         }
     }
     let counted = resources.iter().filter(|r| r.name().is_none());
-    let is_repeated = |kind: &&String| resources.iter().filter(|r| r.kind == **kind).count() > 1;
+    let mut requests: BTreeMap<&String, usize> = BTreeMap::new();
+    for resource in resources {
+        *requests.entry(&resource.kind).or_default() += 1;
+    }
+    let is_repeated = |kind: &&String| requests[kind] > 1;
     match counted.map(|r| &r.kind).find(is_repeated) {
         Some(kind) => invalid(format!("generic resource {kind} is requested twice")),
         None => Ok(()),

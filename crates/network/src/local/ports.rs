@@ -10,6 +10,7 @@ use crate::kernel::{Reservation, reserve, sysctl};
 use crate::nft::{self, Forward};
 use crate::plane::relays::{RelayListener, listen};
 use model::network::Protocol;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -86,11 +87,10 @@ impl Sandbox {
     /// Hands over the sockets that the successor needs, so that they are never closed.
     fn hand_over(&mut self, wanted: &mut [BoundPort]) {
         let mut kept = Vec::new();
+        let socket = |it: &BoundPort| (it.binding.port.protocol, it.binding.host);
+        let mut wanted = BTreeMap::from_iter(wanted.iter_mut().map(|new| (socket(new), new)));
         for own in self.held.drain(..) {
-            match wanted
-                .iter_mut()
-                .find(|new| new.binding.has_socket_of(&own.binding))
-            {
+            match wanted.remove(&socket(&own)) {
                 Some(new) => {
                     *new = BoundPort {
                         binding: new.binding,
@@ -117,12 +117,33 @@ impl Sandbox {
     }
 }
 
+/// Bindings by their port on the host. A container may publish tens of thousands.
+struct ByPort(BTreeMap<u16, Vec<Binding>>);
+
+impl ByPort {
+    fn of(bindings: impl IntoIterator<Item = Binding>) -> ByPort {
+        let mut all = ByPort(BTreeMap::new());
+        all.add(bindings);
+        all
+    }
+
+    fn add(&mut self, bindings: impl IntoIterator<Item = Binding>) {
+        for binding in bindings {
+            self.0.entry(binding.host.port()).or_default().push(binding);
+        }
+    }
+
+    fn at(&self, port: u16) -> impl Iterator<Item = &Binding> {
+        self.0.get(&port).into_iter().flatten()
+    }
+}
+
 /// Finds ports for one container.
 struct Search {
     /// The bindings of other containers.
-    taken: Vec<Binding>,
+    taken: ByPort,
     /// The predecessor's bindings. Their sockets are handed over once all ports are found.
-    inherited: Vec<Binding>,
+    inherited: ByPort,
     /// The addresses for ports that specify none.
     addresses: Vec<IpAddr>,
     /// Ports are assigned round-robin, so that a container does not get the clients of one that has just exited.
@@ -141,7 +162,7 @@ impl Search {
         let mut all = Vec::new();
         for config in &configs {
             let held = self.one(config)?;
-            self.taken.extend(held.iter().map(|held| held.binding));
+            self.taken.add(held.iter().map(|held| held.binding));
             all.extend(held);
         }
         Ok(all)
@@ -183,11 +204,15 @@ impl Search {
                 port: config.port,
                 host,
             };
-            if self.taken.iter().any(|other| other.clashes(&binding)) {
+            if self.taken.at(number).any(|other| other.clashes(&binding)) {
                 let text = format!("Bind for {host} failed: port is already allocated");
                 return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
             }
-            if self.inherited.iter().any(|old| old.has_socket_of(&binding)) {
+            if self
+                .inherited
+                .at(number)
+                .any(|old| old.has_socket_of(&binding))
+            {
                 return Ok(BoundPort {
                     binding,
                     _reservation: None,
@@ -241,8 +266,8 @@ impl LocalNetworks {
             .filter(|sandbox| sandbox.place.request.container != predecessor)
             .flat_map(|sandbox| &sandbox.place.bindings);
         let mut search = Search {
-            taken: taken.copied().collect(),
-            inherited: inherited.unwrap_or_default(),
+            taken: ByPort::of(taken.copied()),
+            inherited: ByPort::of(inherited.unwrap_or_default()),
             addresses,
             last: state.last_port,
         };

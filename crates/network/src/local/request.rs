@@ -236,8 +236,9 @@ impl Request {
     pub fn names(&self, aliases: &[String]) -> Vec<String> {
         let short = format!("{:.12}", self.container);
         let mut names = vec![self.name.clone()];
+        let mut seen = BTreeSet::from([&self.name]);
         for name in aliases.iter().chain([&short, &self.hostname]) {
-            if !name.is_empty() && !names.contains(name) {
+            if !name.is_empty() && seen.insert(name) {
                 names.push(name.clone());
             }
         }

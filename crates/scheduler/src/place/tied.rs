@@ -10,8 +10,13 @@ use crate::ports;
 use model::claim::LocalVolume;
 use model::task::GenericResource;
 use model::{Availability, Change, Claim, ClaimState, DesiredState, Node, NodeId, NodeState, Task};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The bytes of new claims in one decision, which must fit into a log entry with its other changes.
+const MAX_CLAIM_BYTES: usize = 2 << 20;
+/// The bytes of a claim in the log, without its volume's name.
+const CLAIM_BYTES: usize = 200;
 
 /// The volumes and the predecessor that constrain a task.
 pub(super) struct PlacementTies<'a> {
@@ -25,23 +30,26 @@ pub(super) struct PlacementTies<'a> {
 #[derive(Default)]
 struct Spread {
     nodes: BTreeMap<NodeId, u64>,
-    branches: BTreeMap<Vec<String>, u64>,
-    /// The node of each predecessor whose replacement has no node yet, and may need that place.
-    held: Vec<NodeId>,
-}
-
-/// The branches that a node is in, outermost first.
-fn branches(demand: &Demand<'_>, node: &Node) -> Vec<Vec<String>> {
-    let labels = demand.spread_keys().iter();
-    let path: Vec<String> = labels.map(|label| label.value(node).into()).collect();
-    (1..=path.len()).map(|end| path[..end].to_vec()).collect()
+    /// The number of each branch, by the number of its parent and its label's value.
+    branches: BTreeMap<(Option<usize>, String), usize>,
+    /// The tasks in each branch, by its number.
+    counts: Vec<u64>,
+    /// For each node, the predecessors whose replacement has no node yet, and may need that place.
+    held: BTreeMap<NodeId, u64>,
 }
 
 impl Spread {
     fn add(&mut self, demand: &Demand<'_>, node: &Node, tasks: u64) {
         *self.nodes.entry(node.id.clone()).or_default() += tasks;
-        for branch in branches(demand, node) {
-            *self.branches.entry(branch).or_default() += tasks;
+        let mut parent = None;
+        for label in demand.spread_keys() {
+            let branch = self.branches.entry((parent, label.value(node).into()));
+            let branch = *branch.or_insert_with(|| {
+                self.counts.push(0);
+                self.counts.len() - 1
+            });
+            self.counts[branch] += tasks;
+            parent = Some(branch);
         }
     }
 
@@ -49,9 +57,16 @@ impl Spread {
         self.nodes.get(&node.id).copied().unwrap_or(0)
     }
 
+    /// The counts of the branches that a node is in, outermost first. It ends before the first branch without tasks,
+    /// and so sorts as if zeros followed.
     fn around(&self, demand: &Demand<'_>, node: &Node) -> Vec<u64> {
-        let count = |branch| self.branches.get(branch).copied().unwrap_or(0);
-        branches(demand, node).iter().map(count).collect()
+        let mut parent = None;
+        let counts = demand.spread_keys().iter().map_while(|label| {
+            let branch = *self.branches.get(&(parent, label.value(node).into()))?;
+            parent = Some(branch);
+            Some(self.counts[branch]).filter(|count| *count > 0)
+        });
+        counts.collect()
     }
 }
 
@@ -93,6 +108,9 @@ impl<'a> Placer<'a> {
         let mut spread = self.spread(group, demand);
         let failing = self.failing_hosts(group);
         for ties in tied {
+            if self.claim_bytes >= MAX_CLAIM_BYTES {
+                return self.postponed.push(group.service.clone());
+            }
             let claims = ties.volumes.iter().filter_map(|v| self.claim(&v.name));
             let claims: Vec<&Claim> = claims.collect();
             let choice = match claims.as_slice() {
@@ -109,6 +127,7 @@ impl<'a> Placer<'a> {
             for LocalVolume { name, .. } in &ties.volumes {
                 if self.claim(name).is_none() {
                     let claim = Claim::new(name.clone(), ties.task, &node, ClaimState::New);
+                    self.claim_bytes += CLAIM_BYTES + name.len();
                     self.claimed.insert(name.clone(), claim.clone());
                     self.changes.push(Change::CreateClaim(Box::new(claim)));
                 }
@@ -131,7 +150,9 @@ impl<'a> Placer<'a> {
             }
             let unplaced = wanted().filter(|task| task.node.is_none());
             let held = unplaced.filter_map(|task| self.view.predecessor(task)?.node.clone());
-            spread.held.extend(held);
+            for node in held {
+                *spread.held.entry(node).or_default() += 1;
+            }
         }
         for (no, tasks) in &self.placed {
             if let Some(host) = self.index.host(*no) {
@@ -237,7 +258,8 @@ impl<'a> Placer<'a> {
     /// A task of a removed service or slot that may still write to one of the volumes. Within a slot, the orchestrator
     /// prevents concurrent writers.
     fn leftover(&self, node: &Node, claims: &[&Claim]) -> Option<&'a Arc<Task>> {
-        let is_ours = |v: &LocalVolume| v.writable && claims.iter().any(|c| c.volume == v.name);
+        let claimed = BTreeSet::from_iter(claims.iter().map(|claim| &claim.volume));
+        let is_ours = |v: &LocalVolume| v.writable && claimed.contains(&v.name);
         self.view.tasks_on_node(&node.id).find(|task| {
             task.holds_resources()
                 && (task.desired == DesiredState::Remove
@@ -270,11 +292,12 @@ impl<'a> Placer<'a> {
         {
             usage.subtract(old);
             in_use.subtract(&old.generic);
-            asked_ports.retain(|port| !ports::wanted(old.endpoint.as_ref()).any(|p| p == *port));
+            let own = BTreeSet::from_iter(ports::wanted(old.endpoint.as_ref()));
+            asked_ports.retain(|port| !own.contains(port));
         }
         let held = match ties.predecessor {
             Some(_) => 0,
-            None => spread.held.iter().filter(|id| **id == node.id).count() as u64,
+            None => spread.held.get(&node.id).copied().unwrap_or(0),
         };
         let seen = NodeWithUsage {
             node,

@@ -15,6 +15,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Cluster => Kind::Cluster(pb::AllCluster {}),
             Query::Nodes(selector) => Kind::Nodes(selector.into()),
             Query::Services(selector) => Kind::Services(selector.into()),
+            Query::HeldBack => Kind::Services((&Selector::<String>::All).into()),
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
             Query::Replicas(ids) => Kind::Tasks((&TaskSelector::Services(ids.clone())).into()),
             Query::Audit => Kind::Audit(pb::All {}),
@@ -38,6 +39,7 @@ impl From<&Query> for pb::QueryRequest {
         pb::QueryRequest {
             query: Some(kind),
             count_tasks: matches!(query, Query::Replicas(_)),
+            held_back: matches!(query, Query::HeldBack),
         }
     }
 }
@@ -49,6 +51,7 @@ impl TryFrom<pb::QueryRequest> for Query {
         Ok(match need("the query (or it is unknown)", request.query)? {
             Kind::Cluster(pb::AllCluster {}) => Query::Cluster,
             Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
+            Kind::Services(_) if request.held_back => Query::HeldBack,
             Kind::Services(selector) => Query::Services(selector.try_into()?),
             Kind::Tasks(selector) => match TaskSelector::try_from(selector)? {
                 TaskSelector::Services(ids) if request.count_tasks => Query::Replicas(ids),

@@ -362,6 +362,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         Just(Query::Diagnosis),
         prop_oneof![
             Just(Query::Claims),
+            Just(Query::HeldBack),
             vec(id(), 0..3).prop_map(Query::Replicas),
             of(text()).prop_map(Query::Images)
         ],
