@@ -11,7 +11,7 @@ use model::{Availability, DesiredState, Node, NodeState, SlotKey};
 pub(crate) enum NodeEligibility {
     /// It should have a task.
     Takes,
-    /// It keeps its current task unchanged: it is paused, or it is down and the service waits for it.
+    /// It keeps its current task unchanged: it is paused, its disk is nearly full, or it is down and the service waits for it.
     Keeps,
     /// It should have no task: it is drained, down or unsuitable.
     Leaves,
@@ -28,8 +28,9 @@ fn eligibility(plan: &ServicePlan<'_>, node: &Node) -> NodeEligibility {
     let out = is_down || node.status.away == Away::Host || !plan.needs_on(node).suit(node);
     match node.spec.availability {
         _ if out => NodeEligibility::Leaves,
-        Availability::Active => NodeEligibility::Takes,
-        Availability::Pause => NodeEligibility::Keeps,
+        // A task that waits for space would hold up updates and scheduled runs on all other nodes.
+        Availability::Active if !node.disk_nearly_full() => NodeEligibility::Takes,
+        Availability::Active | Availability::Pause => NodeEligibility::Keeps,
         Availability::Drain => NodeEligibility::Leaves,
     }
 }

@@ -166,9 +166,13 @@ impl<'a> Demand<'a> {
 
     /// The first filter that rejects the node, if any.
     pub(crate) fn refused_by(&self, seen: &NodeWithUsage<'_>) -> Option<Filter> {
-        Filter::ALL
-            .into_iter()
-            .find(|filter| !self.passes(*filter, seen))
+        self.refusals(seen).next()
+    }
+
+    /// All filters that reject the node, in order.
+    pub(crate) fn refusals(&self, seen: &NodeWithUsage<'_>) -> impl Iterator<Item = Filter> {
+        let all = Filter::ALL.into_iter();
+        all.filter(move |filter| !self.passes(*filter, seen))
     }
 
     fn passes(&self, filter: Filter, seen: &NodeWithUsage<'_>) -> bool {

@@ -50,27 +50,53 @@ fn new_tasks_avoid_a_full_disk_until_it_has_space() {
 
 #[test]
 fn no_task_is_stopped_for_a_replacement_that_a_full_disk_refuses() {
-    for mode in [Mode::default(), Mode::Global] {
-        for is_restart in [false, true] {
-            let mut harness = Harness::new(&["a"]);
-            let spec = spec("web", mode.clone());
-            let id = harness.start(spec.clone());
-            let old = harness.running(&id);
-            harness.fill_disk("a");
-            let answer = match is_restart {
-                true => harness.execute(Write::RestartTasks(old.iter().cloned().collect())),
-                false => harness.update(&id, changed(&spec, |task| task.force_update = 1)),
-            };
-            answer.unwrap();
-            harness.advance(LONG);
-            assert_eq!(harness.running(&id), old, "{mode:?} {is_restart}");
-            assert!(harness.reason(&id).contains("disk nearly full"));
-            harness.report_disk("a", false);
-            harness.advance(LONG);
-            let new = harness.running(&id);
-            assert!(new.len() == 1 && new != old, "{mode:?} {is_restart}");
-        }
+    for is_restart in [false, true] {
+        let mut harness = Harness::new(&["a"]);
+        let spec = replicated("web", 1);
+        let id = harness.start(spec.clone());
+        let old = harness.running(&id);
+        harness.fill_disk("a");
+        let answer = match is_restart {
+            true => harness.execute(Write::RestartTasks(old.iter().cloned().collect())),
+            false => harness.update(&id, changed(&spec, |task| task.force_update = 1)),
+        };
+        answer.unwrap();
+        harness.advance(LONG);
+        assert_eq!(harness.running(&id), old, "{is_restart}");
+        assert!(harness.reason(&id).contains("disk nearly full"));
+        harness.report_disk("a", false);
+        harness.advance(LONG);
+        let new = harness.running(&id);
+        assert!(new.len() == 1 && new != old, "{is_restart}");
     }
+}
+
+#[test]
+fn a_full_disk_does_not_hold_up_the_update_of_a_global_service() {
+    let mut harness = Harness::new(&["a", "b", "c"]);
+    let spec = spec("each", Mode::Global);
+    let id = harness.start(spec.clone());
+    let old = harness.running(&id);
+    harness.fill_disk("a");
+    let spec = changed(&spec, |task| task.force_update = 1);
+    harness.update(&id, spec).unwrap();
+    for (is_full, kept) in [(true, 1), (false, 0)] {
+        harness.report_disk("a", is_full);
+        harness.advance(3 * LONG);
+        let now = harness.running(&id);
+        let still = now.iter().filter(|task| old.contains(*task)).count();
+        assert_eq!((now.len(), still), (3, kept));
+    }
+}
+
+#[test]
+fn a_stopped_task_starts_beside_its_data_although_the_disk_is_nearly_full() {
+    let (mut harness, id) = harness_with_db();
+    harness.set_availability("a", Availability::Drain);
+    assert_eq!(harness.placements(&id), "");
+    harness.fill_disk("a");
+    harness.set_availability("a", Availability::Active);
+    assert_eq!(harness.placements(&id), "a:1");
 }
 
 #[test]

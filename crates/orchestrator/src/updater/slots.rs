@@ -101,6 +101,8 @@ fn may_take_over(plan: &ServicePlan<'_>, members: &[Member], new: &Member) -> bo
         .as_ref()
         .is_some_and(|task| task.status.state == TaskState::New && !task.status.error.is_empty());
     let is_due = new.start_after.is_none_or(|at| at <= plan.now);
+    // Its own image may have filled the disk, where a rollback would then find no room.
+    let is_prepared = is_prepared && !is_on_full_disk(plan, new);
     running_predecessor(members, new).is_none_or(|old| {
         is_due && (is_prepared || (has_no_address && !is_on_full_disk(plan, old)))
     })

@@ -307,10 +307,12 @@ impl<'a> Placer<'a> {
             ports_taken: self.index.ports_taken(self.view, no, &asked_ports),
         };
         let is_too_old = !ties.volumes.is_empty() && !node.has_claims();
-        match demand
-            .refused_by(&seen)
-            .or(is_too_old.then_some(Filter::Version))
-        {
+        // A task that can run only beside its data is better started on a nearly full disk than left down.
+        let is_claimed = |volume: &LocalVolume| self.view.claim(&volume.name).is_some();
+        let ignores_disk = ties.predecessor.is_none() && ties.volumes.iter().any(is_claimed);
+        let counts = |filter: &Filter| !(ignores_disk && *filter == Filter::Disk);
+        let refusal = demand.refusals(&seen).find(counts);
+        match refusal.or(is_too_old.then_some(Filter::Version)) {
             Some(filter) => Err(refused(filter, &seen)),
             None => Ok(demand.claim(node, Some(&in_use)).unwrap_or_default()),
         }
