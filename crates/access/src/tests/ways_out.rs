@@ -347,7 +347,80 @@ fn stored_host_name_template_whose_result_changes() {
     };
     let world = World::with([labelled("web")]);
     world.update(labelled("web")).unwrap();
-    refused(world.update(labelled("bank_db")), "template in the host");
+    world.update(labelled("www")).unwrap();
+    refused(
+        world.update(labelled("bank_db")),
+        "service of another stack",
+    );
+}
+
+fn with_host_name(name: &str) -> Arc<ServiceSpec> {
+    web(|s| container(s).hostname = name.into())
+}
+
+#[test]
+fn only_the_slot_matches_any_number() {
+    let world = World::with([
+        service("shop2", "web", |_| {}),
+        service("pr13", "web", |_| {}),
+    ]);
+    for name in [
+        "{{.Task.Name}}",
+        "{{.Service.Name}}{{.Task.Slot}}",
+        "pr2{{.Task.Slot}}_web",
+    ] {
+        world.create(with_host_name(name)).unwrap();
+    }
+    for name in ["pr{{.Task.Slot}}_web", "pr1{{.Task.Slot}}_web"] {
+        refused(
+            world.create(with_host_name(name)),
+            "service of another stack",
+        );
+    }
+}
+
+#[test]
+fn platform_in_a_host_name() {
+    let world = World::with([service("bank", "linux", |_| {})]);
+    world
+        .create(with_host_name("web-{{.Node.Platform.Architecture}}"))
+        .unwrap();
+    let taken = with_host_name("bank_{{.Node.Platform.OS}}");
+    refused(world.create(taken), "service of another stack");
+}
+
+#[test]
+fn stored_names_stay_until_a_network_is_added() {
+    let on = |networks: &[&str], host_name: &str, aliases: &[&str]| {
+        web(|s| {
+            container(s).hostname = host_name.into();
+            for network in networks {
+                join(s, network, aliases);
+            }
+        })
+    };
+    let computed = r#"{{if eq .Task.Slot "2"}}bank_db{{end}}"#;
+    for (name, aliases) in [
+        ("db.bank_own", vec![]),
+        ("", vec!["db.bank_own"]),
+        (computed, vec![]),
+    ] {
+        let world = World::with([on(&["id-shop_own"], name, &aliases)]);
+        world.update(on(&["shop_own"], name, &aliases)).unwrap();
+        refused(
+            world.update(on(&["shop_own", "proxy"], name, &aliases)),
+            "host name",
+        );
+    }
+}
+
+#[test]
+fn stored_host_name_template_that_yields_another_stacks_name() {
+    let spec = with_host_name(r#"{{"bank_db"}}"#);
+    refused(
+        World::with([spec.clone()]).update(spec),
+        "service of another stack",
+    );
 }
 
 #[test]
