@@ -17,7 +17,7 @@ pub(crate) fn prepare(
     exec_root: &Path,
     sockets: &[PathBuf],
 ) -> anyhow::Result<()> {
-    let socket_in = |root: &Path| sockets.iter().find(|it| it.starts_with(root));
+    let socket_in = |root: &Path| sockets.iter().find(|it| is_in(it, root));
     let failed = |root: &Path| format!("cannot make {} a private directory", root.display());
     close_data_root(data_root).with_context(|| failed(data_root))?;
     if let Some(socket) = socket_in(data_root) {
@@ -32,6 +32,13 @@ pub(crate) fn prepare(
         io::Result::Ok(())
     };
     close_exec_root().with_context(|| failed(exec_root))
+}
+
+/// Follows symbolic links, such as `/var/run`. `root` exists, but the socket and its directory may not.
+fn is_in(socket: &Path, root: &Path) -> bool {
+    let existing = socket.ancestors().find_map(|it| it.canonicalize().ok());
+    let real = existing.zip(root.canonicalize().ok());
+    socket.starts_with(root) || real.is_some_and(|(socket, root)| socket.starts_with(root))
 }
 
 fn create(path: &Path) -> io::Result<fs::Metadata> {
@@ -75,6 +82,11 @@ mod tests {
         assert_eq!(modes_after(Some(0o755), &[]), [0o700, 0o755]);
         let inside = [roots[1].join("api.sock")];
         assert_eq!(modes_after(Some(0o711), &inside), [0o700, 0o711]);
+        let link = top.join("link");
+        std::os::unix::fs::symlink(&roots[1], &link).unwrap();
+        let linked = [link.join("api.sock")];
+        assert_eq!(modes_after(Some(0o711), &linked), [0o700, 0o711]);
+        fs::remove_file(link).unwrap();
         for directory in roots.iter().chain([&top]) {
             fs::remove_dir(directory).unwrap();
         }
