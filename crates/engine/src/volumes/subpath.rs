@@ -41,7 +41,7 @@ pub(super) fn fill(
     let image = copy::merged(lower, &mount_point, &paths.empty());
     std::fs::remove_dir(&mount_point)?;
     let image = image?;
-    let Some(source) = copy::source(&image, target)? else {
+    let Some(source) = source_with_files(&image, target)? else {
         return Ok(());
     };
     let is_shared =
@@ -51,6 +51,16 @@ pub(super) fn fill(
         super::store::clear(&path)?;
     }
     copied
+}
+
+/// The image's directory at `target`, unless it is empty: a copy would then only replace the subpath's owner and mode.
+fn source_with_files(image: &OwnedFd, target: &Path) -> io::Result<Option<OwnedFd>> {
+    let Some(source) = copy::source(image, target)? else {
+        return Ok(None);
+    };
+    let path = rooted::proc_path(&source, b"");
+    let has_files = std::fs::read_dir(path)?.next().is_some();
+    Ok(has_files.then_some(source))
 }
 
 /// Creates `at` and mounts `subpath` of `root` on it. Symlinks cannot escape. `what` names the root in an error.
@@ -112,5 +122,21 @@ fn remove_mount(path: &Path) -> io::Result<()> {
     match std::fs::remove_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => std::fs::remove_file(path),
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_directory_of_the_image_is_not_copied() {
+        let scratch = tempfile::tempdir().unwrap();
+        std::fs::create_dir(scratch.path().join("data")).unwrap();
+        let image = rustix::fs::open(scratch.path(), copy::LIST, Mode::empty()).unwrap();
+        let source = || source_with_files(&image, Path::new("/data")).unwrap();
+        assert!(source().is_none());
+        std::fs::write(scratch.path().join("data/file"), "").unwrap();
+        assert!(source().is_some());
     }
 }
