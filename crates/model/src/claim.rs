@@ -117,8 +117,8 @@ type Owner<'a> = (&'a ServiceId, &'a str, &'a Labels);
 
 fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolume> {
     let mut volumes: Vec<LocalVolume> = Vec::new();
-    // The node has the same budget for all sources, so it rejects a task whose volumes are missing here.
-    let (budget, of_next) = (Budget::for_names(), Budget::for_names());
+    // The node has a smaller budget for all sources, so it rejects a task whose volumes are missing here.
+    let (budget, of_next) = (Budget::for_claims(), Budget::for_claims());
     let mut positions: BTreeMap<String, usize> = BTreeMap::new();
     // A context has a copy of the labels, so all mounts share it, and only a template builds it.
     let [own, next] = [slot, slot + 1].map(|slot| LazyCell::new(move || context(owner, slot)));

@@ -177,7 +177,13 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
         log_driver: spec
             .task_defaults
             .log_driver
-            .map(|d| log_driver(d, "TaskDefaults.LogDriver"))
+            .map(|sent| {
+                let driver = log_driver(sent, "TaskDefaults.LogDriver")?;
+                if base.log_driver.as_ref() != Some(&driver) {
+                    engine::logs::check_marks(&driver.options).map_err(ApiError::bad_request)?;
+                }
+                Ok::<_, ApiError>(driver)
+            })
             .transpose()?,
         unlock_key: base.unlock_key.clone(),
         networks: base.networks.clone(),

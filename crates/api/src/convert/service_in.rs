@@ -267,7 +267,6 @@ pub(super) fn log_driver(driver: api_types::Driver, field: &str) -> Result<Drive
         name: driver.name,
         options: labels(driver.options),
     };
-    engine::logs::check_marks(&driver.options).map_err(ApiError::bad_request)?;
     match model::validate::unbuilt_log(&driver) {
         Some(what) => Err(ApiError::not_built(&format!("{field} {what}"))),
         None => Ok(driver),

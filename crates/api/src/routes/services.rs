@@ -169,8 +169,15 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     }
 }
 
-/// Refuses a spec that a manager would refuse, with the same text.
+/// Refuses a spec that a manager would refuse, with the same text, and new log options that a node would refuse.
 pub(super) fn validate(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), ApiError> {
+    if let Some(driver) = &spec.task.log_driver
+        && stored
+            .iter()
+            .all(|it| it.task.log_driver != spec.task.log_driver)
+    {
+        engine::logs::check_marks(&driver.options).map_err(ApiError::bad_request)?;
+    }
     model::validate::service(spec)
         .and_then(|()| model::validate::size(spec, stored))
         .map_err(|error| ControlError::InvalidArgument(error.to_string()).into())

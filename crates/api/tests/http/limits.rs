@@ -281,3 +281,21 @@ async fn a_service_that_is_held_back_is_named_until_it_is_corrected() {
     update(&server, "", correct).await.expect(200);
     assert!(!server.get("/info").await.text().contains("held back"));
 }
+
+#[tokio::test]
+async fn stored_log_options_above_the_limits_may_stay_but_not_change() {
+    let (server, fake) = start();
+    server.create("web").await;
+    store(&fake, |spec| {
+        Arc::make_mut(&mut spec.task).log_driver = Some(model::Driver {
+            name: "json-file".into(),
+            options: [("env-regex".to_owned(), "a".repeat(5000))].into(),
+        });
+    });
+    let scale = |spec: &mut Value| spec["Mode"]["Replicated"]["Replicas"] = 0.into();
+    update(&server, "", scale).await.expect(200);
+    let changed = |spec: &mut Value| {
+        spec["TaskTemplate"]["LogDriver"]["Options"]["env-regex"] = "b".repeat(5000).into();
+    };
+    refused(update(&server, "", changed).await, "longer than");
+}

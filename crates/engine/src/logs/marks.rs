@@ -11,10 +11,10 @@ type Map = BTreeMap<String, String>;
 
 /// Digits of a short id.
 const SHORT: usize = 12;
-/// The bytes of a regular expression: enough to list a hundred names. Parsing one byte can take several KiB.
+/// The bytes of a new regular expression: enough to list a hundred names. Parsing one byte can take several KiB.
 const MAX_EXPRESSION_BYTES: usize = 4 << 10;
-/// The bytes of a compiled one. `\w` takes about 50 KiB.
-const MAX_COMPILED_BYTES: usize = 2 << 20;
+/// The bytes of a compiled one. `\w` takes about 50 KiB. With less, containers of 0.3.0 could not start again.
+const MAX_COMPILED_BYTES: usize = 10 << 20;
 
 #[derive(Default)]
 pub(super) struct LogAttributes {
@@ -62,12 +62,17 @@ pub fn attributes(record: &ContainerRecord) -> Result<Map, String> {
     Ok(chosen)
 }
 
-/// Validates the template and the regular expressions in a driver's options.
+/// Validates the template and the regular expressions in the options of a new container or service.
 ///
 /// # Errors
 /// As [`attributes`], for the errors that do not depend on a container.
 pub fn check_marks(options: &Map) -> Result<(), String> {
     for kind in ["labels", "env"] {
+        let option = format!("{kind}-regex");
+        if options.get(&option).map_or(0, String::len) > MAX_EXPRESSION_BYTES {
+            let why = format!("it is longer than {MAX_EXPRESSION_BYTES} bytes");
+            return Err(wrong(&option, why));
+        }
         choose(options, kind, std::iter::empty())?;
     }
     let Some(tag) = options.get("tag") else {
@@ -86,9 +91,6 @@ pub fn check_marks(options: &Map) -> Result<(), String> {
 }
 
 fn compile(text: &str) -> Result<Regex, String> {
-    if text.len() > MAX_EXPRESSION_BYTES {
-        return Err(format!("it is longer than {MAX_EXPRESSION_BYTES} bytes"));
-    }
     let compiled = RegexBuilder::new(text)
         .size_limit(MAX_COMPILED_BYTES)
         .build();
@@ -156,14 +158,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn expressions_of_existing_containers_keep_working() {
+        for (value, is_allowed) in [(r"^\w{1,63}$".to_owned(), true), ("a".repeat(5000), false)] {
+            let mut record = ContainerRecord::default();
+            record.config.log.options = [("env-regex".to_owned(), value)].into();
+            assert_eq!(check_marks(&record.config.log.options).is_ok(), is_allowed);
+            assert_eq!(attributes(&record), Ok(Map::new()));
+        }
+    }
+
+    #[test]
     fn costly_tags_and_expressions_are_refused() {
         let doubling =
             r#"{{$a := printf "%9999s" ""}}"#.to_owned() + &"{{$a = print $a $a}}".repeat(20);
         for (option, value, why) in [
             ("tag", doubling, "bytes for values"),
             ("tag", "{{.ID".to_owned(), "unclosed"),
-            ("env-regex", r"\w".repeat(3000), "longer than"),
-            ("labels-regex", r"\w{100}".to_owned(), "size limit"),
+            ("labels-regex", r"\w{1000}".to_owned(), "size limit"),
         ] {
             let mut record = ContainerRecord::default();
             record.config.log.options = [(option.to_owned(), value)].into();

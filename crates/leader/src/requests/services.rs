@@ -90,6 +90,13 @@ pub(super) fn rollback(
         }
         Some(number) => {
             let spec = revision(service, number)?;
+            // The revision's template is joined with the current replicas and labels, so the totals are new.
+            let own = service.history.iter().filter(|it| it.number == number);
+            let mut stored = service.last_specs();
+            for it in own {
+                stored.push(&it.spec);
+            }
+            is_within_limits(context.view, &spec, &stored)?;
             let message = format!("manually requested rollback to revision {number}");
             (spec, RevisionCause::Rollback(number), message)
         }

@@ -222,3 +222,22 @@ fn the_error_of_a_task_is_short_whatever_its_spec_has() {
     let error = &harness.store.task(&task).unwrap().status.error;
     assert_eq!(*error, "é".repeat(2048) + "…");
 }
+
+#[test]
+fn a_rollback_to_a_revision_keeps_the_totals_with_the_current_replicas() {
+    let with_volumes = (0..512).fold(replicated("web", 1), |spec, n| {
+        mounting(&spec, &format!("v{n}-{{{{.Task.Slot}}}}"), true)
+    });
+    for (replicas, fits) in [(2, true), (500, false)] {
+        let mut harness = Harness::new(&["a"]);
+        let id = harness.start(with_volumes.clone());
+        harness.update(&id, replicated("web", replicas)).unwrap();
+        let outcome = harness.execute(Write::RollbackService {
+            id: id.clone(),
+            version: harness.service(&id).meta.version,
+            to: Some(1),
+        });
+        let is_refused = matches!(&outcome, Err(ControlError::InvalidArgument(it)) if it.contains("per-task volumes"));
+        assert_eq!((outcome.is_ok(), is_refused), (fits, !fits), "{outcome:?}");
+    }
+}

@@ -1,6 +1,6 @@
 //! A service as a whole.
 
-use super::{Invalid, cluster, invalid, name, network, task, template};
+use super::{Invalid, cluster, invalid, name, network, task};
 use crate::service::{Mode, STOP_DELAY_LABEL, ServiceSpec, UpdateConfig};
 use std::time::Duration;
 
@@ -25,7 +25,6 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     mode(spec)?;
     schedule(spec)?;
     task::task(&spec.task)?;
-    template::cost(spec)?;
     spec.endpoint.as_ref().map_or(Ok(()), network::endpoint)?;
     for (config, of) in [(&spec.update, "update"), (&spec.rollback, "rollback")] {
         config.as_ref().map_or(Ok(()), |c| update_config(c, of))?;

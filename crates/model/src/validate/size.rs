@@ -1,6 +1,6 @@
 //! The size of a service as a whole. The API limits each of its lists and strings.
 
-use super::{Invalid, invalid};
+use super::{Invalid, invalid, template};
 use crate::ServiceSpec;
 use crate::container::{Mount, MountKind};
 use std::hash::{Hash, Hasher};
@@ -11,6 +11,9 @@ pub const MAX_SPEC_BYTES: usize = 512 << 10;
 pub const MAX_TASKS: u64 = 100_000;
 /// The maximum ports and per-task volumes, summed over a service's tasks and networks. Each of those has its own copy.
 pub const MAX_COPIES: u64 = 250_000;
+/// The maximum labels and template actions that the leader reads for the names of a service's volumes and hosts, summed
+/// over its tasks. That takes a few seconds, and allows 250 for each of [`MAX_TASKS`].
+const MAX_NAME_INPUTS: u64 = 25_000_000;
 /// The completions of a job that count towards [`MAX_COPIES`]: those whose volumes a move examines.
 const JOB_SLOTS: u64 = 1_000;
 /// A stored size above its limit may grow to the next multiple of this, in bytes. That leaves room for a new image or
@@ -22,7 +25,8 @@ pub fn allowed_bytes(limit: usize, stored: usize) -> usize {
     limit.max(stored.next_multiple_of(SIZE_STEP))
 }
 
-/// Checks the totals of a spec. `stored` has the service's current and previous specs, whose totals stay allowed.
+/// Checks the totals of a spec and the cost of its templates. `stored` has the service's current spec, then earlier
+/// ones. What they have stays allowed.
 ///
 /// # Errors
 /// Fails with the limit that the spec exceeds.
@@ -48,6 +52,12 @@ pub fn size(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), Invalid> 
             "the service's tasks and networks would have {has} ports and per-task volumes in all, and the limit is {MAX_COPIES}: use fewer of these, or fewer replicas"
         ));
     }
+    if let Some(has) = exceeds(name_inputs, MAX_NAME_INPUTS) {
+        return invalid(format!(
+            "the templates in the host name and volume names of the service's tasks would read {has} labels and actions in all, and the limit is {MAX_NAME_INPUTS}: use fewer of these, or fewer replicas"
+        ));
+    }
+    template::cost(spec, stored)?;
     not_held_back(spec, stored.first().copied())
 }
 
@@ -65,15 +75,30 @@ pub fn not_held_back(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Resul
     }
 }
 
-fn copies(spec: &ServiceSpec) -> u64 {
+fn slots(spec: &ServiceSpec) -> u64 {
     let total = spec.completions().map_or(0, |(_, total)| total);
     let slots = spec.simultaneous_tasks().max(total.min(JOB_SLOTS));
-    let slots = slots.max(spec.stopped.unwrap_or(0)).max(1);
+    slots.max(spec.stopped.unwrap_or(0)).max(1)
+}
+
+/// Each expansion parses the templates and copies the service's labels.
+fn name_inputs(spec: &ServiceSpec) -> u64 {
+    let container = &spec.task.container;
+    let is_volume = |it: &&Mount| matches!(it.kind, MountKind::Volume(_));
+    let volumes = container.mounts.iter().filter(is_volume);
+    let names = volumes.map(|it| &it.source).chain([&container.hostname]);
+    match names.map(|it| it.matches("{{").count()).sum::<usize>() {
+        0 => 0,
+        actions => slots(spec).saturating_mul((actions + spec.labels.len()) as u64),
+    }
+}
+
+fn copies(spec: &ServiceSpec) -> u64 {
     let ports = spec.endpoint.as_ref().map_or(0, |it| it.ports.len()) as u64;
     let is_per_task =
         |it: &&Mount| matches!(it.kind, MountKind::Volume(_)) && it.source.contains("{{");
     let volumes = spec.task.container.mounts.iter().filter(is_per_task);
-    let of_tasks = slots.saturating_mul(ports + volumes.count() as u64);
+    let of_tasks = slots(spec).saturating_mul(ports + volumes.count() as u64);
     of_tasks.saturating_add(ports * spec.task.networks.len() as u64)
 }
 

@@ -30,8 +30,13 @@ pub(super) fn is_in(text: &str) -> bool {
 
 /// Checks that a node can expand every `{{…}}` in `text`; `what` names the field as Docker does.
 pub(super) fn check(what: &str, text: &str) -> Result<(), Invalid> {
-    let outcome =
-        service::fields(text).and_then(|paths| paths.iter().try_for_each(|path| field(path)));
+    let budget = Budget::for_fields();
+    let paths = service::fields_within(text, &budget);
+    if budget.is_exceeded() {
+        // `cost` refuses it, unless it is stored.
+        return Ok(());
+    }
+    let outcome = paths.and_then(|paths| paths.iter().try_for_each(|path| field(path)));
     outcome.or_else(|why| {
         invalid(format!(
             "expanding {what} failed: {:?}: {why}",
@@ -40,30 +45,64 @@ pub(super) fn check(what: &str, text: &str) -> Result<(), Invalid> {
     })
 }
 
-/// Checks that a task's templates stay within the budgets that its node has for them.
-pub(super) fn cost(spec: &ServiceSpec) -> Result<(), Invalid> {
+/// Checks that a task's templates stay within the budgets that its node has for them. Templates that exceed them in a
+/// `stored` spec may stay, so that its service can be scaled, stopped and rolled back.
+pub(super) fn cost(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), Invalid> {
+    let is_inherited =
+        |old: &&ServiceSpec| templates(old) == templates(spec) && try_out(old).is_err();
+    match try_out(spec) {
+        Err(_) if stored.iter().any(is_inherited) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// The templates that share a budget.
+#[derive(Clone, Copy, PartialEq)]
+enum Group {
+    Hostname,
+    Sources,
+    Fields,
+}
+
+/// Each template of a spec, with the name that Docker gives its field.
+fn templates(spec: &ServiceSpec) -> Vec<(&'static str, &String, Group)> {
     let container = &spec.task.container;
-    let (hostname, sources) = (Budget::for_names(), Budget::for_names());
-    let fields = Budget::for_fields();
-    let mut texts = vec![("hostname", &container.hostname, &hostname)];
-    texts.extend(container.env.iter().map(|text| ("env", text, &fields)));
+    let mut texts = vec![("hostname", &container.hostname, Group::Hostname)];
+    texts.extend(
+        container
+            .env
+            .iter()
+            .map(|text| ("env", text, Group::Fields)),
+    );
     for mount in &container.mounts {
         texts.extend([
-            ("mounts", &mount.source, &sources),
-            ("mounts", &mount.target, &fields),
+            ("mounts", &mount.source, Group::Sources),
+            ("mounts", &mount.target, Group::Fields),
         ]);
         if let MountKind::Volume(Some(options)) = &mount.kind {
             let driver = options.driver.iter().flat_map(|it| it.options.values());
             let values = options.labels.values().chain(driver);
-            texts.extend(values.map(|text| ("mounts", text, &fields)));
+            texts.extend(values.map(|text| ("mounts", text, Group::Fields)));
         }
     }
     texts.retain(|(_, text, _)| is_in(text));
+    texts
+}
+
+fn try_out(spec: &ServiceSpec) -> Result<(), Invalid> {
+    let texts = templates(spec);
     if texts.is_empty() {
         return Ok(());
     }
     let context = sample(&spec.name, &spec.labels);
-    for (what, text, budget) in texts {
+    let (hostname, sources) = (Budget::for_names(), Budget::for_names());
+    let fields = Budget::for_fields();
+    for (what, text, group) in texts {
+        let budget = match group {
+            Group::Hostname => &hostname,
+            Group::Sources => &sources,
+            Group::Fields => &fields,
+        };
         if let Err(why) = service::expand_within(text, &context, budget)
             && budget.is_exceeded()
         {

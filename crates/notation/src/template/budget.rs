@@ -28,10 +28,16 @@ struct Counter {
 }
 
 impl Budget {
-    /// For the mount sources of a task, its hostname or its log tag. It is small, because managers expand names whenever
-    /// they place a task. A name takes about 20 steps.
+    /// For the mount sources of a task, its hostname or its log tag. It is small, because managers expand the names of
+    /// each task that they place. A name takes about 20 steps.
     pub fn for_names() -> Budget {
         Budget::new(20_000, 1 << 20, 256 << 10)
+    }
+
+    /// For the mount sources of a stored task, when a manager derives its claims. Applying the log depends on the result,
+    /// and 0.3.0 had no limit, so this stops only what would harm the manager. Changing it changes what old entries do.
+    pub fn for_claims() -> Budget {
+        Budget::new(1_000_000, 64 << 20, 16 << 20)
     }
 
     /// For the other fields of a task. The kernel accepts about 2 MiB of variables.

@@ -54,7 +54,12 @@ fn join(arguments: &[Value]) -> Result<Value, String> {
 
 /// Lists the fields that a template for [`expand`] uses, such as `.Task.Slot`. Fails if it is invalid for any data.
 pub fn fields(text: &str) -> Result<Vec<String>, String> {
-    let template = Template::parse_within(text, FUNCTIONS, &Budget::for_fields())?;
+    fields_within(text, &Budget::for_fields())
+}
+
+/// Like [`fields`], for a caller that tells a mistake from an exceeded `budget`.
+pub fn fields_within(text: &str, budget: &Budget) -> Result<Vec<String>, String> {
+    let template = Template::parse_within(text, FUNCTIONS, budget)?;
     let mut survey = Survey {
         fields: Vec::new(),
         variables: Vec::new(),

@@ -35,7 +35,7 @@ fn good() -> ServiceSpec {
 fn check(text: &str, change: impl FnOnce(&mut ServiceSpec)) {
     let mut spec = good();
     change(&mut spec);
-    match service(&spec) {
+    match service(&spec).and_then(|()| super::template::cost(&spec, &[])) {
         Ok(()) => assert!(text.is_empty(), "accepted instead of {text:?}"),
         Err(Invalid(actual)) => assert!(
             !text.is_empty() && actual.contains(text),

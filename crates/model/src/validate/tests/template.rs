@@ -90,3 +90,50 @@ fn a_costly_config_is_refused_only_as_a_template() {
         true
     ));
 }
+
+fn with_volume(source: &str, replicas: u64) -> ServiceSpec {
+    let mut spec = good();
+    spec.mode = Mode::Replicated {
+        replicas: Some(replicas),
+    };
+    let mounts = vec![mount(source, "/a", VolumeOptions::default())];
+    Arc::make_mut(&mut spec.task).container.mounts = mounts;
+    spec
+}
+
+#[test]
+fn a_stored_volume_name_above_the_limit_of_new_ones_keeps_its_claim() {
+    let source =
+        r#"{{$a := printf "%9999s" ""}}"#.to_owned() + &"{{$a = print $a $a}}".repeat(7) + "data";
+    let spec = with_volume(&source, 1);
+    assert!(size(&spec, &[]).is_err());
+    let volumes = spec.local_volumes(&"id".into());
+    assert_eq!(Vec::from_iter(volumes.iter().map(|it| &it.name)), ["data"]);
+}
+
+#[test]
+fn a_stored_costly_template_may_stay_but_not_change() {
+    let deep = "{{if 1}}".repeat(150) + &"{{end}}".repeat(150);
+    for source in [doubling(), deep] {
+        let stored = with_volume(&source, 1);
+        for replicas in [0, 5] {
+            let scaled = with_volume(&source, replicas);
+            assert_eq!(service(&scaled), Ok(()));
+            assert_eq!(size(&scaled, &[&stored]), Ok(()));
+            assert!(size(&scaled, &[]).is_err());
+        }
+        assert!(size(&with_volume(&(source + "x"), 1), &[&stored]).is_err());
+    }
+}
+
+#[test]
+fn the_labels_that_names_read_are_limited_over_all_tasks() {
+    for (labels, replicas, fits) in [(200, 100_000, true), (4000, 10_000, false)] {
+        let mut spec = with_volume("v{{.Task.Slot}}", replicas);
+        spec.labels = (0..labels)
+            .map(|n| (format!("k{n}"), "v".repeat(25)))
+            .collect();
+        assert_eq!(size(&spec, &[]).is_ok(), fits);
+        assert_eq!(size(&spec, &[&spec]), Ok(()));
+    }
+}
