@@ -40,13 +40,19 @@ fn a_harmful_spec_of_0_3_0_is_held_back_and_a_large_one_runs() -> Result<()> {
             .with("/Labels", label)
             .create(&host.api())?;
         settled(&host.api(), "large", 1, DEADLINE)?;
+        // 0.3.0 survives the specs below as long as they wait for a dependency, because they have no task until then.
+        let waits = json!({"DependsOn": [{"Service": "first", "Condition": "started"}]});
+        let doubling = "{{$a = print $a $a}}".repeat(20);
+        let variable = r#"A={{$a := printf "%9999s" ""}}"#.to_owned() + &doubling;
+        Service::named("template")
+            .with("/TaskTemplate/ContainerSpec/Env", json!([variable]))
+            .with("/Starling", waits.clone())
+            .create(&host.api())?;
         for name in ["corrected", "removed"] {
             let mounts = json!([{"Type": "volume", "Source": name, "Target": "/v"}]);
-            // 0.3.0 survives them as long as they wait for a dependency, because they have no task until then.
-            let waits = json!({"DependsOn": [{"Service": "first", "Condition": "started"}]});
             preferring(name, 15_000)
                 .with("/TaskTemplate/ContainerSpec/Mounts", mounts)
-                .with("/Starling", waits)
+                .with("/Starling", waits.clone())
                 .create(&host.api())?;
         }
         Ok(())
@@ -58,15 +64,14 @@ fn a_harmful_spec_of_0_3_0_is_held_back_and_a_large_one_runs() -> Result<()> {
         eventually("the task says why it waits", DEADLINE, || {
             let tasks = host.cli_words("service ps --no-trunc removed", &[])?;
             ensure!(tasks.contains("held back"), "{tasks}");
+            ensure!(held_back(host)? == 3, "{}", host.api().get("/info")?);
             Ok(())
-        })?;
-        ensure!(held_back(host)? == 2);
-        Ok(())
+        })
     })?;
-    story.step("an admin corrects one and removes the other", || {
+    story.step("an admin corrects one and removes the others", || {
         let correct = "service update -d --no-resolve-image --placement-pref-rm spread=node.labels.a corrected";
         host.cli_words(correct, &[])?;
-        host.cli_words("service rm removed", &[])?;
+        host.cli_words("service rm removed template", &[])?;
         settled(&host.api(), "corrected", 1, DEADLINE)?;
         ensure!(held_back(host)? == 0);
         Ok(())

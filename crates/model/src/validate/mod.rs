@@ -35,7 +35,7 @@ pub use service::{MAX_DEPENDENCIES, MAX_REPLICAS, service};
 pub use size::{MAX_COPIES, MAX_SPEC_BYTES, MAX_TASKS, allowed_bytes, not_held_back, size};
 pub use syslog::{LogAddress, LogFormat, SyslogFormat};
 pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
-pub use template::templated_data;
+pub use template::{has_costly_templates, templated_data};
 pub use user::user;
 
 /// An invalid request, with a message for the user.

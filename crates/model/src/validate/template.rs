@@ -56,6 +56,11 @@ pub(super) fn cost(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), In
     }
 }
 
+/// Whether nodes reject the tasks of a stored spec, because its templates exceed their budgets.
+pub fn has_costly_templates(spec: &ServiceSpec) -> bool {
+    try_out(spec).is_err()
+}
+
 /// The templates that share a budget.
 #[derive(Clone, Copy, PartialEq)]
 enum Group {

@@ -9,6 +9,9 @@ use model::task::ReplaceReason;
 use model::{DesiredState, SlotKey, Task, TaskState, Timestamp};
 use std::sync::Arc;
 
+/// The most slots that are replaced at the same time. Each adds over 100 bytes to a log entry, which is limited to 8 MiB.
+const MAX_PARALLELISM: u64 = 20_000;
+
 /// In slots with more than one task, keeps one, preferably an up-to-date one. The others are stopped immediately or,
 /// under start-first, once the new one runs.
 pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
@@ -142,10 +145,9 @@ pub(super) fn replace(
     if let Some(at) = wake {
         plan.wake_at(at);
     }
-    let parallelism = if config.parallelism == 0 {
-        u64::MAX
-    } else {
-        config.parallelism
+    let parallelism = match config.parallelism {
+        0 => MAX_PARALLELISM,
+        asked => asked.min(MAX_PARALLELISM),
     };
     for slot in due {
         let members = &plan.slots[slot];
