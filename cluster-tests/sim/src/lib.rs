@@ -12,6 +12,8 @@
 
 mod checks;
 mod clients;
+#[cfg(test)]
+mod copies;
 mod daemon;
 mod events;
 mod executor;

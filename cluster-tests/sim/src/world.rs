@@ -208,6 +208,7 @@ impl World {
         };
         let node = Node {
             certificate: None,
+            copies: Default::default(),
             id: self.hosts[host].node.clone(),
             meta: Meta::default(),
             spec: NodeSpec {

@@ -46,3 +46,4 @@ mod transfers;
 mod upgrade;
 mod users;
 mod volume_claims;
+mod volume_copies;

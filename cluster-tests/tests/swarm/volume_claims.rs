@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use test_support::DEADLINE;
 
 /// A service that adds a line to its volume at each start.
-fn create(manager: &Host, name: &str, flags: &str) -> Result<Vec<Value>> {
+pub(super) fn create(manager: &Host, name: &str, flags: &str) -> Result<Vec<Value>> {
     let script = format!("echo started >>/data/starts; {RUN_UNTIL_STOPPED}");
     let line = format!(
         "service create -d --no-resolve-image --restart-delay 100ms --name {name} {flags} {IMAGE} sh -c"
@@ -19,11 +19,11 @@ fn create(manager: &Host, name: &str, flags: &str) -> Result<Vec<Value>> {
     settled(&manager.api(), name, 1, DEADLINE)
 }
 
-fn volume(host: &Host) -> PathBuf {
+pub(super) fn volume(host: &Host) -> PathBuf {
     host.dir().join("data/volumes/data")
 }
 
-fn has_started(host: &Host, times: usize) -> Result<()> {
+pub(super) fn has_started(host: &Host, times: usize) -> Result<()> {
     eventually("the database has started on its data", DEADLINE, || {
         let starts = fs::read_to_string(volume(host).join("_data/starts"))?;
         ensure!(starts.lines().count() == times, "{starts}");
@@ -31,7 +31,7 @@ fn has_started(host: &Host, times: usize) -> Result<()> {
     })
 }
 
-fn wait_for_task_error(manager: &Host, service: &str, words: &str) -> Result<()> {
+pub(super) fn wait_for_task_error(manager: &Host, service: &str, words: &str) -> Result<()> {
     eventually(words, DEADLINE, || {
         let has_error = |task: &Value| {
             task["Status"]["Err"]
@@ -106,9 +106,9 @@ fn a_database_stays_with_its_volume() -> Result<()> {
     story.step("the data outlives its service and a clean-up", || {
         manager.docker_words("service rm db", &[])?;
         has_no_container(worker)?;
-        worker.cli_words("volume prune -a -f", &[])?;
-        let refusal = worker.docker_refuses("volume rm -f data", &[])?;
-        ensure!(refusal.contains("volume release data"), "{refusal}");
+        let pruned = worker.try_cli(&["volume", "prune", "-a", "-f"])?;
+        let kept = String::from_utf8_lossy(&pruned.stderr);
+        ensure!(kept.contains("data is kept: it is claimed"), "{pruned:?}");
         create(manager, "db", DB)?;
         has_started(worker, 2)
     })?;

@@ -41,6 +41,7 @@ fn service(id: &str, mode: Mode) -> Change {
 fn node(id: &str) -> Change {
     Change::CreateNode(Box::new(Node {
         certificate: None,
+        copies: Default::default(),
         id: id.into(),
         meta: Meta::default(),
         spec: Default::default(),

@@ -222,6 +222,7 @@ go_json! {
     /// Part of the response to `GET /volumes?claims=1` on a manager.
     pub struct StarlingVolumeList {
         claims: Vec<VolumeClaim> = "Claims",
+        copies: Vec<VolumeCopy> = "Copies" omitempty,
     }
 
     /// A claim, which ties a local volume to a node.
@@ -238,6 +239,27 @@ go_json! {
         /// The current or last move.
         moved: Option<VolumeMove> = "Move" omitempty,
         retired: Vec<RetiredCopy> = "Retired" omitempty,
+        /// The names of the services that mount the volume; only with `services=1`.
+        services: Vec<String> = "Services" omitempty,
+    }
+
+    /// A volume on some node that has or once had a claim.
+    pub struct VolumeCopy {
+        /// Its name on that node, which differs from `volume` if it is retired.
+        name: String = "Name",
+        volume: String = "Volume",
+        /// `claimed`, `retired`, `released`, or `unclaimed` for one that may be the current copy but lacks the claim.
+        state: String = "State",
+        node_id: String = "NodeID",
+        host: String = "Host",
+        /// The node's, as in [`VolumeClaim`].
+        status: String = "Status",
+        /// Whether the node is the one that sent this response.
+        local: bool = "Local",
+        /// Bytes; -1 until the node has measured it.
+        size: i64 = "Size",
+        /// The latest modification time in it, by its host's clock.
+        written_at: Option<crate::Timestamp> = "WrittenAt" omitempty,
     }
 
     /// A move of a claimed volume between two hosts.
@@ -245,6 +267,8 @@ go_json! {
         id: String = "ID",
         from: String = "From",
         to: String = "To",
+        /// The target's ID, if the move has failed in a way that another target may avoid.
+        avoid: String = "Avoid" omitempty,
         /// `waiting`, `copying`, `stopping`, `finishing`, `starting`, `done` or `failed`.
         phase: String = "Phase",
         /// The bytes that the current or last copy has received, of `total` if that is known.

@@ -47,5 +47,7 @@ go_json! {
         volumes_deleted: Option<Vec<String>> = "VolumesDeleted",
         /// Bytes.
         space_reclaimed: u64 = "SpaceReclaimed",
+        /// One sentence for each volume that was kept for the swarm. A Starling extension.
+        warnings: Vec<String> = "Warnings" omitempty,
     }
 }

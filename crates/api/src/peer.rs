@@ -50,7 +50,7 @@ pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError
         return roles::admit(&call.api.actor, route, call.method.as_str(), &call.uri);
     }
     let id = match (route.access, route.resource) {
-        // A manager can mount any volume in a task, so an archive gives it no further access.
+        // A manager can mount any volume in a task, so an archive or a removal gives it no further access.
         (Access::Tunnel, Resource::System | Resource::Volume) => return Ok(()),
         (Access::Tunnel, Resource::Container) => id.to_owned(),
         (Access::Tunnel, Resource::Exec) => {
@@ -63,7 +63,7 @@ pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError
         }
         _ => {
             return Err(forbidden(
-                "a manager may only inspect, exec, attach, copy, and request stats and top of tasks, and export and import volumes: use the node's own socket for anything else",
+                "a manager may only inspect, exec, attach, copy, and request stats and top of tasks, export and import volumes, and remove copies of claimed ones: use the node's own socket for anything else",
             ));
         }
     };

@@ -22,6 +22,7 @@ mod usage;
 pub mod user;
 pub mod volume;
 mod volume_archive;
+mod volume_claim;
 pub mod volume_move;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};

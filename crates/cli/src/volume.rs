@@ -1,6 +1,7 @@
 //! `volume`: manages this host's volumes and the swarm's volume claims.
 
 use crate::claims::{self, WITH_CLAIMS};
+use crate::volume_claim::{self, ClaimArgs, ReleaseArgs};
 use crate::volume_move::{self, MoveArgs};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
 use clap::{Args, Subcommand};
@@ -53,7 +54,7 @@ pub enum VolumeCommand {
     Export(crate::volume_archive::ExportArgs),
     /// Create a volume, or replace its content, from a tar archive
     #[command(
-        after_help = "On a manager, a claimed volume is restored on its node. Any other volume is\nclaimed where it is imported, so that its service starts there.\n\nExamples:\n  starling volume import data data.tar.gz\n  starling volume import --node w1 data <data.tar"
+        after_help = "On a manager, a claimed volume is restored on its node. Any other volume is\nclaimed where it is imported, so that its service starts there. With --force\nand --node, the archive takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume import data data.tar.gz\n  starling volume import --force --node w2 data <data.tar"
     )]
     Import(crate::volume_archive::ImportArgs),
     /// Remove unused local volumes
@@ -63,9 +64,14 @@ pub enum VolumeCommand {
         after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
     )]
     Move(MoveArgs),
+    /// Give a volume's claim to its copy on a node, even if another copy is newer
+    #[command(
+        after_help = "Run this on a manager. 'volume ls' lists the copies. The others are kept.\n\nExample:\n  starling volume claim data w1"
+    )]
+    Claim(ClaimArgs),
     /// Release volume claims; tasks may then start on another host with an empty volume
     #[command(
-        after_help = "Run this on a manager. The volume stays on its host, where 'volume rm' can then remove it.\n\nExample:\n  starling volume release data"
+        after_help = "Run this on a manager. The volume stays on its host, and 'volume ls' lists it as released.\n\nExample:\n  starling volume release data"
     )]
     Release(ReleaseArgs),
 }
@@ -121,17 +127,12 @@ pub struct RmArgs {
     /// Volume names
     #[arg(required = true, value_name = "VOLUME")]
     pub names: Vec<String>,
-    /// Do not fail if the volume does not exist
+    /// Do not fail if the volume does not exist, or if a service without tasks mounts it
     #[arg(short, long)]
     pub force: bool,
-}
-
-/// Flags of `volume release`.
-#[derive(Debug, Clone, Default, Args)]
-pub struct ReleaseArgs {
-    /// Volume names
-    #[arg(required = true, value_name = "VOLUME")]
-    pub names: Vec<String>,
+    /// Remove the copy of a claimed volume on this node, from a manager
+    #[arg(long, value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub node: Option<String>,
 }
 
 /// Flags of `volume prune`.
@@ -172,9 +173,13 @@ pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
         }
         VolumeCommand::Rm(args) => {
             let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+            let volumes = match &args.node {
+                Some(node) => object("/nodes", node, "/engine/volumes")?,
+                None => "/volumes".into(),
+            };
             session
                 .each(&args.names, async |session: &mut Session, name: &str| {
-                    let path = object("/volumes", name, "")?;
+                    let path = object(&volumes, name, "")?;
                     session.client.delete(&path, query).await?;
                     Ok(name.to_owned())
                 })
@@ -182,15 +187,8 @@ pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
         }
         VolumeCommand::Prune(args) => prune(session, args).await,
         VolumeCommand::Move(args) => volume_move::run(session, args).await,
-        VolumeCommand::Release(args) => {
-            session
-                .each(&args.names, async |session: &mut Session, name: &str| {
-                    let path = object("/swarm/claims", name, "")?;
-                    session.client.delete(&path, &[]).await?;
-                    Ok(name.to_owned())
-                })
-                .await
-        }
+        VolumeCommand::Claim(args) => volume_claim::claim(session, args).await,
+        VolumeCommand::Release(args) => volume_claim::release(session, args).await,
     }
 }
 
@@ -230,8 +228,11 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         return claims::list(session, &format, answer);
     }
     let mut volumes = answer.volumes.unwrap_or_default();
-    if let Some(ours) = answer.starling.filter(|ours| !ours.claims.is_empty()) {
-        let table = claims::table(&volumes, &ours.claims)?;
+    if let Some(ours) = answer
+        .starling
+        .filter(|it| !it.claims.is_empty() || !it.copies.is_empty())
+    {
+        let table = claims::table(&volumes, &ours, api_types::Timestamp::now())?;
         return session.console.write(table.as_bytes());
     }
     volumes.sort_by(|a, b| natural_order(&a.name, &b.name));
@@ -294,6 +295,9 @@ async fn prune(session: &mut Session, args: &PruneArgs) -> Result<()> {
         .client
         .post_json("/volumes/prune", &query, None::<&()>)
         .await?;
+    for warning in &answer.warnings {
+        session.console.line_err(warning);
+    }
     let deleted = answer.volumes_deleted.unwrap_or_default();
     if !deleted.is_empty() {
         session

@@ -53,7 +53,7 @@ pub struct ImportArgs {
     /// A tar archive, plain or compressed with gzip, bzip2, xz or zstd (default: STDIN)
     #[arg(value_name = "FILE|-")]
     file: Option<PathBuf>,
-    /// Replace all files of a volume that is not empty
+    /// Replace all files of a volume that is not empty, or the volume of a lost host
     #[arg(short, long)]
     force: bool,
     /// Set labels if the volume is created (NAME=VALUE)

@@ -33,6 +33,13 @@ pub struct MoveArgs {
     pub cancel: bool,
 }
 
+/// A move that has not succeeded.
+struct Failure {
+    text: String,
+    /// The ID of its target, if another one may do; else empty.
+    avoid: String,
+}
+
 fn path(volume: &str) -> Result<String> {
     object("/swarm/claims", volume, "/move")
 }
@@ -67,15 +74,16 @@ pub(crate) async fn run(session: &mut Session, args: &MoveArgs) -> Result<()> {
     }
     let failures = wait(session, BTreeMap::from([(args.name.clone(), id)])).await?;
     match failures.into_values().next() {
-        Some(failure) => Err(Error::Failed(failure)),
+        Some(failure) => Err(Error::Failed(failure.text)),
         None => Ok(()),
     }
 }
 
 /// Moves all claimed volumes off the nodes with these IDs. Fails with the names of those that stay.
 pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()> {
-    let avoid: Vec<(&str, &str)> = nodes.iter().map(|id| ("avoid", id.as_str())).collect();
     let mut failures = BTreeMap::new();
+    // The targets that have failed to take each volume.
+    let mut tried: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     // Tasks may claim more volumes there meanwhile.
     loop {
         let all = poll(session, async |session: &mut Session| {
@@ -90,6 +98,8 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
         }
         let mut moves = BTreeMap::new();
         for VolumeClaim { volume, .. } in left {
+            let avoid = nodes.iter().chain(tried.get(&volume).into_iter().flatten());
+            let avoid = Vec::from_iter(avoid.map(|id| ("avoid", id.as_str())));
             match begin(session, &volume, &avoid).await {
                 Ok(id) => drop(moves.insert(volume, id)),
                 Err(Error::Api { message, .. }) => {
@@ -99,7 +109,14 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
                 Err(error) => return Err(error),
             }
         }
-        failures.extend(wait(session, moves).await?);
+        for (volume, Failure { text, avoid }) in wait(session, moves).await? {
+            match !avoid.is_empty() && tried.entry(volume.clone()).or_default().insert(avoid) {
+                true => session
+                    .console
+                    .line_err(format!("{text}; trying another node")),
+                false => drop(failures.insert(volume, text)),
+            }
+        }
         // A volume that was refused may have moved with another one.
         if let Ok(all) = claims(session).await {
             let stays = |claim: &&VolumeClaim| nodes.contains(&claim.node_id);
@@ -132,7 +149,7 @@ async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
 async fn wait(
     session: &mut Session,
     mut moves: BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>> {
+) -> Result<BTreeMap<String, Failure>> {
     let (mut lines, mut aside) = (ProgressLines::default(), session.console.aside(false));
     let mut ended = BTreeMap::new();
     let end = poll(session, async |session: &mut Session| {
@@ -152,10 +169,13 @@ async fn wait(
                 .and_then(|it| it.moved.as_ref())
                 .is_none_or(|it| it.id != *id)
             {
-                let lost = format!(
+                let text = format!(
                     "volume {volume} has been released or moved again: see 'starling volume ls'"
                 );
-                ended.entry(volume.clone()).or_insert(Err(lost));
+                let avoid = String::new();
+                ended
+                    .entry(volume.clone())
+                    .or_insert(Err(Failure { text, avoid }));
             }
         }
         Ok((ended.len() == moves.len()).then_some(()))
@@ -177,13 +197,16 @@ async fn wait(
 }
 
 /// The last line about a move that has ended.
-fn outcome(volume: &str, it: &VolumeMove) -> Option<std::result::Result<String, String>> {
+fn outcome(volume: &str, it: &VolumeMove) -> Option<std::result::Result<String, Failure>> {
     let VolumeMove {
         from, to, error, ..
     } = it;
     let moved = format!("moved {volume} from {from} to {to}");
     Some(match it.phase.as_str() {
-        "failed" => Err(format!("cannot move {volume} to {to}: {error}")),
+        "failed" => Err(Failure {
+            text: format!("cannot move {volume} to {to}: {error}"),
+            avoid: it.avoid.clone(),
+        }),
         "done" if !error.is_empty() => {
             Ok(format!("{moved}, but {error}: see 'starling service ps'"))
         }

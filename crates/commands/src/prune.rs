@@ -62,6 +62,9 @@ pub async fn system(session: &mut Session, args: &PruneArgs) -> Result<()> {
     deleted(session, "Networks", report.networks_deleted)?;
     if args.volumes {
         let report: volume::VolumePruneResponse = ask(session, "/volumes/prune", &wanted).await?;
+        for warning in &report.warnings {
+            session.console.line_err(warning);
+        }
         deleted(session, "Volumes", report.volumes_deleted)?;
         bytes += report.space_reclaimed;
     }

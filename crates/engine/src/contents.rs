@@ -18,6 +18,7 @@ pub use archive::{CopyIn, PathStat, TarStream};
 pub use changes::{Change, ChangeKind};
 pub use volume::VolumeImport;
 pub use walk::size_below;
+pub(crate) use walk::usage_below;
 
 use crate::container::Container;
 use crate::engine::Engine;

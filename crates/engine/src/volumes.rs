@@ -9,6 +9,7 @@
 //! derived from those records. An anonymous volume (requested without a name, or by the image) is removed with its
 //! container. Named volumes stay until they are removed explicitly.
 
+mod copies;
 pub(crate) mod copy;
 mod device;
 pub(crate) mod image;

@@ -51,7 +51,7 @@ pub(crate) async fn secure(
 
 fn outdated(Claim { volume, host, .. }: &Claim) -> ExecError {
     ExecError::permanent(format!(
-        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: run the service on the host that has the data, or delete the file volumes/{volume}/leaving in the data root to use this copy"
+        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or delete the file volumes/{volume}/leaving in the data root to use this copy"
     ))
 }
 
@@ -66,19 +66,20 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
         |error| ExecError::transient(format!("cannot check the claimed volume {volume}: {error}"));
     let installed = engine.install_copy(claim.task.as_str(), volume);
     installed.map_err(failed)?;
+    let mark = claim.task.as_str();
+    let record_chain = || engine.record_chain(volume, mark, &claim.follows);
     let problem = match (engine.volume_mark(volume).map_err(failed)?, claim.state) {
-        (VolumeMark::Marked(mark), _) if mark == claim.task.as_str() => return Ok(()),
+        (VolumeMark::Marked(has), _) if has == mark => return record_chain().map_err(failed),
         (VolumeMark::Missing, ClaimState::Adopted | ClaimState::Marked) => "is missing",
         (_, ClaimState::Marked) => "was replaced by another one of that name",
         _ if engine.is_leaving(volume).map_err(failed)? => return Err(outdated(claim)),
         (_, ClaimState::New | ClaimState::Adopted) => {
-            return engine
-                .mark_volume(volume, claim.task.as_str())
-                .map_err(failed);
+            let marked = engine.mark_volume(volume, mark);
+            return marked.and_then(|()| record_chain()).map_err(failed);
         }
     };
     Err(ExecError::permanent(format!(
-        "the claimed volume {volume} on host {host} {problem}: restore it with 'starling volume import' on a manager, or release it with 'starling volume release {volume}'. If it was moved after the backup from which this swarm was restored, constrain the service to its new host before the release"
+        "the claimed volume {volume} on host {host} {problem}: stop the service, and on a manager choose a copy from 'starling volume ls' with 'starling volume claim {volume} NODE', restore an archive with 'starling volume import', or start without the data after 'starling volume release {volume}'"
     )))
 }
 

@@ -11,6 +11,7 @@
 mod agenda;
 mod assign;
 mod backlog;
+pub mod copies;
 mod disks;
 mod facts;
 pub mod images;

@@ -161,6 +161,9 @@ impl Leader {
             self.rebalance(step);
             return;
         }
+        if self.settles_copies(step, false) {
+            return;
+        }
         let dirty = self.dirty.take();
         if dirty.everything {
             self.due = Agenda::default();
@@ -189,6 +192,16 @@ impl Leader {
         {
             self.propose_decision(step, changes);
         }
+    }
+
+    /// Proposes the decisions about unsettled copies of volumes. Returns whether there are any: the loops must see them.
+    pub(super) fn settles_copies(&mut self, step: &mut Step<'_>, is_recovering: bool) -> bool {
+        let proposals = crate::copies::decide(step.view, is_recovering);
+        let has_any = !proposals.is_empty();
+        for changes in proposals {
+            self.propose_decision(step, changes);
+        }
+        has_any
     }
 
     /// Proposes a loop's changes. No loop runs until the outcome is known.

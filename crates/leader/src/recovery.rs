@@ -2,19 +2,20 @@
 //!
 //! A node tells what it runs before its first session. Newer tasks are adopted. If the backup's spec would stop one of
 //! them, its service is frozen until the operator updates or removes it. A spec that a node reports is therefore never
-//! started elsewhere on that node's word, and it gives the node no secret.
+//! started elsewhere on that node's word, and it gives the node no secret. Claims follow from the copies that the nodes
+//! report; see [`crate::copies`].
 
 use super::{Leader, Step};
 use model::assignment::{AssignedTask, Inventory};
 use model::backup::RecoveryChange;
-use model::moves::Phase;
+use model::copies::{Copies, FORMAT_WITH_COPIES, VolumeCopy};
 use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
 use model::{
-    Change, Claim, DesiredState, Meta, Mode, Node, NodeId, NodeState, Service, ServiceSpec, Task,
-    TaskSpec, TaskState, TaskStatus, Timestamp, validate,
+    Change, Claim, ClaimState, DesiredState, Meta, Mode, Node, NodeId, NodeSpec, NodeState,
+    Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Holder, Store};
 
@@ -37,10 +38,12 @@ impl Leader {
         let is_back = |id: &NodeId| {
             view.node(id).is_none_or(|node| {
                 let is_heard = !recovery.unheard.contains(id) && self.sessions.contains_key(id);
-                node.status.state == NodeState::Ready && is_heard
+                let has_reported = node.copies.is_reported || view.format() < FORMAT_WITH_COPIES;
+                node.status.state == NodeState::Ready && is_heard && has_reported
             })
         };
-        if step.now >= recovery.wait_until || recovery.awaited.iter().all(is_back) {
+        let is_over = step.now >= recovery.wait_until || recovery.awaited.iter().all(is_back);
+        if is_over && !self.settles_copies(step, true) {
             self.propose_decision(step, vec![Change::Recovery(RecoveryChange::EndWait)]);
         }
         true
@@ -56,12 +59,15 @@ pub fn stopped_tasks(
 ) -> Vec<Change> {
     let mut changes = Vec::new();
     for task in view.tasks_on_node(node).filter(|t| t.holds_resources()) {
-        let Some((has, _)) = inventory.tasks.get(&task.id) else {
+        let Some((has, status)) = inventory.tasks.get(&task.id) else {
             changes.extend(end(task, now));
             continue;
         };
         // The reaper decides when a task is deleted.
-        let desired = has.desired.min(DesiredState::Shutdown);
+        let desired = match would_start_with_claim(has, status) {
+            true => DesiredState::Shutdown,
+            false => has.desired.min(DesiredState::Shutdown),
+        };
         if desired > task.desired {
             let id = task.id.clone();
             changes.push(Change::SetDesired { id, desired });
@@ -70,7 +76,12 @@ pub fn stopped_tasks(
     changes
 }
 
-fn dismiss(task: &Task) -> Change {
+/// Such a task is given up, because its claim may be outdated. Its replacement is placed by what all nodes have.
+fn would_start_with_claim(has: &AssignedTask, status: &TaskStatus) -> bool {
+    status.state < TaskState::Starting && !has.claims.is_empty()
+}
+
+pub(crate) fn dismiss(task: &Task) -> Change {
     Change::SetDesired {
         id: task.id.clone(),
         desired: task.desired.max(DesiredState::Shutdown),
@@ -94,6 +105,9 @@ pub fn adopt(
     let epoch = view.recovery()?.epoch;
     let is_to_run = matches!(has.desired, DesiredState::Running | DesiredState::Complete);
     if !is_to_run || status.state.is_terminal() || view.task(&has.id).is_some() {
+        return None;
+    }
+    if would_start_with_claim(has, status) {
         return None;
     }
     let service = view.service(&has.service).map(AsRef::as_ref);
@@ -133,63 +147,79 @@ pub fn adopt(
             changes.extend(why.map(|why| freeze(service, why)));
         }
     }
-    // The claims come first, so that a reason above replaces theirs for a freeze.
-    let mut all = Vec::new();
-    let volumes = task.local_volumes();
-    for claim in has.claims.iter().filter(|_| view.claims_are_on()) {
-        if volumes.iter().any(|it| it.name == claim.volume) {
-            all.extend(adopt_claim(view, node, claim, epoch)?);
-        }
-    }
-    all.extend(changes);
-    all.push(Change::Recovery(RecoveryChange::AdoptTask(Box::new(task))));
-    Some(all)
-}
-
-/// The changes that adopt a claim which `node` got with a task, or `None` if another node is using the volume.
-fn adopt_claim(view: &Store, node: &NodeId, has: &Claim, epoch: u64) -> Option<Vec<Change>> {
-    let mut changes = Vec::new();
-    let mut claim = Claim {
-        node: node.clone(),
-        // These are orders for other nodes.
-        retired: Vec::new(),
-        ..has.clone()
-    };
-    if let Some(known) = view.claim(&has.volume) {
-        // Only a claim from before the restore gives way, and only to one that was moved later.
-        let was_moved =
-            has.moved.is_some() && has.task != known.task && has.meta.version > known.meta.version;
-        if !was_moved || known.meta.version > epoch || known.moving().is_some() {
-            return Some(changes);
-        }
-        for task in view.tasks_using(known).filter(|task| task.is_wanted()) {
-            if task.status.state == TaskState::Running && !is_unconfirmed(view, task) {
-                return None;
-            }
-            changes.push(dismiss(task));
-        }
-        let volume = has.volume.clone();
-        if known.node != *node {
-            changes.extend(freeze_mounters(view, &volume, view.node(node)?.hostname()));
-        }
-        changes.push(Change::RemoveClaim { volume });
-        claim.retired.clone_from(&known.retired);
-    }
-    claim.restore();
-    // A task keeps the claim as it was at its assignment.
-    if let Some(it) = claim
-        .moved
-        .as_mut()
-        .filter(|it| it.phase == Phase::Starting)
-    {
-        (it.phase, it.stopped_at) = (Phase::Done, None);
-    }
-    changes.push(Change::CreateClaim(Box::new(claim)));
+    changes.push(Change::Recovery(RecoveryChange::AdoptTask(Box::new(task))));
     Some(changes)
 }
 
-/// Only the node says that the volume has moved to it, so it gets no further tasks and secrets until the operator agrees.
-fn freeze_mounters(view: &Store, volume: &str, host: &str) -> Vec<Change> {
+/// The report of copies that follows from a node's tasks. It is all that a node of 0.3.0 tells, which has no chains on
+/// disk either. `is_all` says that the node sends no report of its own.
+pub fn copies_of_tasks(
+    view: &Store,
+    node: &NodeId,
+    inventory: &Inventory,
+    is_all: bool,
+) -> Option<Change> {
+    let known = view.node(node)?.copies.list.iter();
+    let mut copies = BTreeMap::from_iter(known.map(|it| (it.name.clone(), it.clone())));
+    let tasks = inventory.tasks.values();
+    let has_volumes = TaskState::Ready..=TaskState::Running;
+    let tasks = tasks.filter(|(_, status)| has_volumes.contains(&status.state));
+    for claim in tasks.flat_map(|(task, _)| &task.claims) {
+        let mut copy = VolumeCopy::of(claim);
+        // Both claims are from one log, in which a volume has one at a time.
+        match view.claim(&claim.volume) {
+            Some(saved) if saved.meta.version >= claim.meta.version => continue,
+            Some(saved) => copy.follows.insert(0, saved.task.to_string()),
+            None => {}
+        }
+        copies.insert(copy.name.clone(), copy);
+    }
+    let copies = Copies {
+        is_reported: is_all,
+        list: copies.into_values().collect(),
+    };
+    crate::copies::report(view, node, &copies)
+}
+
+/// The changes by which the manager `new` replaces `old`, the node that its host was before the restore. It gets the
+/// labels, and the claims of the volumes that it may have.
+pub fn take_place(view: &Store, old: &Node, new: &Node, now: Timestamp) -> Vec<Change> {
+    let mut changes = stopped_tasks(view, &old.id, &Inventory::default(), now);
+    changes.push(Change::UpdateNodeSpec {
+        id: new.id.clone(),
+        if_version: new.meta.version,
+        spec: NodeSpec {
+            name: old.spec.name.clone(),
+            labels: old.spec.labels.clone(),
+            ..new.spec.clone()
+        },
+    });
+    changes.push(Change::RemoveNode { id: old.id.clone() });
+    let held = BTreeSet::from_iter(new.copies.list.iter().map(|it| (&*it.name, &*it.mark)));
+    for claim in view.claims().filter(|claim| claim.node == old.id) {
+        let Claim {
+            volume,
+            task,
+            service,
+            state,
+            ..
+        } = claim.as_ref();
+        // An adopted volume has no mark to be recognized by. Its task is rejected if it is missing.
+        if *state == ClaimState::Adopted || held.contains(&(volume.as_str(), task.as_str())) {
+            let own = Claim {
+                follows: VolumeCopy::of(claim).follows,
+                ..Claim::with_mark(volume.clone(), task.clone(), service, new, *state)
+            };
+            let volume = volume.clone();
+            changes.push(Change::RemoveClaim { volume });
+            changes.push(Change::CreateClaim(Box::new(own)));
+        }
+    }
+    changes
+}
+
+/// Only the node says that its copy is newer, so it gets no further tasks and secrets until the operator agrees.
+pub(crate) fn freeze_mounters(view: &Store, volume: &str, host: &str) -> Vec<Change> {
     let mounters = scheduler::mounters(view, &BTreeSet::from([volume.to_owned()]));
     let mut seen = BTreeSet::new();
     let services = mounters.iter().map(|it| it.service);
@@ -197,7 +227,7 @@ fn freeze_mounters(view: &Store, volume: &str, host: &str) -> Vec<Change> {
     let frozen = services.map(|service| {
         let name = &service.spec.name;
         let why = format!(
-            "{host} reports that volume {volume} was moved there after the backup, and service {name} may have changed too"
+            "{host} reports that volume {volume} came there after the backup, and service {name} may have changed too"
         );
         freeze(service, why)
     });
@@ -205,7 +235,7 @@ fn freeze_mounters(view: &Store, volume: &str, host: &str) -> Vec<Change> {
 }
 
 /// Whether the task is known only from the backup: its node has not told that it still has it.
-fn is_unconfirmed(view: &Store, task: &Task) -> bool {
+pub(crate) fn is_unconfirmed(view: &Store, task: &Task) -> bool {
     view.recovery().is_some_and(|recovery| {
         let is_silent = |id: &NodeId| {
             let is_down = |node: &Arc<Node>| node.status.state == NodeState::Down;

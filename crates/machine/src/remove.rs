@@ -274,25 +274,36 @@ async fn survey(
         let knows_claims = !["0.1.", "0.2."]
             .iter()
             .any(|old| manager.info.server_version.starts_with(old));
-        let claims = match volumes.starling {
-            Some(ours) => ours.claims,
+        let ours = match volumes.starling {
+            Some(ours) => ours,
             None if knows_claims => return Err(failed("the swarm has no leader")),
-            None => Vec::new(),
+            None => Default::default(),
         };
         let images = images::last_copies(&manager, &machine.node).await?;
-        Ok((manager.nodes().await?, claims, images))
+        Ok((manager.nodes().await?, ours, images))
     };
-    let (nodes, claims, last_copies) = progress
+    let (nodes, ours, last_copies) = progress
         .until("the swarm reports what is on it", read)
         .await?;
     let fate = match machine.driver.vm() {
         Some(_) => "is deleted",
         None => "stays there",
     };
-    for claim in claims.iter().filter(|claim| claim.node_id == machine.node) {
+    for claim in ours
+        .claims
+        .iter()
+        .filter(|claim| claim.node_id == machine.node)
+    {
         let (volume, service) = (&claim.volume, &claim.service);
         progress.warn(&format!(
-            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you run 'volume release {volume}'; to keep using it, run 'volume move' first"
+            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you import or release the volume; to keep using it, run 'volume move' first"
+        ));
+    }
+    let copies = ours.copies.iter().filter(|it| it.node_id == machine.node);
+    for copy in copies.filter(|it| it.state != "claimed") {
+        let (state, name) = (&copy.state, &copy.name);
+        progress.warn(&format!(
+            "the {state} copy {name} is on it: the data {fate}; to save it, run 'volume export --node' first"
         ));
     }
     for image in last_copies.iter().filter(|_| nodes.len() > 1) {

@@ -224,6 +224,7 @@ impl CaService {
         let node = node_of(&request.csr_pem);
         let reply = self.sign(&cluster, &request.csr_pem, &node, role)?;
         let object = Node {
+            copies: Default::default(),
             certificate: request
                 .reports
                 .then(|| roots::current_record(&cluster, key)),

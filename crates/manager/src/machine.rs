@@ -247,6 +247,7 @@ mod tests {
     fn entry(batch: u64, at: Timestamp) -> Vec<u8> {
         let node = model::Node {
             certificate: None,
+            copies: Default::default(),
             id: NodeId::from("n"),
             meta: model::Meta::default(),
             spec: model::NodeSpec::default(),

@@ -185,6 +185,7 @@ mod tests {
     fn mismatch(desired: Role, role: Role, member: Option<u64>) -> Option<Role> {
         let node = Node {
             certificate: None,
+            copies: Default::default(),
             id: "n".into(),
             meta: Meta::default(),
             spec: NodeSpec {

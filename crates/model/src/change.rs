@@ -318,7 +318,21 @@ pub enum Change {
     },
     /// A step of a move of claimed volumes.
     Move(crate::moves::MoveChange),
-    /// Releases a claim. The volume stays.
+    /// Replaces the list of a node's copies of volumes. What was decided about a copy stays.
+    SetNodeCopies {
+        /// Which node.
+        id: NodeId,
+        /// Its report.
+        copies: crate::copies::Copies,
+    },
+    /// Records that copies no longer keep tasks from starting.
+    SettleCopies {
+        /// The volume.
+        volume: String,
+        /// The copies that the decision has considered, each as its node and its name there.
+        copies: Vec<(NodeId, String)>,
+    },
+    /// Releases a claim. The volume stays, as a settled copy.
     RemoveClaim {
         /// The volume.
         volume: String,

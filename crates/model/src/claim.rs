@@ -28,6 +28,8 @@ pub struct Claim {
     pub service: String,
     /// The volume's mark: the ID of the task that the claim was created for, or of the last move that switched it.
     pub task: TaskId,
+    /// The marks of the copies that the volume succeeds; see [`crate::copies`]. Completed by the store with each mark.
+    pub follows: Vec<String>,
     /// Written by the orchestrator.
     pub state: ClaimState,
     /// Its current or last move. Written by the steps of moves, like the two lists.
@@ -52,13 +54,25 @@ pub enum ClaimState {
 impl Claim {
     /// A claim of `volume` on `node`, for `task`.
     pub fn new(volume: String, task: &Task, node: &Node, state: ClaimState) -> Claim {
+        Claim::with_mark(volume, task.id.clone(), &task.service_name, node, state)
+    }
+
+    /// A claim of `volume` on `node` with this mark, for the service with this name.
+    pub fn with_mark(
+        volume: String,
+        mark: TaskId,
+        service: &str,
+        node: &Node,
+        state: ClaimState,
+    ) -> Claim {
         Claim {
             volume,
             meta: Meta::default(),
             node: node.id.clone(),
             host: node.hostname().into(),
-            service: task.service_name.to_string(),
-            task: task.id.clone(),
+            service: service.into(),
+            task: mark,
+            follows: Vec::new(),
             state,
             moved: None,
             retired: Vec::new(),

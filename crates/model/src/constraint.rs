@@ -198,6 +198,7 @@ mod tests {
     fn node() -> Node {
         Node {
             certificate: None,
+            copies: Default::default(),
             id: NodeId::from("n1"),
             meta: Meta::default(),
             spec: NodeSpec {

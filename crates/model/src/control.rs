@@ -155,9 +155,18 @@ pub enum Write {
         /// Its name.
         name: String,
     },
-    /// Releases the claim of the volume with this name. Answers [`Written::Done`].
+    /// Releases the claim of the volume with this name, and settles its copies. Answers [`Written::Done`].
     ReleaseClaim(String),
-    /// Claims a volume that was imported on a node, unless it is claimed there already. Answers [`Written::Done`].
+    /// Releases a claim that no service needs, so that its node can remove the volume. Answers [`Written::Done`].
+    ReleaseUnused {
+        /// The volume's name.
+        volume: String,
+        /// The node that is to remove it.
+        node: NodeId,
+        /// Whether services may name it, as long as they have no tasks.
+        force: bool,
+    },
+    /// Claims the volume that a node has, and settles all other copies. Answers [`Written::Done`].
     ClaimVolume {
         /// The volume's name.
         volume: String,
@@ -165,6 +174,8 @@ pub enum Write {
         node: NodeId,
         /// A random ID, for [`crate::Claim::task`].
         mark: crate::TaskId,
+        /// Whether a claim with another mark gives way.
+        replace: bool,
     },
     /// Begins to move a claimed volume, with those that share a task with it. Answers [`Written::Done`].
     MoveVolume {
@@ -213,7 +224,7 @@ pub enum Query {
     SecretsAndConfigs(SecretOrConfigKind, Selector<SecretOrConfigId>),
     /// Networks.
     Networks(Selector<NetworkId>),
-    /// All volume claims, with those of their nodes that exist.
+    /// All volume claims, with those of their nodes that exist and the nodes that have copies.
     Claims,
     /// The images that services name, or only the pinned one with this ID. Fails while older managers remain.
     Images(Option<String>),

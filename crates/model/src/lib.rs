@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod constraint;
 pub mod container;
 pub mod control;
+pub mod copies;
 pub mod cron;
 pub mod dependency;
 pub mod device;

@@ -83,6 +83,22 @@ impl Phase {
 }
 
 impl Move {
+    /// The error of a move that an operator has canceled.
+    pub const CANCELED: &str = "the move was canceled";
+
+    /// The error for what one of the two hosts has reported.
+    pub fn error_on(host: &str, why: &str) -> String {
+        format!("on {host}: {why}")
+    }
+
+    /// Whether it has failed in a way that another target may avoid. Once tasks were stopped for it, only the target's
+    /// own error is worth another pause.
+    pub fn may_succeed_elsewhere(&self) -> bool {
+        let is_on = |host: &str| self.error.starts_with(&Move::error_on(host, ""));
+        let is_open = self.error != Move::CANCELED && self.stopped_at.is_none();
+        self.phase == Phase::Failed && (is_on(&self.to) || (is_open && !is_on(&self.from)))
+    }
+
     /// Whether it can still fail: the claim has not been switched.
     pub fn is_under_way(&self) -> bool {
         self.phase < Phase::Starting
@@ -112,10 +128,15 @@ pub struct Leftover {
 impl Leftover {
     /// The name that the former source gives its copy of `volume`.
     pub fn name(&self, volume: &str) -> String {
-        let volume: String = volume.chars().take(NAME_PREFIX).collect();
-        let suffix: String = self.id.as_str().chars().rev().take(NAME_SUFFIX).collect();
-        format!("{volume}.retired-{suffix}")
+        retired_name(volume, self.id.as_str())
     }
+}
+
+/// The name of a retired copy of `volume`. `id` tells it from others.
+pub fn retired_name(volume: &str, id: &str) -> String {
+    let volume: String = volume.chars().take(NAME_PREFIX).collect();
+    let suffix: String = id.chars().rev().take(NAME_SUFFIX).collect();
+    format!("{volume}.retired-{suffix}")
 }
 
 impl Claim {
@@ -137,7 +158,7 @@ impl Claim {
         ))
     }
 
-    /// Prepares a claim from a backup or from a node for a restored swarm. A move that was under way may have switched
+    /// Prepares a claim from a backup for a restored swarm. A move that was under way may have switched
     /// since, so the target gets no order to delete its copy.
     pub fn restore(&mut self) {
         self.discarded.clear();
@@ -254,6 +275,8 @@ pub enum Order {
         volume: String,
         /// The claim's mark.
         mark: String,
+        /// The claim's chain.
+        follows: Vec<String>,
     },
     /// The move has failed: delete its copy. Nothing else deletes a sealed copy.
     Discard {

@@ -29,6 +29,8 @@ pub struct Node {
     pub certificate: Option<CertificateRecord>,
     /// Set while it is a member of the Raft group. Written by the leader when membership changes.
     pub manager: Option<ManagerStatus>,
+    /// Its copies of claimed volumes. Written by the store, from the node's reports and the decisions about them.
+    pub copies: crate::copies::Copies,
 }
 
 impl Node {
@@ -49,6 +51,11 @@ impl Node {
         self.description
             .as_ref()
             .is_some_and(|d| d.disk_nearly_full)
+    }
+
+    /// See [`NodeDescription::reports_copies`].
+    pub fn reports_copies(&self) -> bool {
+        self.description.as_ref().is_some_and(|d| d.reports_copies)
     }
 }
 
@@ -158,6 +165,8 @@ pub struct NodeDescription {
     pub has_claims: bool,
     /// Whether its data root has so little space that it gets no new tasks. Only this field changes during a session.
     pub disk_nearly_full: bool,
+    /// Whether it reports its copies of claimed volumes. Nodes up to 0.3.0 do not.
+    pub reports_copies: bool,
 }
 
 /// Liveness of a node.

@@ -1,63 +1,110 @@
-//! Which volumes of this host must not be deleted, since the cluster has claimed them.
+//! Which volumes of this host must not be deleted, since the cluster has claimed them or they may be the last good copy.
 
 use crate::Swarm;
 use crate::swarm::LocalState;
 use engine::{ANONYMOUS_LABEL, Engine, Volume, VolumeMark};
 use futures_util::future::select_ok;
+use manager::Connector;
 use std::time::Duration;
+use tokio::time::timeout;
+use tonic::Code;
 use wire::pb::dispatcher::VolumeNames;
 
 /// The timeout for the leader's response: enough for an election, but short enough for cleaning up an isolated host.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// The time limit of a release, which is enough for an entry on a slow disk.
+const RELEASE_LIMIT: Duration = Duration::from_secs(10);
 
-/// The claims on this host's volumes.
-pub(crate) struct Claims {
-    engine: Engine,
-    /// `None` if no leader responded.
-    claimed: Option<VolumeNames>,
+/// What the swarm says about this host's volumes.
+pub(crate) enum Claims {
+    /// The host is not in a swarm.
+    Outside,
+    /// No leader responded.
+    Unknown,
+    /// The answer of the leader at this address.
+    Known(VolumeNames, Connector, String),
 }
 
 impl Claims {
-    pub(crate) async fn ask(swarm: &Swarm, engine: &Engine) -> Claims {
-        Claims {
-            engine: engine.clone(),
-            claimed: ask_leader(swarm).await,
+    pub(crate) async fn ask(swarm: &Swarm) -> Claims {
+        let info = swarm.info();
+        if info.state == LocalState::Inactive {
+            return Claims::Outside;
+        }
+        let membership = swarm.membership().borrow().clone();
+        let Some(membership) = membership.filter(|_| !info.managers.is_empty()) else {
+            return Claims::Unknown;
+        };
+        let connector = &membership.connector;
+        let calls = info.managers.iter().map(|(_, address)| {
+            Box::pin(async move {
+                let claimed = connector.claimed_volumes(address).await;
+                claimed.map(|it| Claims::Known(it, connector.clone(), address.clone()))
+            })
+        });
+        match timeout(ANSWER_LIMIT, select_ok(calls)).await {
+            Ok(Ok((claims, _))) => claims,
+            _ => Claims::Unknown,
         }
     }
 
-    /// The reason a volume must not be removed, if any.
-    pub(crate) fn objection(&self, volume: &str) -> Option<String> {
-        let mark = self.engine.volume_mark(volume);
-        let Some(claimed) = &self.claimed else {
-            return matches!(mark, Ok(VolumeMark::Marked(_)) | Err(_)).then(|| {
-                "volume may be claimed by the swarm, and no manager answers: try again, or leave the swarm first".into()
-            });
+    /// Releases the claim of a volume that a client removes by name, if it has one.
+    ///
+    /// # Errors
+    /// The reason why the volume must stay.
+    pub(crate) async fn release(
+        &self,
+        engine: &Engine,
+        volume: &str,
+        force: bool,
+    ) -> Result<(), String> {
+        let mark = engine.volume_mark(volume);
+        let (claimed, connector, leader) = match self {
+            Claims::Known(claimed, connector, leader) => (claimed, connector, leader),
+            Claims::Unknown if matches!(mark, Ok(VolumeMark::Marked(_)) | Err(_)) => {
+                return Err("volume may be claimed by the swarm, and no manager answers: try again, or leave the swarm first".into());
+            }
+            Claims::Unknown | Claims::Outside => return Ok(()),
         };
-        let has_mark =
-            matches!(mark, Ok(VolumeMark::Marked(mark)) if claimed.marks.contains(&mark));
-        (has_mark || claimed.names.iter().any(|name| name == volume)).then(|| {
-            format!("volume is claimed by the swarm: run 'starling volume release {volume}' on a manager first")
-        })
+        if !claimed.names.iter().any(|name| name == volume) {
+            return match mark {
+                Ok(VolumeMark::Marked(mark)) if claimed.marks.contains(&mark) => Err(format!(
+                    "volume is claimed by the swarm under another node ID: on a manager, use it with 'starling volume claim {volume} NODE', or give it up with 'starling volume release {volume}'"
+                )),
+                _ => Ok(()),
+            };
+        }
+        let released = connector.release_unused(leader, volume, force);
+        let why = match timeout(RELEASE_LIMIT, released).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                format!("run 'starling volume release {volume}' on a manager first")
+            }
+            Ok(Err(status)) => status.message().to_owned(),
+            Err(_) => "the leader does not answer: try again".into(),
+        };
+        Err(format!("volume is claimed by the swarm: {why}"))
     }
 
-    /// Without the leader's response, all named volumes are kept: one that was claimed while its task ran has no mark
-    /// yet.
-    pub(crate) fn allow_pruning(&self, volume: &Volume) -> bool {
-        let is_known = self.claimed.is_some() || volume.labels.contains_key(ANONYMOUS_LABEL);
-        is_known && self.objection(&volume.name).is_none()
+    /// Why a prune keeps an unused volume, if it does. Without the leader's response, all named volumes are kept: one that
+    /// was claimed while its task ran has no mark yet.
+    pub(crate) fn reason_to_keep(&self, engine: &Engine, volume: &Volume) -> Option<&'static str> {
+        if volume.labels.contains_key(ANONYMOUS_LABEL) {
+            return None;
+        }
+        let copy = engine.as_copy(volume);
+        match self {
+            Claims::Known(claimed, ..) if claimed.names.contains(&volume.name) => {
+                Some("it is claimed by the swarm")
+            }
+            _ if matches!(&copy, Ok(Some(copy)) if copy.is_retired()) => {
+                Some("it is a retired copy")
+            }
+            Claims::Unknown => Some("it may be claimed, and no manager answers"),
+            Claims::Known(..) if !matches!(copy, Ok(None)) => {
+                Some("it once had a claim, and may be the last copy of its data")
+            }
+            Claims::Known(..) | Claims::Outside => None,
+        }
     }
-}
-
-async fn ask_leader(swarm: &Swarm) -> Option<VolumeNames> {
-    let info = swarm.info();
-    if info.state == LocalState::Inactive {
-        return Some(VolumeNames::default());
-    }
-    let membership = swarm.membership().borrow().clone();
-    let membership = membership.filter(|_| !info.managers.is_empty())?;
-    let addresses = info.managers.iter().map(|(_, address)| address);
-    let calls = addresses.map(|to| Box::pin(membership.connector.claimed_volumes(to)));
-    let answer = tokio::time::timeout(ANSWER_LIMIT, select_ok(calls)).await;
-    let (claimed, _) = answer.ok()?.ok()?;
-    Some(claimed)
 }

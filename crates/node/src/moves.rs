@@ -1,5 +1,6 @@
 //! This node's part in moves of volumes: it follows the leader's orders, each of which can be repeated at any time.
 
+mod inventory;
 mod receive;
 mod send;
 
@@ -117,6 +118,7 @@ impl Moves {
         tokio::select! {
             () = listen => {}
             () = self.obey_all(to_obey) => {}
+            () = self.report_copies() => {}
         }
     }
 
@@ -193,9 +195,14 @@ impl Moves {
                     receiving.update(source, pass);
                 }
             }
-            Order::Own { volume, mark } => {
+            Order::Own {
+                volume,
+                mark,
+                follows,
+            } => {
                 let own = move |engine: &Engine| {
                     engine.install_copy(&mark, &volume)?;
+                    engine.record_chain(&volume, &mark, &follows)?;
                     engine.cancel_leaving(&volume, &mark)
                 };
                 blocking(&self.engine, own).await?;

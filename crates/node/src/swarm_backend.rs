@@ -250,7 +250,17 @@ impl backend::Swarm for SwarmBackend {
         let (listen, data_path) = (&request.listen_addr, &request.data_path_addr);
         let addresses = self.first_addresses(listen, request.advertise_addr, data_path);
         let (listen, advertise, data_path) = addresses.await?;
+        let engine = self.tasks.engine().clone();
+        let copies = tokio::task::spawn_blocking(move || engine.volume_copies()).await;
+        let copies = copies.map_err(std::io::Error::from).and_then(|it| it);
+        let copies = copies.map_err(|error| {
+            ControlError::FailedPrecondition(format!("cannot read this host's volumes: {error}"))
+        })?;
         let restore = swarm::Restore {
+            host: swarm::OwnHost {
+                description: Some(self.host.describe()),
+                copies,
+            },
             archive: request.archive,
             clone: request.clone,
             dry_run: request.dry_run,

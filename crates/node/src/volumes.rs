@@ -7,7 +7,7 @@ use api::backend::{ListedVolume, Volumes, WantedVolume};
 use api_types::Timestamp;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
-use engine::{Engine, LOCAL_DRIVER, VolumeError, VolumeRequest, VolumeView};
+use engine::{Engine, LOCAL_DRIVER, Phase, RemoveError, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
 use notation::error::with_causes;
 
@@ -70,24 +70,62 @@ impl Volumes for EngineVolumes {
     }
 
     async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError> {
+        let engine = &self.0;
         // If the volume is in use or does not exist, the engine returns Docker's error.
-        if self.0.volume(name).is_ok_and(|view| view.users.is_empty())
-            && let Some(why) = Claims::ask(&self.1, &self.0).await.objection(name)
+        if let Ok(view) = engine.volume(name)
+            && self.is_unused(&view)
         {
-            let text = format!("remove {name}: {why}");
-            return Err(ApiError::new(StatusCode::CONFLICT, text));
+            let conflict =
+                |why: String| ApiError::new(StatusCode::CONFLICT, format!("remove {name}: {why}"));
+            let claims = Claims::ask(&self.1).await;
+            claims
+                .release(engine, name, force)
+                .await
+                .map_err(conflict)?;
+            for id in &view.users {
+                match engine.remove(id, false).await {
+                    Ok(()) | Err(RemoveError::Find(_)) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
         }
-        self.0.remove_volume(name, force).await.map_err(refused)
+        engine.remove_volume(name, force).await.map_err(refused)
     }
 
     async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError> {
-        let claims = Claims::ask(&self.1, &self.0).await;
-        let wanted =
-            move |volume: &engine::Volume| wanted(&shown(volume)) && claims.allow_pruning(volume);
+        let (claims, engine) = (Claims::ask(&self.1).await, self.0.clone());
+        let (keep, kept) = std::sync::mpsc::channel();
+        let wanted = move |volume: &engine::Volume| {
+            if !wanted(&shown(volume)) {
+                return false;
+            }
+            let Some(why) = claims.reason_to_keep(&engine, volume) else {
+                return true;
+            };
+            let name = &volume.name;
+            // The receiver is gone if the client is.
+            let _ = keep.send(format!("volume {name} is kept: {why}"));
+            false
+        };
         let pruned = self.0.prune_volumes(wanted).await;
         Ok(VolumePruneResponse {
             volumes_deleted: Some(pruned.names),
             space_reclaimed: pruned.bytes,
+            warnings: kept.try_iter().collect(),
         })
+    }
+}
+
+impl EngineVolumes {
+    /// Whether no container uses the volume. Those of ended tasks do not count for a copy of a claimed volume: they never
+    /// run again, and a manager has no way to remove them.
+    fn is_unused(&self, view: &VolumeView) -> bool {
+        let has_ended = |id: &String| {
+            (self.0.inspect(id))
+                .is_ok_and(|it| it.record.config.managed && it.state.phase == Phase::Exited)
+        };
+        view.users.is_empty()
+            || (view.users.iter().all(has_ended)
+                && matches!(self.0.as_copy(&view.volume), Ok(Some(_))))
     }
 }

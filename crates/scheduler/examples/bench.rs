@@ -110,6 +110,7 @@ fn node(n: u64) -> Change {
     };
     Change::CreateNode(Box::new(Node {
         certificate: None,
+        copies: Default::default(),
         id: id(1, n).into(),
         meta: Meta::default(),
         spec: NodeSpec {

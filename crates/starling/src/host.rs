@@ -103,6 +103,7 @@ impl node::Host for Host {
             has_monitor_socket: true,
             has_claims: true,
             disk_nearly_full: self.disk_space.is_nearly_full(),
+            reports_copies: true,
             // These depend on the node's cluster, if any.
             unlock_fingerprint: String::new(),
             is_locked: false,

@@ -50,6 +50,7 @@ fn id(kind: u64, number: u64) -> String {
 fn node(n: u64) -> Change {
     Change::CreateNode(Box::new(Node {
         certificate: None,
+        copies: Default::default(),
         id: id(1, n).into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),

@@ -200,6 +200,7 @@ impl Run<'_> {
             | Change::SetNodeRole { .. }
             | Change::SetNodeCertificate { .. }
             | Change::SetNodeManager { .. }
+            | Change::SetNodeCopies { .. }
             | Change::RemoveNode { .. } => self.change_node(change),
             Change::CreateSecretOrConfig(_)
             | Change::UpdateSecretOrConfig { .. }
@@ -213,6 +214,7 @@ impl Run<'_> {
                 self.change_claim(change)
             }
             Change::Move(change) => self.change_move(change),
+            Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),
             // These are not objects; see `Store::remember`.
             Change::RaiseFormat { .. } | Change::Audit(_) => Ok(()),
         }

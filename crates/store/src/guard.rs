@@ -357,6 +357,10 @@ impl Tables {
             !self.claims_of(task).iter().any(|c| c.is_paused()),
             "a task cannot be assigned while its volume is paused for a move",
         )?;
+        ensure(
+            !self.mounts_volume_in_doubt(task),
+            "a task cannot be assigned while another copy of its volume may be newer",
+        )?;
         let on_node = self.indexes.nodes.get(&node.id);
         let mut usage = on_node.map(|n| n.usage).unwrap_or_default();
         let mut in_use = on_node.map(|n| n.generic.clone()).unwrap_or_default();

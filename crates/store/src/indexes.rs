@@ -32,6 +32,10 @@ pub(crate) struct Indexes {
     pub(crate) services: BTreeMap<ServiceId, OfService>,
     /// Tasks by node, including removed nodes.
     pub(crate) nodes: BTreeMap<NodeId, OnNode>,
+    /// The nodes that have copies of each volume.
+    pub(crate) copies: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The nodes that have unsettled copies of each volume.
+    pub(crate) unsettled: BTreeMap<String, BTreeSet<NodeId>>,
     /// Wanted tasks in state NEW.
     pub(crate) new: BTreeMap<TaskId, Arc<Task>>,
     /// Wanted tasks in state PENDING, by service and spec version.

@@ -7,6 +7,7 @@
 
 mod apply;
 mod claims;
+mod copies;
 mod dirty;
 mod event;
 mod failures;

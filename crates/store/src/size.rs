@@ -116,6 +116,7 @@ fn claim(claim: &Claim) -> u64 {
     let moves = usize::from(claim.moved.is_some()) + claim.retired.len() + claim.discarded.len();
     OBJECT * (1 + moves as u64)
         + (claim.volume.len() + claim.host.len() + claim.service.len()) as u64
+        + length(&claim.follows)
 }
 
 /// The size of an event's object before and after the change.

@@ -48,7 +48,10 @@ impl Stored for Task {
 
 impl Stored for Node {
     fn set(tables: &mut Tables, id: NodeId, new: Option<Arc<Self>>) -> Event {
-        Event::Node(replace(&mut tables.nodes, id, new))
+        let changed = replace(&mut tables.nodes, id, new);
+        let (old, new) = (changed.old.as_deref(), changed.new.as_deref());
+        tables.indexes.copies_changed(old, new);
+        Event::Node(changed)
     }
 }
 

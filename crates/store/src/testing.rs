@@ -47,6 +47,7 @@ pub(crate) fn heavy(name: &str, memory: i64) -> Arc<ServiceSpec> {
 pub(crate) fn node(id: &str) -> Node {
     Node {
         certificate: None,
+        copies: Default::default(),
         id: id.into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),

@@ -135,10 +135,25 @@ pub(crate) fn write_write(write: &Write) -> write_request::Write {
             role: role.to_wire(),
             labels: labels.clone(),
         }),
-        Write::ClaimVolume { volume, node, mark } => Kind::ClaimVolume(pb::ClaimVolume {
+        Write::ClaimVolume {
+            volume,
+            node,
+            mark,
+            replace,
+        } => Kind::ClaimVolume(pb::ClaimVolume {
             volume: volume.clone(),
             node: node.to_string(),
             mark: mark.to_string(),
+            replace: *replace,
+        }),
+        Write::ReleaseUnused {
+            volume,
+            node,
+            force,
+        } => Kind::ReleaseUnused(pb::ReleaseUnused {
+            volume: volume.clone(),
+            node: node.to_string(),
+            force: *force,
         }),
         Write::User(write) => Kind::User(write.as_ref().into()),
         Write::RemoveToken { name } => Kind::RemoveToken(name.clone()),
@@ -224,6 +239,12 @@ fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError>
             volume: it.volume,
             node: it.node.into(),
             mark: it.mark.into(),
+            replace: it.replace,
+        },
+        Kind::ReleaseUnused(it) => Write::ReleaseUnused {
+            volume: it.volume,
+            node: it.node.into(),
+            force: it.force,
         },
         Kind::User(write) => Write::User(Box::new(write.try_into()?)),
         Kind::RemoveToken(name) => Write::RemoveToken { name },

@@ -214,7 +214,7 @@ fn write_order(order: &Order) -> pb::Order {
             };
             (id.as_str(), volume, Kind::Receive(receive))
         }
-        Order::Own { volume, mark } => ("", volume, Kind::Own(mark.clone())),
+        Order::Own { volume, mark, .. } => ("", volume, Kind::Own(mark.clone())),
         Order::Discard { id, volume } => (id.as_str(), volume, Kind::Discard(true)),
         Order::Retire {
             id,
@@ -231,6 +231,10 @@ fn write_order(order: &Order) -> pb::Order {
         id: id.into(),
         volume: volume.clone(),
         kind: Some(kind),
+        follows: match order {
+            Order::Own { follows, .. } => follows.clone(),
+            _ => Vec::new(),
+        },
     }
 }
 
@@ -262,7 +266,11 @@ impl TryFrom<pb::Order> for Order {
                 pass: Enumeration::from_wire(it.pass)?,
                 images: it.images.into_iter().map(image).collect(),
             },
-            Kind::Own(mark) => Order::Own { volume, mark },
+            Kind::Own(mark) => Order::Own {
+                volume,
+                mark,
+                follows: order.follows,
+            },
             Kind::Discard(_) => Order::Discard { id, volume },
             Kind::Retire(it) => Order::Retire {
                 id,

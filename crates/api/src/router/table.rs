@@ -2,6 +2,7 @@
 
 use super::route::{Access, Action, Resource, Route};
 use crate::routes::backup;
+use crate::routes::copies;
 use crate::routes::moves;
 use crate::routes::users;
 use crate::routes::{
@@ -126,9 +127,10 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/volumes/{name}/export" "volume.export" Read  Volume Tunnel |call, name| volume_archives::export(call, name).await;
     POST   "/volumes/{name}/import" "volume.import" Write Volume Tunnel |call, name| volume_archives::import(call, name).await;
     GET    "/volumes/{name}"      "volume.inspect"       Read  Volume Client |call, name| volumes::inspect(call, name).await;
-    DELETE "/volumes/{name}"      "volume.remove"        Write Volume Client |call, name| volumes::remove(call, name).await;
+    DELETE "/volumes/{name}"      "volume.remove"        Write Volume Tunnel |call, name| volumes::remove(call, name).await;
     POST   "/swarm/claims/{name}/move" "volume.move"        Write Volume Client |call, name| moves::begin(call, name).await;
     DELETE "/swarm/claims/{name}/move" "volume.cancel_move" Write Volume Client |call, name| moves::cancel(call, name).await;
+    POST   "/swarm/claims/{name}" "volume.claim"         Write Volume Client |call, name| copies::claim(call, name).await;
     DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::release(call, name).await;
 
     GET    "/networks"                 "network.list"       Read  Network Client |call| networks::list(call).await;

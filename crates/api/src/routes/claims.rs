@@ -4,17 +4,21 @@ use super::system::CLUSTER_WAIT;
 use crate::body::{self, Body};
 use crate::router::Call;
 use crate::{Api, ApiError};
-use api_types::starling::{RetiredCopy, VolumeClaim};
+use api_types::starling::{RetiredCopy, StarlingVolumeList, VolumeClaim};
 use http::{Response, StatusCode};
 use model::claim::{self, CLAIM_LABEL};
 use model::control::{ControlError, Found, Query, Selector, Write};
+use model::copies::import_command;
 use model::doctor::Finding;
-use model::{Availability, Claim, NodeState, ServiceId, ServiceSpec};
+use model::{Availability, Claim, Node, NodeState, ServiceId, ServiceSpec};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The command that enables claims.
 const TURN_ON: &str = "starling swarm update --volume-claims";
 /// The status of a claim whose node no longer exists.
 const REMOVED: &str = "removed";
+/// The slots of one service whose volumes' names are expanded. A job may have a million.
+const MAX_SLOTS: u64 = 1_000;
 
 pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let write = Write::ReleaseClaim(volume.into());
@@ -28,21 +32,63 @@ async fn query_with_timeout(api: &Api, query: Query) -> Result<Found, ControlErr
     answer.unwrap_or_else(|_| Err(ControlError::Unavailable(ControlError::NO_LEADER.into())))
 }
 
-/// All claims, by volume.
-pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
-    let found = query_with_timeout(api, Query::Claims).await?;
-    let here = api.swarm.local().node_id;
-    let shown = |claim: &Claim| {
-        let mut nodes = found.nodes.iter().map(|found| &found.node);
-        let node = nodes.find(|node| node.id == claim.node);
-        let status = node.map_or(REMOVED, |node| {
-            match (node.status.state, node.spec.availability) {
-                (NodeState::Ready, Availability::Pause | Availability::Drain) => {
-                    node.spec.availability.name()
-                }
-                (state, _) => state.name(),
+/// The claims, and the nodes that have claims or copies.
+pub(super) async fn query(api: &Api) -> Result<Found, ControlError> {
+    query_with_timeout(api, Query::Claims).await
+}
+
+/// A node's state, or why it accepts no tasks although it is ready.
+pub(super) fn status(node: &Node) -> &'static str {
+    match (node.status.state, node.spec.availability) {
+        (NodeState::Ready, Availability::Pause | Availability::Drain) => {
+            node.spec.availability.name()
+        }
+        (state, _) => state.name(),
+    }
+}
+
+/// All claims and copies.
+pub(super) async fn list(api: &Api) -> Result<StarlingVolumeList, ControlError> {
+    let (found, here) = (query(api).await?, api.swarm.local().node_id);
+    Ok(StarlingVolumeList {
+        claims: shown(&found, &here),
+        copies: super::copies::shown(&found, &here),
+    })
+}
+
+/// Adds the names of the services that mount each volume.
+pub(super) async fn add_services(
+    api: &Api,
+    claims: &mut [VolumeClaim],
+) -> Result<(), ControlError> {
+    let found = query_with_timeout(api, Query::Services(Selector::All)).await?;
+    let mut mounters: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for service in &found.services {
+        let (spec, id) = (&service.spec, &service.id);
+        let total = (spec.completions()).map_or(spec.replicas(), |(_, total)| total);
+        let per_slot = spec.local_volumes(id).iter().any(|it| it.per_slot);
+        let slots = match per_slot && service.held_back().is_none() {
+            true => total.max(spec.stopped.unwrap_or(0)),
+            false => 1,
+        };
+        for slot in 1..=slots.clamp(1, MAX_SLOTS) {
+            for volume in spec.volumes_of_slot(id, slot) {
+                mounters.entry(volume.name).or_default().insert(&spec.name);
             }
-        });
+        }
+    }
+    for claim in claims {
+        let names = mounters.get(&claim.volume).into_iter().flatten();
+        claim.services = names.map(|name| (*name).to_owned()).collect();
+    }
+    Ok(())
+}
+
+fn shown(found: &Found, here: &str) -> Vec<VolumeClaim> {
+    let nodes = BTreeMap::from_iter(found.nodes.iter().map(|it| (&it.node.id, it.node.as_ref())));
+    let shown = |claim: &Claim| {
+        let node = nodes.get(&claim.node).copied();
+        let status = node.map_or(REMOVED, status);
         VolumeClaim {
             volume: claim.volume.clone(),
             node_id: claim.node.to_string(),
@@ -55,9 +101,10 @@ pub(super) async fn list(api: &Api) -> Result<Vec<VolumeClaim>, ControlError> {
                 host: copy.host.clone(),
                 volume: copy.name(&claim.volume),
             })),
+            services: Vec::new(),
         }
     };
-    Ok(found.claims.iter().map(|claim| shown(claim)).collect())
+    found.claims.iter().map(|claim| shown(claim)).collect()
 }
 
 async fn claims_enabled(api: &Api) -> Result<bool, ControlError> {
@@ -84,7 +131,8 @@ pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
     if !claims_enabled(api).await? {
         return Ok(Vec::from_iter(risk(api).await?));
     }
-    let claims = list(api).await?.into_iter();
+    let found = query(api).await?;
+    let claims = shown(&found, "").into_iter();
     let stranded = claims.filter(|c| c.status == REMOVED || c.status == NodeState::Down.name());
     let to_finding = |claim: VolumeClaim| {
         let VolumeClaim {
@@ -98,14 +146,16 @@ pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
             "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
         );
         let remedy = format!(
-            "bring the host back, or abandon the data with 'starling volume release {volume}'"
+            "bring the host back, restore an archive with {}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
+            import_command(&volume)
         );
         finding(vec![host], problem, remedy)
     };
-    Ok(stranded.map(to_finding).collect())
+    let stranded = stranded.map(to_finding);
+    Ok(stranded.chain(super::copies::findings(&found)).collect())
 }
 
-fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
+pub(super) fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
     Finding {
         severe: false,
         check: "volumes".into(),
@@ -124,7 +174,7 @@ pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> V
     if shared.is_empty() || claims_enabled(api).await != Ok(true) {
         return Vec::new();
     }
-    let Ok(claims) = list(api).await else {
+    let Ok(StarlingVolumeList { claims, .. }) = list(api).await else {
         return Vec::new();
     };
     let claims = std::collections::BTreeMap::from_iter(claims.iter().map(|it| (&*it.volume, it)));

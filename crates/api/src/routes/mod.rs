@@ -9,6 +9,7 @@ pub(crate) mod container_files;
 pub(crate) mod container_logs;
 pub(crate) mod container_usage;
 pub(crate) mod containers;
+pub(crate) mod copies;
 pub(crate) mod disk_usage;
 pub(crate) mod doctor;
 pub(crate) mod events;

@@ -47,6 +47,10 @@ pub(super) fn shown(it: &Move) -> VolumeMove {
         id: it.id.to_string(),
         from: it.from.clone(),
         to: it.to.clone(),
+        avoid: match it.may_succeed_elsewhere() {
+            true => it.target.to_string(),
+            false => String::new(),
+        },
         phase: it.phase.name().into(),
         bytes: it.progress.bytes,
         total: it.progress.total,

@@ -130,6 +130,9 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                     ),
                     Err(error) => info.error = error.to_string(),
                 }
+            } else {
+                let warnings = super::copies::warnings(&call.api, &nodes.nodes).await;
+                info.warnings.extend(warnings);
             }
             let others = nodes.nodes.iter().map(|found| &*found.node);
             let others = others.filter(|node| node.id.as_str() != info.node_id);

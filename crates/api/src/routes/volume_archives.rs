@@ -1,6 +1,6 @@
 //! `/volumes/{name}/export` and `/import`. A manager passes the request on to the node that has the volume.
 
-use super::{container_files, node_engine, nodes};
+use super::{container_files, copies, node_engine, nodes};
 use crate::body::{self, Body};
 use crate::router::Call;
 use crate::{Api, ApiError, Peer};
@@ -8,18 +8,23 @@ use api_types::starling::VolumeImported;
 use engine::contents::VolumeImport;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
-use model::control::{Query, Selector, Write};
-use model::{Claim, Node};
+use model::control::{Found, Query, Selector, Write};
+use model::copies::{VolumeCopy, chain, chain_after, import_command};
+use model::{Claim, Node, NodeState};
 use std::sync::Arc;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// The header in which a manager tells a node the mark of the volume's claim.
 const MARK_HEADER: &str = "starling-claim";
+/// The header with the marks that it succeeds, separated by spaces. Nodes up to 0.3.0 ignore it.
+const CHAIN_HEADER: &str = "starling-chain";
 
 /// The node that a request is for, and the volume's claim on any node.
 struct Destination {
     node: Arc<Node>,
     claim: Option<Arc<Claim>>,
+    /// The claims and copies; empty if the request ignores them.
+    found: Found,
 }
 
 impl Destination {
@@ -36,22 +41,23 @@ impl Destination {
             let text = "--node works only on a manager: run the command there, or without --node on the volume's host";
             return Err(ApiError::bad_request(text));
         }
-        let mut claim = None;
+        let mut found = Found::default();
         if !ignores_claim {
-            let found = call.api.swarm.query(Query::Claims).await.map_err(|error| {
+            found = call.api.swarm.query(Query::Claims).await.map_err(|error| {
                 let error = ApiError::from(error);
                 let text = format!("cannot look up the claim of volume {name} (--no-claim uses this host's volume): {error}");
                 ApiError::new(error.status, text)
             })?;
-            claim = found.claims.into_iter().find(|claim| claim.volume == name);
-            if let Some(claim) = claim.as_ref().filter(|_| named.is_empty())
-                && !found.nodes.iter().any(|found| found.node.id == claim.node)
-            {
-                return Err(conflict(format!(
-                    "volume {name} is claimed on {}, which was removed: run 'starling volume release {name}' first",
-                    claim.host
-                )));
-            }
+        }
+        let claim = copies::claim_of(&found, name).cloned();
+        if let Some(claim) = claim.as_ref().filter(|_| named.is_empty())
+            && let Some(lost) = loss(&found, claim)
+        {
+            return Err(conflict(format!(
+                "volume {name} is claimed on {}, which {lost}: bring it back, or restore an archive on another node with {}",
+                claim.host,
+                import_command(name)
+            )));
         }
         let reference = match (named, &claim) {
             ("", Some(claim)) => claim.node.as_str(),
@@ -59,11 +65,63 @@ impl Destination {
             (named, _) => named,
         };
         let node = nodes::find(&call.api, reference).await?.node;
-        Ok(Some(Destination { node, claim }))
+        Ok(Some(Destination { node, claim, found }))
     }
 
     fn is_remote(&self, api: &Api) -> bool {
         self.node.id.as_str() != api.swarm.local().node_id
+    }
+
+    /// Whether an import replaces the volume's claim. It does if the claim's host is lost, or its copy is in doubt.
+    async fn takes_over(&self, api: &Api, claim: &Claim, force: bool) -> Result<bool, ApiError> {
+        let (name, host) = (&claim.volume, self.node.hostname());
+        let mut known = copies::all(&self.found.nodes);
+        let is_in_doubt = known.any(|(_, copy)| copy.volume == *name && !copy.is_settled);
+        if let Some(objection) = claim.objection_of_move() {
+            return Err(conflict(objection));
+        }
+        if claim.node == self.node.id {
+            // Under the same mark, the import would give way to a copy that a node has yet to report after a restore.
+            let cluster = api.swarm.query(Query::Cluster).await?.cluster;
+            let recovery = cluster.as_ref().and_then(|it| it.backups.recovery.as_ref());
+            return Ok(is_in_doubt || recovery.is_some_and(|it| !it.awaited.is_empty()));
+        }
+        let why = if loss(&self.found, claim).is_none() && !is_in_doubt {
+            format!(
+                "so no task would use it on {host}: omit --node, or run 'starling volume move {name} {host}' first"
+            )
+        } else if self.node.copies.list.iter().any(|it| it.name == *name) {
+            format!(
+                "and the import would replace another copy on {host}: use that one with 'starling volume claim {name} {host}', or choose another node"
+            )
+        } else if !force {
+            "whose copy may be newer than the archive: use --force to put the archive in its place"
+                .into()
+        } else {
+            return Ok(true);
+        };
+        Err(conflict(format!(
+            "volume {name} is claimed on {}, {why}",
+            claim.host
+        )))
+    }
+
+    /// The chain of a volume that gets a new claim with this mark.
+    fn chain(&self, name: &str, mark: &str) -> Vec<String> {
+        let claimed = self.claim.as_deref().map(VolumeCopy::of);
+        let known = copies::all(&self.found.nodes).map(|(_, copy)| copy);
+        chain_after(
+            mark,
+            claimed.iter().chain(known.filter(|it| it.volume == name)),
+        )
+    }
+}
+
+/// What has happened to the claim's node, if it cannot be reached.
+fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
+    match found.nodes.iter().find(|it| it.node.id == claim.node) {
+        None => Some("was removed"),
+        Some(it) => (it.node.status.state == NodeState::Down).then_some("is down"),
     }
 }
 
@@ -91,26 +149,33 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
         return Ok(body::json(&answer));
     };
     let (api, host) = (call.api.clone(), to.node.hostname());
-    let mut is_to_be_claimed = false;
-    if let Some(claim) = &to.claim {
-        if let Some(objection) = claim.objection_of_move() {
-            return Err(conflict(objection));
+    let force = call.query.flag("force");
+    let is_to_be_claimed = match &to.claim {
+        Some(claim) => to.takes_over(&api, claim, force).await?,
+        None if call.query.flag("noClaim") => false,
+        None => {
+            let objection = objection_to_claim(&api, name).await?;
+            answer.warnings.extend(objection.map(|why| {
+                format!("volume {name} is not claimed, because {why}: only tasks on {host} find the imported files")
+            }));
+            answer.warnings.is_empty()
         }
-        if claim.node != to.node.id {
-            return Err(conflict(format!(
-                "volume {name} is claimed on {}, so no task would use it on {host}: omit --node, or run 'starling volume release {name}' first",
-                claim.host
-            )));
+    };
+    // The mark is written with the files, so that a restored swarm learns of the import even if no task has run since.
+    let new_mark = is_to_be_claimed.then(|| copies::new_mark(&api));
+    let marks = match (&new_mark, &to.claim) {
+        (Some(mark), _) => Some((mark, to.chain(name, mark.as_str()))),
+        (None, claim) => claim.as_ref().map(|it| (&it.task, it.follows.clone())),
+    };
+    if let Some((mark, follows)) = marks {
+        for (header, text) in [
+            (MARK_HEADER, mark.as_str()),
+            (CHAIN_HEADER, &follows.join(" ")),
+        ] {
+            let value = HeaderValue::from_str(text);
+            let value = value.map_err(|error| ApiError::internal(error.to_string()))?;
+            call.headers.insert(header, value);
         }
-        let mark = HeaderValue::from_str(claim.task.as_str());
-        let mark = mark.map_err(|error| ApiError::internal(error.to_string()))?;
-        call.headers.insert(MARK_HEADER, mark);
-    } else if !call.query.flag("noClaim") {
-        let objection = objection_to_claim(&api, name).await?;
-        is_to_be_claimed = objection.is_none();
-        answer.warnings.extend(objection.map(|why| {
-            format!("volume {name} is not claimed, because {why}: only tasks on {host} find the imported files")
-        }));
     }
     if to.is_remote(&api) {
         let response = forward(call, &to.node).await?;
@@ -120,15 +185,16 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
     } else {
         import_here(call, name).await?;
     }
-    if is_to_be_claimed {
+    if let Some(mark) = new_mark {
         let claim = Write::ClaimVolume {
             volume: name.into(),
             node: to.node.id.clone(),
-            mark: format!("{:032x}", api.host.random()).into(),
+            mark,
+            replace: to.claim.is_some(),
         };
         api.write(claim).await.map_err(|error| {
             conflict(format!(
-                "volume {name} was imported on {host}, but not claimed: {error}; repeat the import with --force"
+                "volume {name} was imported on {host}, but not claimed: {error}; then run 'starling volume claim {name} {host}'"
             ))
         })?;
     }
@@ -143,14 +209,15 @@ async fn import_here(call: Call, name: &str) -> Result<(), ApiError> {
         let (key, value) = text.split_once('=').unwrap_or((&text, ""));
         (key.to_owned(), value.to_owned())
     };
-    let mark = call
-        .headers
-        .get(MARK_HEADER)
-        .and_then(|it| it.to_str().ok());
+    let header = |name: &str| call.headers.get(name).and_then(|it| it.to_str().ok());
+    let mark = header(MARK_HEADER);
+    let follows = header(CHAIN_HEADER).unwrap_or_default().split_whitespace();
+    let follows = Vec::from_iter(follows.map(str::to_owned));
     let how = VolumeImport {
         force: call.query.flag("force"),
         labels: call.query.all("label").into_iter().map(label).collect(),
         mark: mark.map(str::to_owned),
+        follows: chain(mark.unwrap_or_default(), &follows),
     };
     let engine = call.engine()?;
     let tar = SyncIoBridge::new(StreamReader::new(Box::pin(body::incoming(call.body))));

@@ -1,17 +1,18 @@
 //! `/volumes`: this host's volumes.
 
-use crate::ApiError;
 use crate::body::{self, Body, json, json_with, malformed, read_json_if_any};
 use crate::convert::own_labels::{self, Labelled};
 use crate::filter::{self, Expressions};
 use crate::router::Call;
 use crate::version::Version;
+use crate::{ApiError, Peer};
 use api_types::filters::FilterError;
-use api_types::starling::StarlingVolumeList;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList};
 use api_types::{Filters, StringMap};
 use http::{Response, StatusCode};
+use model::control::ControlError;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 const LIST_FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
 const PRUNE_FILTERS: [&str; 3] = ["all", "label", "label!"];
@@ -50,22 +51,33 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     });
     let mut answer = VolumeList::default();
     if call.query.flag("claims") && call.api.swarm.local().control_available {
-        match super::claims::list(&call.api).await {
-            Ok(mut claims) => {
+        let list = async {
+            let mut ours = super::claims::list(&call.api).await?;
+            if call.query.flag("services") {
+                super::claims::add_services(&call.api, &mut ours.claims).await?;
+            }
+            Ok::<_, ControlError>(ours)
+        };
+        match list.await {
+            Ok(mut ours) => {
                 let by_name = filter::apply(is_costly, move || {
-                    claims.retain(|claim| names.is_match(&claim.volume));
-                    claims
+                    ours.claims.retain(|claim| names.is_match(&claim.volume));
+                    ours.copies.retain(|copy| names.is_match(&copy.name));
+                    ours
                 });
-                let mut claims = by_name.await;
+                let mut ours = by_name.await;
                 // For a volume on another host, only the name is known here.
                 let by_name_only = !["dangling", "driver", "label"]
                     .iter()
                     .any(|f| filters.contains(f));
-                claims.retain(|claim| {
-                    by_name_only
-                        || (claim.local && volumes.iter().any(|v| v.volume.name == claim.volume))
+                let here = BTreeSet::from_iter(volumes.iter().map(|v| &v.volume.name));
+                ours.claims
+                    .retain(|claim| by_name_only || (claim.local && here.contains(&claim.volume)));
+                ours.copies.retain(|copy| match copy.local {
+                    true => here.contains(&copy.name),
+                    false => by_name_only,
                 });
-                answer.starling = Some(StarlingVolumeList { claims });
+                answer.starling = Some(ours);
             }
             Err(error) => answer.warnings = Some(vec![format!("claims are not shown: {error}")]),
         }
@@ -101,6 +113,16 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
 
 pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let force = call.query.flag("force");
+    if matches!(call.peer, Peer::Manager { .. }) {
+        let engine = call.engine()?;
+        let is_copy = |volume| matches!(engine.as_copy(&volume), Ok(Some(_)));
+        if engine.volume(name).is_ok_and(|view| !is_copy(view.volume)) {
+            let text = format!(
+                "volume {name} never had a claim, so a manager may not remove it: run the command on its host"
+            );
+            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+        }
+    }
     call.api.volumes.remove(name, force).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

@@ -92,6 +92,16 @@ impl Swarm for Scoped {
             .secrets_and_configs
             .retain(|it| access::sees(grant, &it.spec.labels));
         found.claims.retain(|it| names.contains(&it.service));
+        let volumes = BTreeSet::from_iter(found.claims.iter().map(|it| &it.volume));
+        for found in found
+            .nodes
+            .iter_mut()
+            .filter(|it| !it.node.copies.list.is_empty())
+        {
+            let copies = &mut Arc::make_mut(&mut found.node).copies;
+            let own = copies.list.iter().filter(|it| volumes.contains(&it.volume));
+            copies.list = own.cloned().collect();
+        }
         if let Some(plan) = &mut found.plan {
             plan.start.retain(|it| names.contains(&it.service_name));
             plan.stop.retain(|it| names.contains(&it.service_name));

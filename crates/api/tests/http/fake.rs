@@ -122,6 +122,7 @@ fn node(id: &str, hostname: &str, role: Role) -> FoundNode {
     FoundNode {
         node: Arc::new(Node {
             certificate: None,
+            copies: Default::default(),
             id: NodeId::from(id),
             meta: meta(5),
             spec: NodeSpec {
@@ -659,6 +660,7 @@ impl Volumes for Fake {
             .collect();
         state.volumes.retain(|name, _| !gone.contains(name));
         Ok(VolumePruneResponse {
+            warnings: Vec::new(),
             volumes_deleted: Some(gone),
             space_reclaimed: 7,
         })

@@ -185,7 +185,9 @@ pub async fn run(session: &mut Session, command: &NodeCommand) -> Result<()> {
             let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
             session
                 .each(&args.nodes, async |session: &mut Session, name: &str| {
-                    for warning in last_copies::warnings(&session.client, name).await {
+                    let mut warnings = last_copies::warnings(&session.client, name).await;
+                    warnings.extend(crate::claims::warnings_of_removal(session, name).await);
+                    for warning in warnings {
                         session.console.line_err(format!("WARNING: {warning}"));
                     }
                     session

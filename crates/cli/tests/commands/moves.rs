@@ -118,3 +118,44 @@ fn a_drain_names_the_volume_that_fits_nowhere_and_leaves_the_node_active() {
             .any(|line| line.contains("/update"))
     );
 }
+
+#[test]
+fn a_drain_tries_the_next_node_when_a_target_cannot_take_the_volume() {
+    let mut state = ("n1", r#""Phase":"done""#);
+    let daemon = start("drain-next", move |request| {
+        match request.path.as_str() {
+            "/volumes?claims=1" => return claims(&[claim("data", state.0, state.1)]),
+            "/swarm/claims/data/move?avoid=n1" => {
+                state.1 = r#""Phase":"failed","Error":"on w2: full","Avoid":"n2""#;
+            }
+            "/swarm/claims/data/move?avoid=n1&avoid=n2" => state = ("n3", r#""Phase":"done""#),
+            _ => return json(r#"{"ID":"n1"}"#),
+        }
+        json(r#"{"ID":"m-data"}"#)
+    });
+    let cmd = run(&daemon, &["node", "drain", "--move-volumes", "w1"]);
+    assert_eq!(cmd.code, 0, "{}", cmd.err);
+    assert!(cmd.err.contains("full; trying another node"), "{}", cmd.err);
+    assert!(cmd.out.starts_with("moved data"), "{}", cmd.out);
+}
+
+#[test]
+fn a_release_and_the_removal_of_a_node_name_what_is_given_up() {
+    let daemon = start("give-up", |request| match request.path.as_str() {
+        "/nodes/w1" => json(r#"{"ID":"n1","Description":{"Hostname":"w1"}}"#),
+        _ => json(
+            r#"{"Starling":{"Claims":[{"Volume":"data","NodeID":"n1","Host":"w1","Services":["db","dump"]}],
+                "Copies":[{"Name":"wal","State":"released","NodeID":"n1"},{"Name":"logs","State":"retired","NodeID":"n2"}]}}"#,
+        ),
+    });
+    let cmd = run(&daemon, &["volume", "release", "data"]);
+    assert_eq!((cmd.code, cmd.out.as_str()), (0, "data\n"));
+    let named = "services db, dump will start with an empty volume";
+    assert!(cmd.err.contains(named), "{}", cmd.err);
+    let warnings = run(&daemon, &["node", "rm", "--force", "w1"]).err;
+    assert!(
+        warnings.contains("volume data of") && warnings.contains("the released copy wal is on w1"),
+        "{warnings}"
+    );
+    assert!(!warnings.contains("logs"), "{warnings}");
+}

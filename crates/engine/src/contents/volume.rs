@@ -35,6 +35,8 @@ pub struct VolumeImport {
     pub labels: BTreeMap<String, String>,
     /// The mark of the volume's claim. Without one, an existing mark stays.
     pub mark: Option<String>,
+    /// The marks of the copies that it succeeds.
+    pub follows: Vec<String>,
 }
 
 /// The directory of an import. Dropping it discards what it holds: the unused archive, or the replaced content.

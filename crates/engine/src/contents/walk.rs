@@ -1,6 +1,8 @@
 //! Walks a tree that another process may be changing. Each name is opened once, without following symlinks and without
 //! side effects. All further operations use that descriptor, so the file that was checked is the file that is used.
 
+use model::Timestamp;
+use model::copies::Usage;
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -156,11 +158,21 @@ pub(super) fn too_deep() -> io::Error {
 
 /// The total bytes of the readable files below a directory. Hard links count once.
 pub fn size_below(directory: &Path) -> u64 {
-    let walk = Node::of_host(directory).and_then(|top| Walk::below(&top));
-    let mut seen = BTreeSet::new();
-    let nodes = walk.into_iter().flatten().flatten().map(|(_, node)| node);
-    nodes
-        .filter(|node| !node.kind().is_dir())
-        .filter(|node| node.stat.st_nlink == 1 || seen.insert(node.identity()))
-        .fold(0, |sum, node| sum.saturating_add(node.size()))
+    usage_below(directory).bytes
+}
+
+/// As [`size_below`], with the latest modification time of the directory and of everything in it.
+pub(crate) fn usage_below(directory: &Path) -> Usage {
+    let modified = |node: &Node| Timestamp(node.stat.st_mtime.saturating_mul(1_000_000_000));
+    let Ok(top) = Node::of_host(directory) else {
+        return Usage::default();
+    };
+    let (mut seen, mut bytes, mut written_at) = (BTreeSet::new(), 0_u64, modified(&top));
+    for (_, node) in Walk::below(&top).into_iter().flatten().flatten() {
+        written_at = written_at.max(modified(&node));
+        if !node.kind().is_dir() && (node.stat.st_nlink == 1 || seen.insert(node.identity())) {
+            bytes = bytes.saturating_add(node.size());
+        }
+    }
+    Usage { bytes, written_at }
 }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 /// The format version of `volume.json`. A volume with another version is left untouched.
 const FORMAT: u32 = 1;
@@ -75,6 +75,7 @@ pub(crate) struct Store {
     paths: Paths,
     index: Mutex<Index>,
     events: broadcast::Sender<VolumeEvent>,
+    changes: watch::Sender<()>,
 }
 
 /// A volume that a container got; see [`Store::claim`].
@@ -96,6 +97,7 @@ impl Store {
             paths: paths.clone(),
             index: Mutex::default(),
             events: broadcast::Sender::new(QUEUE),
+            changes: watch::Sender::default(),
         };
         subpath::clear(&paths.mounts())?;
         paths.discard_import(None);
@@ -151,7 +153,16 @@ impl Store {
         self.events.subscribe()
     }
 
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    pub(super) fn note_change(&self) {
+        self.changes.send_replace(());
+    }
+
     fn emit(&self, event: VolumeEvent) {
+        self.note_change();
         // There may be no subscribers.
         let _ = self.events.send(event);
     }

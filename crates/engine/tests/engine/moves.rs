@@ -110,6 +110,43 @@ async fn a_volume_moves_and_comes_back_through_restarts() {
 }
 
 #[tokio::test]
+async fn a_released_copy_makes_room_for_a_move_and_keeps_its_files_and_its_chain() {
+    let host = Host::new().await;
+    let engine = host.engine();
+    let only_copy = || {
+        let [copy] = &engine.volume_copies().unwrap()[..] else {
+            panic!("not one copy");
+        };
+        format!(
+            "{} {} {:?} {}",
+            copy.name, copy.mark, copy.follows, copy.is_settled
+        )
+    };
+    let user = using(&host, "user", "echo rows > /data/rows; sleep 1000");
+    engine.create(user).await.unwrap();
+    assert!(engine.volume_copies().unwrap().is_empty());
+    assert!(refusal(engine.make_vacant("data")).contains("with other data"));
+
+    // Version 0.3.0 writes only marks.
+    engine.mark_volume("data", "a").unwrap();
+    engine.record_chain("data", "a", &["z".into()]).unwrap();
+    engine.mark_volume("data", "b").unwrap();
+    assert_eq!(only_copy(), "data b [] true");
+    engine.record_chain("data", "b", &["a".into()]).unwrap();
+    engine.record_chain("data", "stale", &[]).unwrap();
+    assert_eq!(only_copy(), r#"data b ["a"] false"#);
+
+    engine.start("user").await.unwrap();
+    let has_rows = |name| engine.volume_usage(name).is_some_and(|it| it.bytes == 5);
+    eventually("the rows are written", || has_rows("data")).await;
+    assert!(refusal(engine.make_vacant("data")).contains("a container uses"));
+    engine.remove("user", true).await.unwrap();
+    eventually("the name is free", || engine.make_vacant("data").is_ok()).await;
+    assert_eq!(only_copy(), r#"data.retired-b b ["a"] false"#);
+    assert!(has_rows("data.retired-b"));
+}
+
+#[tokio::test]
 async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
     let (a, mut b) = (Host::new().await, Host::new().await);
     let user = using(&a, "user", "sleep 1000");

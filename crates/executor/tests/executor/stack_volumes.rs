@@ -133,6 +133,7 @@ async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving
         host: "box".into(),
         service: "web".into(),
         task: "mark".into(),
+        follows: vec!["older".into()],
         state: ClaimState::Marked,
         moved: None,
         retired: Vec::new(),
@@ -149,4 +150,5 @@ async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving
     });
     prepare_with(host.tasks(), &task, &none).await.unwrap();
     assert!(!host.engine().is_leaving("data").unwrap());
+    assert_eq!(host.engine().volume_copies().unwrap()[0].follows, ["older"]);
 }

@@ -214,6 +214,9 @@ impl Group<'_> {
                 ),
             };
         }
+        if let Some(doubt) = self.claims.iter().find_map(|it| view.doubt(&it.volume)) {
+            return Next::Enter(Phase::Failed, doubt.problem);
+        }
         let (source, target) = match self.nodes() {
             Ok(nodes) => nodes,
             Err(why) => return Next::Enter(Phase::Failed, why),

@@ -1,6 +1,6 @@
 //! The orders that follow from the moves in the state, and the changes that follow from the nodes' reports.
 
-use model::moves::{Image, MoveChange, News, Order, Pass, Phase, Report, Source};
+use model::moves::{Image, Move, MoveChange, News, Order, Pass, Phase, Report, Source};
 use model::{Change, Claim, Meta, NodeId};
 use scheduler::Mounter;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,15 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
         // has stopped the tasks can tell whether that copy has become the volume.
         if !claim.is_paused() && claim.meta.changed >= epoch {
             let (volume, mark) = (volume(), claim.task.to_string());
-            add(&claim.node, Order::Own { volume, mark });
+            let follows = claim.follows.clone();
+            add(
+                &claim.node,
+                Order::Own {
+                    volume,
+                    mark,
+                    follows,
+                },
+            );
         }
         let Some(pass) = it.phase.pass() else {
             continue;
@@ -125,7 +133,7 @@ pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
             let host = if it.target == *node { &it.to } else { &it.from };
             let printable = why.chars().map(|c| if c.is_control() { ' ' } else { c });
             let why: String = printable.take(MAX_REASON).collect();
-            let (phase, error) = (Phase::Failed, format!("on {host}: {why}"));
+            let (phase, error) = (Phase::Failed, Move::error_on(host, &why));
             MoveChange::Enter { id, phase, error }
         }
         News::Gone => {

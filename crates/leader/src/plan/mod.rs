@@ -157,6 +157,7 @@ impl Subject {
             | Write::Backup(_)
             | Write::ClaimVolume { .. }
             | Write::ReleaseClaim(_)
+            | Write::ReleaseUnused { .. }
             | Write::MoveVolume { .. }
             | Write::CancelMove(_)
             | Write::RemoveSecretOrConfig { .. }

@@ -76,7 +76,9 @@ fn describe(view: &Store, write: &Write) -> Option<(String, String)> {
         Write::ClaimVolume { volume, .. } => ("volume", "claim", volume.clone()),
         Write::CreateToken { name, .. } => ("swarm", "create_token", name.clone()),
         Write::RemoveToken { name } => ("swarm", "remove_token", name.clone()),
-        Write::ReleaseClaim(volume) => ("volume", "release_claim", volume.clone()),
+        Write::ReleaseClaim(volume) | Write::ReleaseUnused { volume, .. } => {
+            ("volume", "release_claim", volume.clone())
+        }
         Write::MoveVolume { volume, .. } => ("volume", "move", volume.clone()),
         Write::CancelMove(volume) => ("volume", "cancel_move", volume.clone()),
         Write::UpdateCluster { .. } => ("swarm", "update", String::new()),

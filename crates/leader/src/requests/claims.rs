@@ -1,9 +1,11 @@
-//! Volume claims: turning them on, and releasing one.
+//! Volume claims: turning them on, and making or releasing one.
 
-use super::{Planned, Rejected, RequestContext, not_found, precondition};
+use super::{Planned, Rejected, not_found, precondition};
+use crate::copies::settle_all;
 use model::control::Written;
-use model::{Change, Claim, NodeId};
-use std::collections::BTreeMap;
+use model::copies::{FORMAT_WITH_COPIES, VolumeCopy, chain, import_command};
+use model::{Change, Claim, ClaimState, NodeId, Task, TaskId};
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// Creates the claims that keep existing services on their current nodes.
@@ -46,60 +48,103 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
     Ok(claims.into_values().map(create).collect())
 }
 
-/// Claims an imported volume. The first task that uses it marks it.
+/// Claims a volume that an operator has imported or chosen. The first task that uses it marks it.
 pub(super) fn create(
-    context: &RequestContext<'_>,
+    view: &Store,
     volume: String,
-    node: NodeId,
-    mark: model::TaskId,
+    node: &NodeId,
+    mark: TaskId,
+    replace: bool,
 ) -> Planned {
     if !model::validate::is_volume_name(&volume) {
         return super::invalid(format!("{volume:?} is not a valid volume name"));
     }
-    let Some(host) = context.view.node(&node).map(|node| node.hostname().into()) else {
+    let Some(node) = view.node(node) else {
         return not_found("node", node.as_str());
     };
-    let changes = match context.view.claim(&volume) {
-        Some(claim) if claim.node == node => Vec::new(),
-        Some(claim) => {
-            return precondition(format!("volume {volume} is claimed on {}", claim.host));
+    let mut changes = Vec::from_iter(settle_all(view, &volume));
+    let mut new = Claim::with_mark(volume, mark, "(imported)", node, ClaimState::Adopted);
+    if let Some(old) = view.claim(&new.volume) {
+        let volume = new.volume.clone();
+        if old.node == node.id && (old.task == new.task || !replace) {
+            return Ok((changes, Written::Done));
         }
-        None => vec![Change::CreateClaim(Box::new(Claim {
-            moved: None,
-            retired: Vec::new(),
-            discarded: Vec::new(),
-            volume,
-            meta: model::Meta::default(),
-            node,
-            host,
-            service: "(imported)".into(),
-            task: mark,
-            state: model::ClaimState::Adopted,
-        }))],
-    };
+        if !replace {
+            return precondition(format!("volume {volume} is claimed on {}", old.host));
+        }
+        if let Some(why) = view.why_not_releasable(old) {
+            return precondition(why);
+        }
+        new.service.clone_from(&old.service);
+        if view.format() >= FORMAT_WITH_COPIES {
+            new.follows = chain(new.task.as_str(), VolumeCopy::of(old).marks());
+        }
+        changes.push(Change::RemoveClaim { volume });
+    }
+    changes.push(Change::CreateClaim(Box::new(new)));
     Ok((changes, Written::Done))
 }
 
-pub(super) fn release(context: &RequestContext<'_>, volume: String) -> Planned {
-    let view = context.view;
-    let Some(claim) = view.claim(&volume) else {
-        return not_found("claim of volume", &volume);
-    };
-    if let Some(why) = view.why_not_releasable(claim) {
-        return precondition(why);
+/// Gives up the claim and all copies, so that the next task may start anywhere.
+pub(super) fn release(view: &Store, volume: String) -> Planned {
+    let mut changes = Vec::from_iter(settle_all(view, &volume));
+    match view.claim(&volume) {
+        None if changes.is_empty() => return not_found("claim of volume", &volume),
+        None => {}
+        Some(claim) => match view.why_not_releasable(claim) {
+            Some(why) => return precondition(why),
+            None => changes.push(Change::RemoveClaim { volume }),
+        },
     }
-    Ok((vec![Change::RemoveClaim { volume }], Written::Done))
+    Ok((changes, Written::Done))
 }
 
-/// Refuses to remove a node with claimed volumes, which may hold the only copy of a service's data.
+/// Releases the claim of a volume that `node` is about to remove. An unsettled copy elsewhere keeps its standing.
+pub(super) fn release_unused(view: &Store, volume: String, node: &NodeId, force: bool) -> Planned {
+    let Some(claim) = view.claim(&volume).filter(|claim| claim.node == *node) else {
+        return Ok((Vec::new(), Written::Done));
+    };
+    let mounters = scheduler::mounters(view, &BTreeSet::from([volume.clone()]));
+    let services = BTreeMap::from_iter(mounters.iter().map(|it| (&it.spec.name, &it.service.id)));
+    let mounts = |task: &Task| task.local_volumes().iter().any(|it| it.name == volume);
+    for (name, id) in &services {
+        let mut tasks = view.tasks_of_service(id);
+        if tasks.any(|task| task.may_run() && mounts(task)) {
+            return precondition(format!(
+                "service {name} has a task with the volume: stop or remove the service first"
+            ));
+        }
+    }
+    if let Some(name) = services.keys().next().filter(|_| !force) {
+        return precondition(format!(
+            "service {name} mounts the volume: remove the service first, or use --force, after which it starts with an empty volume"
+        ));
+    }
+    match view.why_not_releasable(claim) {
+        Some(why) => precondition(why),
+        None => Ok((vec![Change::RemoveClaim { volume }], Written::Done)),
+    }
+}
+
+/// Refuses to remove a node that may hold the only current copy of a service's data.
 pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
     let claims = view.claims().filter(|claim| claim.node == *node);
     let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
-    if volumes.is_empty() {
-        return Ok(());
+    if !volumes.is_empty() {
+        return precondition(format!(
+            "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', restore archives of them with {}, or use --force, after which their tasks wait until you import or release them",
+            volumes.join(", "),
+            import_command("VOLUME")
+        ));
     }
-    precondition(format!(
-        "node {node} has claimed volumes ({}): move them with 'starling volume move', release them with 'starling volume release', or use --force, after which their tasks wait until you do",
-        volumes.join(", ")
-    ))
+    let copies = view.node(node).into_iter();
+    let mut copies = copies.flat_map(|node| node.copies.list.iter());
+    let unsettled = copies.find(|copy| !copy.is_settled);
+    match unsettled.and_then(|copy| view.doubt(&copy.volume)) {
+        Some(doubt) => precondition(format!(
+            "{}: {}; with --force, the swarm forgets the copies on node {node}",
+            doubt.problem, doubt.remedy
+        )),
+        None => Ok(()),
+    }
 }

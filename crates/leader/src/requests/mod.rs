@@ -189,7 +189,12 @@ impl Leader {
             grant: &actor.grant,
         };
         let again = names_no_version(&asked.write).then(|| asked.clone());
-        let releases_claim = matches!(asked.write, Write::ReleaseClaim(_));
+        let releases_claim = matches!(
+            asked.write,
+            Write::ReleaseClaim(_)
+                | Write::ReleaseUnused { .. }
+                | Write::ClaimVolume { replace: true, .. }
+        );
         let decided = self.isolated(|| {
             let record = audit::record(&context, &asked);
             let planned = decide(&mut context, asked.write);
@@ -262,6 +267,7 @@ fn names_no_version(write: &Write) -> bool {
             | Write::RotateCa { .. }
             | Write::RemoveToken { .. }
             | Write::RestartTasks(_)
+            | Write::ClaimVolume { .. }
             | Write::MoveVolume { .. }
             | Write::CancelMove(_)
             | Write::Rebalance(_)
@@ -313,9 +319,19 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             change,
             skip_absent,
         } => crate::rotation::request(context, version, change, skip_absent),
-        Write::ClaimVolume { volume, node, mark } => claims::create(context, volume, node, mark),
+        Write::ClaimVolume {
+            volume,
+            node,
+            mark,
+            replace,
+        } => claims::create(context.view, volume, &node, mark, replace),
+        Write::ReleaseUnused {
+            volume,
+            node,
+            force,
+        } => claims::release_unused(context.view, volume, &node, force),
         Write::RemoveToken { name } => tokens::remove(context, &name),
-        Write::ReleaseClaim(volume) => claims::release(context, volume),
+        Write::ReleaseClaim(volume) => claims::release(context.view, volume),
         Write::MoveVolume {
             volume,
             target,

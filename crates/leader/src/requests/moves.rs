@@ -3,7 +3,8 @@
 use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use crate::moves::{absence, must_keep_running, unavailability};
 use model::control::{ControlError, Written};
-use model::moves::{MoveChange, Phase};
+use model::copies::import_command;
+use model::moves::{Move, MoveChange, Phase};
 use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
@@ -38,15 +39,19 @@ pub(super) fn begin(
     {
         return Ok((Vec::new(), Written::Done));
     }
-    let Some(source) = view.node(&claim.node) else {
+    let source = view.node(&claim.node);
+    let Some(source) = source.filter(|it| it.status.state != NodeState::Down) else {
+        let state = source.map_or("was removed", |_| "is down");
         return precondition(format!(
-            "node {}, which has the volume, was removed",
-            claim.host
+            "node {} {state}, and it has the volume: bring it back, or restore an archive with {}",
+            claim.host,
+            import_command(volume)
         ));
     };
     let volumes = scheduler::tied_volumes(view, claim);
     for tied in volumes.iter().filter_map(|name| view.claim(name)) {
         let name = &tied.volume;
+        refuse_if((view.doubt(name)).map(|it| format!("{}: {}", it.problem, it.remedy)))?;
         refuse_if(
             tied.objection_of_move()
                 .or_else(|| doubt_after_restore(view, tied)),
@@ -94,7 +99,9 @@ pub(super) fn begin(
 /// A volume may have moved since the backup that its claim is from, and a new move would open its outdated copy again.
 /// A running task rules that out, because none starts with such a copy.
 fn doubt_after_restore(view: &Store, claim: &Claim) -> Option<String> {
-    let recovery = view.recovery().filter(|it| claim.meta.changed < it.epoch)?;
+    let recovery = view
+        .recovery()
+        .filter(|it| claim.meta.changed <= it.epoch)?;
     let mut tasks = view.tasks_using(claim);
     let is_confirmed = !recovery.unheard.contains(&claim.node)
         && tasks.any(|task| task.status.state == TaskState::Running);
@@ -124,7 +131,7 @@ pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
     let fail = MoveChange::Enter {
         id: it.id.clone(),
         phase: Phase::Failed,
-        error: "the move was canceled".into(),
+        error: Move::CANCELED.into(),
     };
     Ok((vec![Change::Move(fail)], Written::Done))
 }

@@ -118,6 +118,7 @@ fn a_service_starts_where_its_volume_was_imported() {
         volume: "data".into(),
         node: node.into(),
         mark: "import".into(),
+        replace: false,
     };
     assert!(harness.execute(claim("c")).is_err(), "claims are off");
     harness.set_volume_claims(true).unwrap();

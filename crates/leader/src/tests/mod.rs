@@ -4,6 +4,7 @@ mod assign;
 mod audit;
 mod canary;
 mod claims;
+mod copies;
 mod deployers;
 mod disks;
 mod facts;
@@ -232,6 +233,7 @@ fn description(id: &str) -> NodeDescription {
 fn node(id: &str) -> Node {
     Node {
         certificate: None,
+        copies: Default::default(),
         id: id.into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),

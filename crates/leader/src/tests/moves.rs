@@ -119,6 +119,7 @@ fn the_task_runs_during_the_first_copy_and_starts_on_the_target_after_the_switch
     let own = Order::Own {
         volume: "data".into(),
         mark: h.moved("data").id.to_string(),
+        follows: Vec::new(),
     };
     assert_eq!(h.orders_of("b"), [own]);
     assert!(matches!(&h.orders_of("a")[..], [Order::Retire { mark: old, .. }] if *old == mark));

@@ -1,7 +1,7 @@
 //! A cluster that is restored from an older state, while its nodes run newer tasks.
 
 use super::*;
-use crate::recovery::{adopt, stopped_tasks};
+use crate::recovery::{adopt, copies_of_tasks, stopped_tasks};
 use model::assignment::Inventory;
 use model::backup::{Recovery, RecoveryChange};
 use model::snapshot::Snapshot;
@@ -40,6 +40,10 @@ impl Harness {
         self.step(Input::LostLeadership);
         let nodes: BTreeSet<NodeId> = backup.nodes.iter().map(|it| it.id.clone()).collect();
         backup.index = EPOCH;
+        backup.format = model::copies::FORMAT_WITH_COPIES;
+        for node in backup.nodes.iter_mut().map(Arc::make_mut) {
+            node.copies.is_reported = false;
+        }
         let cluster = Arc::make_mut(backup.cluster.as_mut().unwrap());
         cluster.backups.recovery = Some(Recovery {
             epoch: EPOCH,
@@ -53,7 +57,12 @@ impl Harness {
         lost
     }
 
+    /// A node of 0.3.0 returns, which tells only its tasks.
     pub(super) fn come_back(&mut self, lost: &Store, node: &str) {
+        self.hear(lost, node, true);
+    }
+
+    pub(super) fn hear(&mut self, lost: &Store, node: &str, is_all: bool) {
         let node = NodeId::from(node);
         let has = inventory(lost, &node);
         self.write(stopped_tasks(&self.store, &node, &has, self.now));
@@ -62,6 +71,8 @@ impl Harness {
                 self.write(changes);
             }
         }
+        let copies = copies_of_tasks(&self.store, &node, &has, is_all);
+        self.write(Vec::from_iter(copies));
         self.write(vec![Change::Recovery(RecoveryChange::Heard(node.clone()))]);
         self.connect(&node);
         self.settle();

@@ -71,7 +71,8 @@ pub(crate) fn answer(
         Query::Claims => {
             found.claims = view.claims().cloned().collect();
             let ids: BTreeSet<&NodeId> = view.claims().map(|claim| &claim.node).collect();
-            let nodes = ids.into_iter().filter_map(|id| view.node(id).cloned());
+            let has_any = |it: &&Arc<Node>| ids.contains(&it.id) || !it.copies.list.is_empty();
+            let nodes = view.nodes().filter(has_any).cloned();
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
         Query::Plan(..) | Query::Diagnosis | Query::Images(_) | Query::Replicas(_) => {

@@ -3,7 +3,7 @@
 use super::DispatcherService;
 use crate::clock::wall;
 use crate::driver::ProposalError;
-use leader::recovery::{adopt, stopped_tasks};
+use leader::recovery::{adopt, copies_of_tasks, stopped_tasks};
 use model::assignment::Inventory;
 use model::backup::RecoveryChange;
 use model::{Change, NodeId};
@@ -25,11 +25,12 @@ impl DispatcherService {
         &self,
         node: &NodeId,
         inventory: Option<Inventory>,
+        reports_copies: bool,
     ) -> Result<(), Status> {
         let _turn = self.adopting.lock().await;
         let failed = |error: ProposalError| Status::unavailable(error.to_string());
-        if let Some(inventory) = inventory {
-            let changes = stopped_tasks(&self.machine.view(), node, &inventory, wall());
+        if let Some(inventory) = &inventory {
+            let changes = stopped_tasks(&self.machine.view(), node, inventory, wall());
             if !changes.is_empty() {
                 self.driver.propose(changes).await.map_err(failed)?;
             }
@@ -46,6 +47,9 @@ impl DispatcherService {
             }
         }
         let heard = Change::Recovery(RecoveryChange::Heard(node.clone()));
-        self.driver.propose(vec![heard]).await.map_err(failed)
+        let inventory = inventory.unwrap_or_default();
+        let copies = copies_of_tasks(&self.machine.view(), node, &inventory, !reports_copies);
+        let changes = copies.into_iter().chain([heard]).collect();
+        self.driver.propose(changes).await.map_err(failed)
     }
 }

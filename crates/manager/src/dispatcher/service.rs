@@ -94,7 +94,8 @@ impl Dispatcher for DispatcherService {
                 let ask = ToAgentMessage::NeedInventory(Default::default());
                 return Ok(Response::new(only(ask)));
             }
-            self.hear(&node, inventory).await?;
+            self.hear(&node, inventory, description.reports_copies)
+                .await?;
         }
         let epoch = self.epoch();
         let Some(role) = known_role() else {

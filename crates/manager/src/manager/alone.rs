@@ -86,6 +86,7 @@ mod tests {
     fn node(id: &str, desired: Role, role: Role) -> Node {
         Node {
             certificate: None,
+            copies: Default::default(),
             id: id.into(),
             meta: Meta::default(),
             spec: NodeSpec {

@@ -1,9 +1,11 @@
-//! The calls of a node to the leader about moves of volumes.
+//! The calls of a node to the leader about moves and copies of volumes.
 
 use crate::Connector;
+use model::copies::Copies;
 use model::moves::{Orders, Report};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
+use wire::pb::objects::VolumeCopies;
 use wire::pb::volume_moves as pb;
 use wire::pb::volume_moves::volume_moves_client::VolumeMovesClient;
 
@@ -45,5 +47,32 @@ impl Connector {
     pub async fn report_move(&self, leader: &str, report: &Report) -> Result<(), Status> {
         let mut moves = self.moves(leader).await?;
         moves.tell(pb::Report::from(report)).await.map(drop)
+    }
+
+    /// Returns once the leader has recorded this node's copies of volumes.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` while some manager is too old.
+    pub async fn report_copies(&self, leader: &str, copies: &Copies) -> Result<(), Status> {
+        let mut moves = self.moves(leader).await?;
+        moves
+            .tell_copies(VolumeCopies::from(copies))
+            .await
+            .map(drop)
+    }
+
+    /// Releases the claim of a volume that this node is to remove.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` with the reason if a service needs it, and `Unimplemented` if the leader is too old.
+    pub async fn release_unused(
+        &self,
+        leader: &str,
+        volume: &str,
+        force: bool,
+    ) -> Result<(), Status> {
+        let mut moves = VolumeMovesClient::new(self.channel(leader).await?);
+        let volume = volume.to_owned();
+        moves.release(pb::Removal { volume, force }).await.map(drop)
     }
 }

@@ -1,4 +1,5 @@
-//! Sends the orders for moves of volumes to the nodes, and commits their reports. [`leader::moves`] makes the decisions.
+//! Sends the orders for moves of volumes to the nodes, and commits their reports of moves and copies. [`leader::moves`]
+//! and [`leader::copies`] make the decisions.
 
 mod client;
 
@@ -10,8 +11,11 @@ use crate::control::forward::NOT_LEADING;
 use crate::driver::ProposalError;
 use crate::machine::Machine;
 use crate::mailboxes::{self, Mailboxes};
-use model::NodeId;
+use model::change::RequestId;
+use model::control::{ControlError, Write, WriteRequest};
+use model::copies::{Copies, FORMAT_WITH_COPIES};
 use model::moves::{Orders, Report};
+use model::{Actor, Change, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +23,7 @@ use store::Event;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
+use wire::pb::objects::VolumeCopies;
 use wire::pb::volume_moves as pb;
 
 /// The least pause after each computation of the orders, which reads all claims. Changes during it are merged.
@@ -84,6 +89,17 @@ impl VolumeMovesService {
         }
     }
 
+    async fn commit(&self, change: Option<Change>) -> Result<Response<pb::Told>, Status> {
+        let Some(change) = change else {
+            return Ok(Response::new(pb::Told {}));
+        };
+        match self.here.driver.propose(vec![change]).await {
+            // The store refuses a report that has become stale.
+            Ok(()) | Err(ProposalError::Refused(_)) => Ok(Response::new(pb::Told {})),
+            Err(ProposalError::Lost) => Err(Status::unavailable(NOT_LEADING)),
+        }
+    }
+
     async fn serve(
         self,
         node: NodeId,
@@ -133,13 +149,47 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
         let report = Report::try_from(request.into_inner());
         let report = report.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let change = leader::moves::report(&self.here.machine.view(), &node, report);
-        let Some(change) = change else {
-            return Ok(Response::new(pb::Told {}));
+        self.commit(change).await
+    }
+
+    async fn tell_copies(
+        &self,
+        request: Request<VolumeCopies>,
+    ) -> Result<Response<pb::Told>, Status> {
+        let node = self.caller(&request)?;
+        if self.here.machine.view().format() < FORMAT_WITH_COPIES {
+            return Err(Status::unimplemented("some managers do not know copies"));
+        }
+        let copies = Copies {
+            is_reported: true,
+            ..request.into_inner().into()
         };
-        match self.here.driver.propose(vec![change]).await {
-            // The store refuses a report that has become stale.
-            Ok(()) | Err(ProposalError::Refused(_)) => Ok(Response::new(pb::Told {})),
-            Err(ProposalError::Lost) => Err(Status::unavailable(NOT_LEADING)),
+        let change = leader::copies::report(&self.here.machine.view(), &node, &copies);
+        self.commit(change).await
+    }
+
+    async fn release(&self, request: Request<pb::Removal>) -> Result<Response<pb::Told>, Status> {
+        let node = self.caller(&request)?;
+        let pb::Removal { volume, force } = request.into_inner();
+        // A node must not fill the audit log with names of its choice.
+        let claim = self.here.machine.view().claim(&volume).cloned();
+        if claim.is_none_or(|claim| claim.node != node) {
+            return Err(Status::aborted("the claim has changed: try again"));
+        }
+        let request = WriteRequest {
+            id: RequestId(u128::from_ne_bytes(pki::random::bytes())),
+            actor: Arc::new(Actor::root()),
+            write: Write::ReleaseUnused {
+                volume,
+                node,
+                force,
+            },
+            retry_after: None,
+        };
+        match self.here.driver.write(request).await {
+            Ok(_) => Ok(Response::new(pb::Told {})),
+            Err(ControlError::FailedPrecondition(why)) => Err(Status::failed_precondition(why)),
+            Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }
 }

@@ -118,7 +118,7 @@ impl Moves {
         let has_copy = move |engine: &Engine| match engine.has_copy(id.as_str(), &volume)? {
             true => Ok(true),
             // Before images are pulled in vain.
-            false => engine.check_vacant(&volume).map(|()| false),
+            false => engine.make_vacant(&volume).map(|()| false),
         };
         // The previous daemon may have reported it, so the claim may already be here.
         if blocking(&self.engine, has_copy).await? {

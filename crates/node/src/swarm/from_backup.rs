@@ -1,6 +1,9 @@
 //! `swarm restore`: this host becomes the only manager of a swarm whose state comes from a backup.
 
+mod own_host;
 mod rewrite;
+
+pub use own_host::OwnHost;
 
 use super::init::{InitialCredentials, with_port};
 use super::local_node::{LocalNode, credentials, raft_config};
@@ -46,6 +49,8 @@ pub struct Restore {
     pub availability: Availability,
     /// How long a recovery waits for its nodes before it replaces their tasks.
     pub node_wait: Duration,
+    /// The host that restores.
+    pub host: OwnHost,
 }
 
 impl Swarm {
@@ -100,8 +105,11 @@ impl Swarm {
         if !(request.dry_run && request.clone) {
             restored.cluster_id = target.cluster.to_string();
         }
+        let (me, here) = (target.node.id.clone(), (request.advertise.ip(), target.now));
         let snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
+        let (snapshot, note) = own_host::add(snapshot, &me, request.host, here);
         restored.notes = rewrite::notes(&snapshot, &cluster);
+        restored.notes.extend(note);
         let recovery = snapshot.cluster.iter().flat_map(|it| &it.backups.recovery);
         restored.workers = (recovery.flat_map(|it| &it.awaited).map(ToString::to_string)).collect();
         if request.dry_run {

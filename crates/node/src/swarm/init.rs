@@ -214,6 +214,7 @@ impl InitialCredentials {
     pub(super) fn node(&self, availability: Availability, manager: ManagerStatus) -> Node {
         Node {
             certificate: None,
+            copies: Default::default(),
             id: self.identity.node().clone(),
             meta: Meta::default(),
             spec: NodeSpec {

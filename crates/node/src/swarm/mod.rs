@@ -29,7 +29,7 @@ mod user_port;
 pub use api::backend::LocalState;
 pub use enter::{enroll, until_outdated};
 pub use error::SwarmError;
-pub use from_backup::Restore;
+pub use from_backup::{OwnHost, Restore};
 pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;

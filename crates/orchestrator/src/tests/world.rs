@@ -359,6 +359,7 @@ impl World {
         let name = words.next().expect("a name");
         let mut node = Node {
             certificate: None,
+            copies: Default::default(),
             id: NodeId::from(name),
             meta: Meta::default(),
             spec: NodeSpec::default(),

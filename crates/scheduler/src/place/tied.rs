@@ -22,7 +22,7 @@ const CLAIM_BYTES: usize = 200;
 pub(super) struct PlacementTies<'a> {
     task: &'a Task,
     predecessor: Option<&'a Task>,
-    /// The volumes that it claims, or that are already claimed.
+    /// The volumes that it claims, that are already claimed, or that have unsettled copies.
     volumes: Vec<LocalVolume>,
 }
 
@@ -82,6 +82,7 @@ impl<'a> Placer<'a> {
             volumes = task.local_volumes();
             volumes.retain(|volume| {
                 self.claim(&volume.name).is_some()
+                    || self.view.is_in_doubt(&volume.name)
                     || service.is_some_and(|s| volume.is_claimed_by(&s.spec))
             });
         }
@@ -110,6 +111,10 @@ impl<'a> Placer<'a> {
         for ties in tied {
             if self.claim_bytes >= MAX_CLAIM_BYTES {
                 return self.postponed.push(group.service.clone());
+            }
+            if let Some(doubt) = ties.volumes.iter().find_map(|v| self.view.doubt(&v.name)) {
+                self.set_error(ties.task, &format!("{}: {}", doubt.problem, doubt.remedy));
+                continue;
             }
             let claims = ties.volumes.iter().filter_map(|v| self.claim(&v.name));
             let claims: Vec<&Claim> = claims.collect();
@@ -230,7 +235,8 @@ impl<'a> Placer<'a> {
         }
         let Some((no, host)) = self.host(&claim.node) else {
             return Err(waits(&format!(
-                "the node was removed; 'starling volume release {}' lets the task start elsewhere, without the data",
+                "the node was removed; {} restores an archive, and 'starling volume release {}' lets the task start without the data",
+                model::copies::import_command(&claim.volume),
                 claim.volume
             )));
         };

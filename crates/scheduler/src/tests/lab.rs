@@ -40,6 +40,7 @@ pub(super) fn node(line: &str) -> Node {
     let mut words = line.split_whitespace();
     let mut node = Node {
         certificate: None,
+        copies: Default::default(),
         id: words.next().expect("an id").into(),
         meta: Meta::default(),
         spec: NodeSpec::default(),

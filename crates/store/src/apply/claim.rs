@@ -2,7 +2,8 @@
 
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
-use model::{Change, Claim, ClaimState, Refusal};
+use model::copies::{FORMAT_WITH_COPIES, VolumeCopy, bounded, chain, chain_after};
+use model::{Change, Claim, ClaimState, NodeId, Refusal};
 
 /// The name of this kind of object in refusals.
 const KIND: &str = "claim of volume";
@@ -17,7 +18,12 @@ impl Run<'_> {
                 let cluster = self.tables.known_cluster()?;
                 ensure(cluster.spec.volume_claims, "volume claims are turned off")?;
                 self.tables.known_node(&claim.node)?;
+                ensure(
+                    claim.state != ClaimState::New || !self.tables.is_in_doubt(&claim.volume),
+                    "a volume cannot be created while a copy of it may be newer",
+                )?;
                 let mut new = Claim::clone(claim);
+                self.complete_chain(&mut new);
                 new.meta = self.new_meta();
                 self.put(new);
             }
@@ -31,12 +37,57 @@ impl Run<'_> {
                 self.put(new);
             }
             Change::RemoveClaim { volume } => {
-                if let Some(why) = self.tables.why_not_releasable(&self.known_claim(volume)?) {
+                let claim = self.known_claim(volume)?;
+                if let Some(why) = self.tables.why_not_releasable(&claim) {
                     return Err(Refusal::NotNow(why));
                 }
+                self.remember_copy(&claim)?;
                 self.remove::<Claim>(volume);
             }
             _ => unreachable!("Run::one sends only changes of claims"),
+        }
+        Ok(())
+    }
+
+    /// Makes a claim with a new mark succeed the settled copies of its volume.
+    pub(super) fn complete_chain(&self, claim: &mut Claim) {
+        let copies = self.tables.copies_of(&claim.volume).into_iter();
+        let settled = copies.map(|(_, copy)| copy).filter(|copy| copy.is_settled);
+        let others = chain_after(claim.task.as_str(), settled);
+        claim.follows = chain(claim.task.as_str(), claim.follows.iter().chain(&others));
+    }
+
+    /// Keeps the volume of a claim that ends as a copy, if its node has not reported it: the next claim must succeed it.
+    fn remember_copy(&mut self, claim: &Claim) -> Result<(), Refusal> {
+        let node = self.tables.nodes.get(&claim.node);
+        let Some(node) = node.filter(|_| self.format >= FORMAT_WITH_COPIES) else {
+            return Ok(());
+        };
+        let mut list = node.copies.list.to_vec();
+        let is_marked = claim.state == ClaimState::Marked;
+        list.retain(|it| {
+            !(is_marked && it.name == claim.volume && claim.follows.contains(&it.mark))
+        });
+        if list.iter().any(|it| it.name == claim.volume) {
+            return Ok(());
+        }
+        list.push(VolumeCopy::of(claim));
+        self.write_node(&claim.node, |node| node.copies.list = bounded(list).into())
+    }
+
+    pub(super) fn settle_copies(
+        &mut self,
+        volume: &str,
+        copies: &[(NodeId, String)],
+    ) -> Result<(), Refusal> {
+        for (id, name) in copies {
+            self.write_node(id, |node| {
+                let mut list = node.copies.list.to_vec();
+                for copy in &mut list {
+                    copy.is_settled |= copy.name == *name && copy.volume == volume;
+                }
+                node.copies.list = list.into();
+            })?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::Run;
 use crate::guard::ensure;
+use model::copies::{FORMAT_WITH_COPIES, VolumeCopy};
 use model::moves::{Leftover, Move, MoveChange, Phase, Progress};
 use model::{Claim, ClaimState, MoveId, NodeId, Refusal};
 
@@ -123,9 +124,14 @@ impl Run<'_> {
             Phase::Starting => {
                 self.tables.known_node(&it.target)?;
                 let retired = leftover(&claim.node, &it.from);
+                let former = VolumeCopy::of(&claim);
                 claim.retired.push(retired);
                 (claim.node, claim.host) = (it.target.clone(), it.to.clone());
                 (claim.task, claim.state) = (it.id.as_str().into(), ClaimState::Marked);
+                if self.format >= FORMAT_WITH_COPIES {
+                    claim.follows = former.marks().cloned().collect();
+                    self.complete_chain(&mut claim);
+                }
                 self.write_spec(&mut claim.meta);
             }
             Phase::Failed if it.phase != Phase::Waiting => {

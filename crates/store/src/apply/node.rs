@@ -41,6 +41,11 @@ impl Run<'_> {
             Change::SetNodeManager { id, manager } => {
                 self.write_node(id, |node| node.manager = manager.clone())
             }
+            Change::SetNodeCopies { id, copies } => {
+                let old = self.tables.known_node(id)?;
+                let copies = self.tables.copies_after(&old, copies);
+                self.write_node(id, |node| node.copies = copies)
+            }
             Change::RemoveNode { id } => {
                 let old = self.tables.known_node(id)?;
                 self.tables.node_may_be_removed(&old)?;
@@ -52,7 +57,11 @@ impl Run<'_> {
         }
     }
 
-    fn write_node(&mut self, id: &NodeId, write: impl FnOnce(&mut Node)) -> Result<(), Refusal> {
+    pub(super) fn write_node(
+        &mut self,
+        id: &NodeId,
+        write: impl FnOnce(&mut Node),
+    ) -> Result<(), Refusal> {
         let old = self.tables.known_node(id)?;
         let mut new = Node::clone(&old);
         write(&mut new);

@@ -6,6 +6,7 @@ use super::{each, maybe};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
+use model::copies::Copies;
 use model::device::DeviceAlias;
 use model::node::{Away, DrainConfig, ManagerStatus};
 use model::task::{Platform, Resources};
@@ -22,6 +23,7 @@ impl From<&Node> for pb::Node {
             status: Some((&node.status).into()),
             certificate: node.certificate.as_ref().map(Into::into),
             manager: node.manager.as_ref().map(Into::into),
+            copies: (node.copies != Copies::default()).then(|| (&node.copies).into()),
         }
     }
 }
@@ -38,6 +40,7 @@ impl TryFrom<pb::Node> for Node {
             status: need("the status of a node", node.status)?.try_into()?,
             certificate: node.certificate.map(Into::into),
             manager: node.manager.map(Into::into),
+            copies: node.copies.map(Into::into).unwrap_or_default(),
         })
     }
 }
@@ -123,6 +126,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
             lacks_ipv6: description.lacks_ipv6,
             has_claims: description.has_claims,
             disk_nearly_full: description.disk_nearly_full,
+            reports_copies: description.reports_copies,
         }
     }
 }
@@ -152,6 +156,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             lacks_ipv6: description.lacks_ipv6,
             has_claims: description.has_claims,
             disk_nearly_full: description.disk_nearly_full,
+            reports_copies: description.reports_copies,
         })
     }
 }

@@ -221,6 +221,17 @@ fn write(change: &Change) -> Kind {
             volume: volume.clone(),
             task: task.as_str().into(),
         }),
+        Change::SetNodeCopies { id, copies } => Kind::SetNodeCopies(pb::SetNodeCopies {
+            id: id.as_str().into(),
+            copies: Some(copies.into()),
+        }),
+        Change::SettleCopies { volume, copies } => Kind::SettleCopies(pb::SettleCopies {
+            volume: volume.clone(),
+            copies: Vec::from_iter(copies.iter().map(|(node, name)| pb::SettledCopy {
+                node: node.as_str().into(),
+                name: name.clone(),
+            })),
+        }),
         Change::RemoveClaim { volume } => Kind::RemoveClaim(volume.clone()),
         Change::Move(change) => Kind::VolumeMove(Box::new(change.into())),
         Change::RaiseFormat { format } => Kind::RaiseFormat(*format),
@@ -386,6 +397,14 @@ impl TryFrom<pb::Change> for Change {
             Kind::MarkClaim(mark) => Ok(Change::MarkClaim {
                 volume: mark.volume,
                 task: mark.task.into(),
+            }),
+            Kind::SetNodeCopies(set) => Ok(Change::SetNodeCopies {
+                id: set.id.into(),
+                copies: need("the copies of a node", set.copies)?.into(),
+            }),
+            Kind::SettleCopies(it) => Ok(Change::SettleCopies {
+                volume: it.volume,
+                copies: Vec::from_iter(it.copies.into_iter().map(|c| (c.node.into(), c.name))),
             }),
             Kind::RemoveClaim(volume) => Ok(Change::RemoveClaim { volume }),
             Kind::VolumeMove(change) => Ok(Change::Move((*change).try_into()?)),

@@ -9,6 +9,7 @@
 //!
 //! When a version is released: `cargo run -p wire --example format > proto/formats/N.txt`, N being its [`NEWEST`].
 
+use crate::pb::control::ClaimVolume;
 use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;
 use model::Proposal;
@@ -83,6 +84,10 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         Request::Record(_) => {
             let (what, is_vital) = ("the audit log".into(), true);
             return (format < model::audit::FORMAT_WITH_AUDIT).then_some(News { what, is_vital });
+        }
+        Request::ReleaseUnused(_) | Request::ClaimVolume(ClaimVolume { replace: true, .. }) => {
+            let (what, is_vital) = ("copies of volumes".into(), true);
+            return (format < model::copies::FORMAT_WITH_COPIES).then_some(News { what, is_vital });
         }
         Request::ClaimVolume(_) => {
             let (what, is_vital) = ("volume claims".into(), true);

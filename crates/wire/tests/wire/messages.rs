@@ -59,6 +59,9 @@ fn change() -> BoxedStrategy<Change> {
         audit_record().prop_map(Change::Audit),
         (text(), id()).prop_map(|(volume, task)| Change::MarkClaim { volume, task }),
         text().prop_map(|volume| Change::RemoveClaim { volume }),
+        (id(), copies()).prop_map(|(id, copies)| Change::SetNodeCopies { id, copies }),
+        (text(), vec((id(), text()), 0..3))
+            .prop_map(|(volume, copies)| Change::SettleCopies { volume, copies }),
         move_change().prop_map(Change::Move),
         (id(), of(time())).prop_map(|(id, at)| Change::SetStopDelayed { id, at }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
@@ -282,10 +285,18 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
         }),
         user_write().prop_map(|write| Write::User(Box::new(write))),
         (text(), text()).prop_map(|(action, object)| Write::Record { action, object }),
-        (text(), id(), id()).prop_map(|(volume, node, mark)| Write::ClaimVolume {
+        (text(), id(), id(), any::<bool>()).prop_map(|(volume, node, mark, replace)| {
+            Write::ClaimVolume {
+                volume,
+                node,
+                mark,
+                replace,
+            }
+        }),
+        (text(), id(), any::<bool>()).prop_map(|(volume, node, force)| Write::ReleaseUnused {
             volume,
             node,
-            mark
+            force
         }),
         rotate_ca(),
         text().prop_map(|name| Write::RemoveToken { name }),

@@ -308,6 +308,7 @@ fn fields_missing_from_an_older_format_are_named() {
     let spec = Arc::new(model::ServiceSpec::default());
     let node = model::Node {
         certificate: None,
+        copies: Default::default(),
         id: "n".into(),
         meta: model::Meta::default(),
         spec: model::NodeSpec::default(),

@@ -12,6 +12,7 @@ use crate::engine::Engine;
 use crate::error::VolumeError;
 use crate::files;
 use crate::record::Phase;
+use crate::volumes::copies::{RETIRED_LABEL, write_chain};
 use crate::volumes::mark::MARK;
 use crate::volumes::{ANONYMOUS_LABEL, Transfer, Volume, VolumeMark, event};
 use rustix::fs::{CWD, RenameFlags};
@@ -21,8 +22,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The label of a retired copy. Its value is the name that the volume had.
-const RETIRED_LABEL: &str = "starling.retired";
 const LEAVING: &str = "leaving";
 /// No volume's name begins like this.
 const PARTIAL: &str = ".partial-";
@@ -107,7 +106,7 @@ impl Store {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the target already has a volume named {name}: remove it there with 'starling volume rm {name}', or choose another node"
+            "the target already has a volume named {name}, with other data: choose another node, or save that volume with 'starling volume export --node' before you remove it"
         )))
     }
 
@@ -238,11 +237,23 @@ impl Engine {
         Ok(())
     }
 
-    /// Checks that a copy could be installed under this name.
+    /// Makes room for a volume that moves here: a copy that an earlier claim has left under its name is retired.
     ///
     /// # Errors
-    /// When this host has such a volume.
-    pub fn check_vacant(&self, name: &str) -> io::Result<()> {
+    /// When something uses that copy, or this host has a volume of that name that never had a claim.
+    pub fn make_vacant(&self, name: &str) -> io::Result<()> {
+        let entry = lock(&self.0.volumes.index).entries.get(name).cloned();
+        if let Some(entry) = entry.filter(|it| it.volume.options.is_empty())
+            && let VolumeMark::Marked(mark) = self.volume_mark(name)?
+        {
+            let _busy = lock(&entry.busy);
+            if entry.is_in_use() || entry.has_uploads() {
+                return Err(io::Error::other(format!(
+                    "a container uses the target's own copy of volume {name}: stop it, or choose another node"
+                )));
+            }
+            self.retire_volume(name, &mark, &model::moves::retired_name(name, &mark))?;
+        }
         self.0.volumes.check_vacant(name)
     }
 
@@ -298,9 +309,10 @@ impl Engine {
     pub fn retire_volume(&self, name: &str, mark: &str, retired: &str) -> io::Result<bool> {
         let store = &self.0.volumes;
         let (old, new) = (store.directory(name)?, store.directory(retired)?);
-        let mark = VolumeMark::Marked(mark.into());
+        let (mark_text, mark) = (mark, VolumeMark::Marked(mark.into()));
         let mut index = lock(&store.index);
         if self.volume_mark(name)? == mark {
+            write_chain(&old, mark_text, &[]);
             let mut volume = read(&old)?;
             (volume.name, volume.mountpoint) = (retired.into(), new.join("_data"));
             volume.labels.remove(ANONYMOUS_LABEL);
@@ -318,6 +330,7 @@ impl Engine {
             rewrite_record(&new, &read_file(&new.join(COPY), &new)?, META)?;
             remove_if_exists(&new.join(LEAVING))?;
             remove_if_exists(&new.join(MARK))?;
+            store.note_change();
         }
         new.try_exists()
     }

@@ -2,6 +2,7 @@
 
 use super::{Entry, Index, MODE, Store, check_name, end_filling, lock, read, write};
 use crate::contents::{FilesError, VolumeImport};
+use crate::volumes::copies::write_chain;
 use crate::volumes::mark::MARK;
 use crate::volumes::{Volume, VolumeRequest, event};
 use crate::{clock, files};
@@ -117,7 +118,9 @@ impl Store {
             .map_or_else(new, |entry| entry.volume.clone());
         let mark = |directory: &Path| -> io::Result<()> {
             let Some(mark) = &how.mark else { return Ok(()) };
-            disk::replace(&directory.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))
+            disk::replace(&directory.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))?;
+            write_chain(directory, mark, &how.follows);
+            Ok(())
         };
         if directory.try_exists()? {
             volume.mountpoint = directory.join("_data");

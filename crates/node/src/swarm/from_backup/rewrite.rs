@@ -94,6 +94,7 @@ pub(super) fn rewrite(
     // earlier would count again, and whoever has the backup could take a node's identity through a later rotation.
     for node in nodes.iter_mut().map(Arc::make_mut) {
         advance(&mut node.meta, epoch);
+        node.copies.is_reported = false;
         // Former managers are not asked for their tasks: if they return with a quorum, they start second copies.
         if let Some(manager) = node.manager.take() {
             // A backup may be older than the manager's first session.
@@ -240,11 +241,12 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
         "Former managers and nodes that were down, whose tasks are replaced",
         hosts(&is_lost),
     );
-    let lost: Vec<_> = state.nodes.iter().filter(|node| is_lost(node)).collect();
+    let present = state.nodes.iter().filter(|node| !is_lost(node));
+    let present = std::collections::BTreeSet::from_iter(present.map(|node| &node.id));
     let claims = state.claims.iter();
-    let claims = claims.filter(|claim| lost.iter().any(|node| node.id == claim.node));
+    let claims = claims.filter(|claim| !present.contains(&claim.node));
     list(
-        "Volumes on those hosts, whose tasks wait until the host returns or the claim is released",
+        "Volumes on lost hosts, whose tasks wait until the host returns or you import them on another node",
         claims.map(|claim| claim.volume.as_str()).collect(),
     );
     let frozen = |is_job: bool| {
@@ -297,6 +299,7 @@ mod tests {
             role,
             description: None,
             certificate: None,
+            copies: Default::default(),
             status: NodeStatus::default(),
             manager: (role == Role::Manager).then(ManagerStatus::default),
         }

@@ -11,7 +11,7 @@ mod trust;
 mod users;
 
 pub use container::container_spec;
-pub use moves::{move_change, move_orders, move_report};
+pub use moves::{copies, move_change, move_orders, move_report};
 pub use networks::*;
 pub use schedules::*;
 pub use trust::*;
@@ -566,6 +566,7 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             lacks_ipv6: d.7.3,
             has_claims: d.7.0 != d.7.3,
             disk_nearly_full: d.6 != d.7.3,
+            reports_copies: d.7.0 == d.7.3,
         })
         .boxed()
 }
@@ -604,10 +605,11 @@ pub fn node() -> BoxedStrategy<Node> {
         role(),
         of(description()),
         node_status(),
-        (of(manager_status()), of(certificate_record())),
+        (of(manager_status()), of(certificate_record()), copies()),
     )
         .prop_map(
-            |(id, meta, spec, role, description, status, (manager, certificate))| Node {
+            |(id, meta, spec, role, description, status, (manager, certificate, copies))| Node {
+                copies,
                 certificate,
                 id,
                 meta,
@@ -628,6 +630,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         of(moves::volume_move()),
         moves::leftovers(),
         moves::leftovers(),
+        texts(),
     );
     (text(), meta(), id(), text(), text(), id(), state, moves).prop_map(|c| Claim {
         volume: c.0,
@@ -640,6 +643,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         moved: c.7.0,
         retired: c.7.1,
         discarded: c.7.2,
+        follows: c.7.3,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Moves of volumes.
 
 use super::{claim, id, registry_auth, text, texts, time};
+use model::copies::{Copies, Usage, VolumeCopy};
 use model::moves::*;
 use proptest::collection::vec;
 use proptest::option::of;
@@ -120,7 +121,11 @@ pub fn move_orders() -> BoxedStrategy<Orders> {
             pass: it.3,
             images: it.4,
         }),
-        (text(), text()).prop_map(|(volume, mark)| Order::Own { volume, mark }),
+        (text(), text(), texts()).prop_map(|(volume, mark, follows)| Order::Own {
+            volume,
+            mark,
+            follows
+        }),
         (id(), text()).prop_map(|(id, volume)| Order::Discard { id, volume }),
         (id(), text(), text(), text()).prop_map(|it| Order::Retire {
             id: it.0,
@@ -144,4 +149,21 @@ pub fn move_report() -> BoxedStrategy<Report> {
     (id(), text(), news)
         .prop_map(|(id, volume, news)| Report { id, volume, news })
         .boxed()
+}
+
+pub fn copies() -> impl Strategy<Value = Copies> {
+    let usage = (any::<u64>(), time()).prop_map(|(bytes, written_at)| Usage { bytes, written_at });
+    let copy = (text(), text(), text(), texts(), of(usage), any::<bool>());
+    let copy = copy.prop_map(|it| VolumeCopy {
+        name: it.0,
+        volume: it.1,
+        mark: it.2,
+        follows: it.3,
+        usage: it.4,
+        is_settled: it.5,
+    });
+    (any::<bool>(), vec(copy, 0..3)).prop_map(|(is_reported, list)| Copies {
+        is_reported,
+        list: list.into(),
+    })
 }

@@ -1,0 +1,222 @@
+//! The swarm knows every copy of a volume: through the loss of a host, its return, and a restore. Needs root.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::service::settled;
+use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use test_support::DEADLINE;
+
+use crate::volume_claims::{create, has_started, volume, wait_for_task_error};
+
+const DB: &str = "--mount source=data,target=/data";
+
+fn has(text: &str, part: &str) -> Result<()> {
+    ensure!(text.contains(part), "{part:?} is not in: {text}");
+    Ok(())
+}
+
+/// Waits for a row of `volume ls` with these words and a size. Returns its name.
+fn listed(manager: &Host, words: &str) -> Result<String> {
+    eventually(words, DEADLINE, || {
+        let table = manager.cli_words("volume ls", &[])?;
+        let mut rows = table.lines();
+        let row = rows.find(|row| row.contains(words) && row.contains("B "));
+        let name = row.and_then(|row| row.split_whitespace().nth(1));
+        name.map(str::to_owned).context(table.clone())
+    })
+}
+
+/// The commands of the manual's section, with `archive` as their file.
+fn manual(section: &str, archive: &str) -> Result<Vec<String>> {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/volumes.md");
+    let page = fs::read_to_string(page)?;
+    let (_, rest) = page.split_once(section).context("no such section")?;
+    let example = rest.split("```").nth(1).context("no example")?;
+    let lines = example
+        .lines()
+        .filter_map(|it| it.strip_prefix("starling "));
+    let lines = lines.filter_map(|line| line.split(" #").next());
+    Ok(Vec::from_iter(
+        lines.map(|it| it.trim().replace("data.tar", archive)),
+    ))
+}
+
+#[test]
+fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<()> {
+    let story = Story::begin("a lost host");
+    let cluster = Cluster::builder().workers(2).start()?;
+    let [m1, w1, w2] = ["m1", "w1", "w2"].map(|name| cluster.host(name));
+    let archive = cluster.dir().join("data.tar").display().to_string();
+    story.step("a database on w1 is saved, and writes on", || {
+        m1.cli_words("node update --availability pause m1", &[])?;
+        m1.cli_words("node update --availability pause w2", &[])?;
+        create(m1, "db", DB)?;
+        has_started(w1, 1)?;
+        m1.cli_words("volume export --live data -o", &[&archive])?;
+        fs::write(volume(w1).join("_data/later"), "not in the archive")?;
+        m1.cli_words("node activate w2", &[])?;
+        listed(m1, "db on w1")
+    })?;
+    story.step("w1 is lost, and each refusal names the remedy", || {
+        let remedy = "volume import --force --node NODE data FILE";
+        w1.crash()?;
+        wait_for_task_error(m1, "db", "is down")?;
+        has(
+            &m1.cli_refuses("volume import --force data", &[&archive])?,
+            remedy,
+        )?;
+        has(&m1.cli_refuses("volume move data w2", &[])?, remedy)?;
+        has(
+            &m1.cli_refuses("volume import --node w2 data", &[&archive])?,
+            "use --force",
+        )?;
+        has(
+            &m1.api().get("/swarm/doctor")?["Findings"].to_string(),
+            remedy,
+        )
+    })?;
+    story.step(
+        "the manual's commands start the database with the archive",
+        || {
+            for line in manual("## Recover from a lost host", &archive)? {
+                m1.cli_words(&line, &[])?;
+            }
+            has_started(w2, 2)?;
+            listed(m1, "released on w1 (down)")
+        },
+    )?;
+    story.step("w1 returns, and a move there retires its copy", || {
+        w1.start()?;
+        cluster.wait_all_ready()?;
+        w1.cli_words("volume prune -a -f", &[])?;
+        // On a busy machine a node may count as down, which fails the move.
+        eventually("the move", DEADLINE, || {
+            m1.cli_words("volume move data w1", &[])
+        })?;
+        has_started(w1, 3)?;
+        let retired = volume(w1).with_file_name(listed(m1, "retired on w1")?);
+        ensure!(retired.join("_data/later").exists());
+        Ok(())
+    })?;
+    story.step("a manager removes a copy, but no other volume", || {
+        let retired = listed(m1, "retired on w2")?;
+        m1.cli_words("volume rm --node w2", &[&retired])?;
+        ensure!(!volume(w2).with_file_name(retired).exists());
+        w2.cli_words("volume create own", &[])?;
+        has(
+            &m1.cli_refuses("volume rm --node w2 own", &[])?,
+            "never had a claim",
+        )?;
+        has(
+            &m1.cli_refuses("volume rm -f --node w1 data", &[])?,
+            "in use",
+        )
+    })?;
+    story.step(
+        "Docker's client removes the volume of a stopped service",
+        || {
+            m1.cli_words("service stop db", &[])?;
+            eventually("the refusal", DEADLINE, || {
+                has(
+                    &w1.docker_refuses("volume rm data", &[])?,
+                    "service db mounts the volume",
+                )
+            })?;
+            w1.docker_words("volume rm --force data", &[])?;
+            ensure!(!volume(w1).exists());
+            listed(m1, "retired on w1")?;
+            m1.cli_words("node update --availability pause w1", &[])?;
+            m1.cli_words("service start db", &[])?;
+            has_started(w2, 1)
+        },
+    )?;
+    cluster.take_down()
+}
+
+#[test]
+fn a_restore_on_the_managers_host_keeps_its_place_and_finds_the_newest_copies() -> Result<()> {
+    let story = Story::begin("copies after a restore");
+    let cluster = Cluster::builder().workers(1).start()?;
+    let [m1, w1] = ["m1", "w1"].map(|name| cluster.host(name));
+    let path = |name: &str| cluster.dir().join(name).display().to_string();
+    let (archive, backup) = (path("data.tar"), path("swarm.age"));
+    let (key, open) = (path("key"), format!("--identity {}", path("key")));
+    story.step("two databases on the manager, and a backup", || {
+        m1.cli_words("node update --label-add db=yes m1", &[])?;
+        m1.cli_words("node update --availability pause w1", &[])?;
+        create(m1, "db", DB)?;
+        create(
+            m1,
+            "own",
+            "--mount source=own,target=/data --constraint node.labels.db==yes",
+        )?;
+        m1.cli_words("node activate w1", &[])?;
+        has_started(m1, 1)?;
+        let keygen = |args: &[&str]| std::process::Command::new("age-keygen").args(args).output();
+        keygen(&["-o", &key])?;
+        let recipient = String::from_utf8(keygen(&["-y", &key])?.stdout)?;
+        m1.cli_words(
+            "swarm backup --recipient",
+            &[recipient.trim(), "--output", &backup],
+        )
+    })?;
+    story.step(
+        "one is released and imported on the worker, and stays stopped",
+        || {
+            m1.cli_words("service stop db", &[])?;
+            eventually("the export", DEADLINE, || {
+                m1.cli_words("volume export data -o", &[&archive])
+            })?;
+            let released = m1.try_cli(&["volume", "release", "data"])?;
+            has(
+                &String::from_utf8(released.stderr)?,
+                "service db will start with an empty volume",
+            )?;
+            m1.cli_words("volume import --node w1 data", &[&archive])?;
+            fs::write(volume(w1).join("_data/starts"), "monday\nfriday\n")?;
+            m1.cli_words("volume import --node w1 later", &[&archive])
+        },
+    )?;
+    story.step("the manager's host restores the swarm", || {
+        m1.cli_words("swarm leave --force", &[])?;
+        let line = format!(
+            "swarm restore {backup} {open} --advertise-addr {}",
+            m1.address()
+        );
+        has(&m1.cli_words(&line, &[])?, "takes the place of the node m1")?;
+        has(
+            &m1.cli_words("node inspect m1 --format {{.Spec.Labels.db}}", &[])?,
+            "yes",
+        )?;
+        settled(&m1.api(), "own", 1, DEADLINE)?;
+        for row in ["own on m1", "db on w1", "released on m1", "(found) on w1"] {
+            listed(m1, row)?;
+        }
+        m1.cli_words("service update -d --force db", &[])?;
+        has_started(w1, 3)
+    })?;
+    story.step(
+        "a host that joins again has the data, and the remedy of info uses it",
+        || {
+            w1.cli_words("swarm leave", &[])?;
+            m1.cli_words("node rm --force w1", &[])?;
+            let join = m1.cli_words("swarm join-token worker", &[])?;
+            let (_, flags) = join.split_once("swarm join ").context("no command")?;
+            w1.cli_words(&format!("swarm join {flags}"), &[])?;
+            eventually("the warning", DEADLINE, || {
+                let warnings = m1.api().get("/info")?["Swarm"]["Warnings"].to_string();
+                has(&warnings, "starling volume claim data NODE")
+            })?;
+            m1.cli_words("volume claim data w1", &[])?;
+            has_started(w1, 4)
+        },
+    )?;
+    story.step("an operator goes back to the older copy", || {
+        m1.cli_words("service stop db", &[])?;
+        m1.cli_words("volume claim data m1", &[])?;
+        m1.cli_words("service start db", &[])?;
+        has_started(m1, 2)
+    })?;
+    cluster.take_down()
+}

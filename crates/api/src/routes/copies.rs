@@ -1,0 +1,118 @@
+//! The copies of claimed volumes on all nodes: how they are shown, and claiming one of them.
+
+use super::{claims, nodes};
+use crate::body::{self, Body};
+use crate::router::Call;
+use crate::{Api, ApiError};
+use api_types::{Timestamp, starling as json};
+use http::{Response, StatusCode};
+use model::control::{Found, FoundNode, Query, Write};
+use model::copies::{Doubt, VolumeCopy};
+use model::doctor::Finding;
+use model::{Claim, Node, TaskId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// All copies, each with its node.
+pub(super) fn all(nodes: &[FoundNode]) -> impl Iterator<Item = (&Node, &VolumeCopy)> {
+    let nodes = nodes.iter().map(|found| found.node.as_ref());
+    nodes.flat_map(|node| node.copies.list.iter().map(move |copy| (node, copy)))
+}
+
+/// The claim of a volume in the answer to [`Query::Claims`].
+pub(super) fn claim_of<'a>(found: &'a Found, volume: &str) -> Option<&'a Arc<Claim>> {
+    let at = (found.claims).binary_search_by(|claim| claim.volume.as_str().cmp(volume));
+    found.claims.get(at.ok()?)
+}
+
+/// The copies in the answer to [`Query::Claims`]. `here` is this node's ID.
+pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
+    let show = |(node, copy): (&Node, &VolumeCopy)| {
+        let state = match claim_of(found, &copy.volume) {
+            _ if copy.is_retired() => "retired",
+            _ if !copy.is_settled => "unclaimed",
+            Some(claim) if claim.node == node.id => "claimed",
+            Some(claim) if claim.task.as_str() == copy.mark => "unclaimed",
+            _ => "released",
+        };
+        json::VolumeCopy {
+            name: copy.name.clone(),
+            volume: copy.volume.clone(),
+            state: state.into(),
+            node_id: node.id.to_string(),
+            host: node.hostname().into(),
+            status: claims::status(node).into(),
+            local: node.id.as_str() == here,
+            size: (copy.usage).map_or(-1, |it| i64::try_from(it.bytes).unwrap_or(i64::MAX)),
+            written_at: (copy.usage).map(|it| Timestamp::from_unix_nanos(it.written_at.0)),
+        }
+    };
+    all(&found.nodes).map(show).collect()
+}
+
+/// A finding for each volume whose tasks cannot start until an operator has chosen a copy.
+pub(super) fn findings(found: &Found) -> Vec<Finding> {
+    let mut unsettled: BTreeMap<&str, Vec<(&str, &VolumeCopy)>> = BTreeMap::new();
+    for (node, copy) in all(&found.nodes).filter(|(_, copy)| !copy.is_settled) {
+        let of_volume = unsettled.entry(&copy.volume).or_default();
+        of_volume.push((node.hostname(), copy));
+    }
+    let mut findings = Vec::new();
+    for (volume, copies) in unsettled {
+        if let Some(doubt) = Doubt::of(claim_of(found, volume).map(AsRef::as_ref), &copies) {
+            let hosts = copies.iter().map(|(host, _)| (*host).to_owned()).collect();
+            let problem = format!("{}, so no task starts with it", doubt.problem);
+            findings.push(claims::finding(hosts, problem, doubt.remedy));
+        }
+    }
+    findings
+}
+
+/// The same as warnings of `info`, which has read the `nodes` already.
+pub(super) async fn warnings(api: &Api, nodes: &[FoundNode]) -> Vec<String> {
+    if all(nodes).all(|(_, copy)| copy.is_settled) {
+        return Vec::new();
+    }
+    // The rest of `info` says so if the leader is gone.
+    let found = claims::query(api).await.unwrap_or_default();
+    let warning = |it: Finding| format!("WARNING: {}; {}", it.problem, it.remedy);
+    findings(&found).into_iter().map(warning).collect()
+}
+
+/// The mark of a new claim.
+pub(super) fn new_mark(api: &Api) -> TaskId {
+    format!("{:032x}", api.host.random()).into()
+}
+
+/// Gives the claim to the copy on the node that the request names, even if others are newer.
+pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let node = match call.query.get("node") {
+        "" => return Err(ApiError::bad_request("name the node that has the copy")),
+        node => nodes::find(&call.api, node).await?.node,
+    };
+    let found = call.api.swarm.query(Query::Claims).await?;
+    let claim = claim_of(&found, volume).filter(|claim| claim.node == node.id);
+    let mut copies = node.copies.list.iter();
+    let copy = copies.find(|copy| copy.name == volume && !copy.is_retired());
+    let mark = match (claim, copy) {
+        // A claim that stays needs no new mark, so its tasks may keep running.
+        (Some(claim), Some(copy)) if claim.task.as_str() == copy.mark => claim.task.clone(),
+        (Some(claim), _) if claim.state == model::ClaimState::Adopted => claim.task.clone(),
+        (Some(claim), None) if !node.reports_copies() => claim.task.clone(),
+        (_, Some(_)) => new_mark(&call.api),
+        (_, None) => {
+            return Err(ApiError::not_found(format!(
+                "no copy of volume {volume} is known on {}: 'starling volume ls' lists the copies; export and import a retired one",
+                node.hostname()
+            )));
+        }
+    };
+    let write = Write::ClaimVolume {
+        volume: volume.into(),
+        node: node.id.clone(),
+        mark,
+        replace: true,
+    };
+    call.api.write(write).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}

@@ -1,0 +1,115 @@
+//! The volumes of this host that are copies of claimed ones; see [`model::copies`].
+//!
+//! `<data root>/volumes/<name>/chain` has one mark on each line: the copy's own, and then those that it succeeds. It
+//! counts only if its first line is the mark in `claim`, which 0.3.0 changes alone. A retired copy has no `claim`.
+
+use super::mark::MARK;
+use super::{ANONYMOUS_LABEL, Volume};
+use crate::engine::Engine;
+use model::copies::{Usage, VolumeCopy};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use tokio::sync::watch;
+
+/// The label of a retired copy. Its value is the name that the volume had.
+pub(super) const RETIRED_LABEL: &str = "starling.retired";
+const CHAIN: &str = "chain";
+/// The bytes that are read of a file with marks, which is more than the longest chain.
+const MAX_BYTES: u64 = 4096;
+
+/// The marks in a file; none if it is absent.
+fn read_marks(path: &Path) -> io::Result<Vec<String>> {
+    let mut bytes = Vec::new();
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        file => drop(file?.take(MAX_BYTES).read_to_end(&mut bytes)?),
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Records the chain of the copy with this mark, unless it has that much already. A full disk must stop neither a task
+/// nor a move, and without a chain the copy is only left to an operator after a restore.
+pub(super) fn write_chain(directory: &Path, mark: &str, follows: &[String]) {
+    let path = directory.join(CHAIN);
+    let write = || -> io::Result<()> {
+        let known = read_marks(&path)?;
+        if known.first().is_some_and(|it| it == mark) && known.len() > follows.len() {
+            return Ok(());
+        }
+        let marks = std::iter::once(mark).chain(follows.iter().map(String::as_str));
+        disk::replace(&path, disk::PUBLIC).write(Vec::from_iter(marks).join("\n") + "\n")
+    };
+    if let Err(error) = write() {
+        tracing::warn!(path = %path.display(), %error, "cannot record which copies a volume succeeds");
+    }
+}
+
+/// All of these block.
+impl Engine {
+    /// Records which copies a volume succeeds, if it has this mark.
+    ///
+    /// # Errors
+    /// When its mark cannot be read.
+    pub fn record_chain(&self, name: &str, mark: &str, follows: &[String]) -> io::Result<()> {
+        let directory = self.0.volumes.directory(name)?;
+        if read_marks(&directory.join(MARK))? == [mark] {
+            write_chain(&directory, mark, follows);
+            self.0.volumes.note_change();
+        }
+        Ok(())
+    }
+
+    /// The volume as a copy, if it has a mark or was retired.
+    ///
+    /// # Errors
+    /// When its directory cannot be read.
+    pub fn as_copy(&self, volume: &Volume) -> io::Result<Option<VolumeCopy>> {
+        let directory = self.0.paths.volumes().join(&volume.name);
+        let claimed = read_marks(&directory.join(MARK))?.into_iter().next();
+        let of = match (&claimed, volume.labels.get(RETIRED_LABEL)) {
+            (Some(_), _) => &volume.name,
+            (None, Some(former)) if *former != volume.name => former,
+            (None, _) => return Ok(None),
+        };
+        let mut chain = read_marks(&directory.join(CHAIN))?;
+        if claimed.is_some() && claimed.as_ref() != chain.first() {
+            chain.clear();
+        }
+        let is_settled = chain.is_empty();
+        let mut marks = chain.into_iter();
+        Ok(Some(VolumeCopy {
+            name: volume.name.clone(),
+            volume: of.clone(),
+            mark: marks.next().or(claimed).unwrap_or_default(),
+            follows: marks.collect(),
+            usage: None,
+            is_settled,
+        }))
+    }
+
+    /// All copies, without their usage.
+    ///
+    /// # Errors
+    /// When a volume's directory cannot be read: a list without it would say that it is gone.
+    pub fn volume_copies(&self) -> io::Result<Vec<VolumeCopy>> {
+        let volumes = self.volumes().into_iter().map(|view| view.volume);
+        let named = volumes.filter(|it| !it.labels.contains_key(ANONYMOUS_LABEL));
+        named
+            .filter_map(|it| self.as_copy(&it).transpose())
+            .collect()
+    }
+
+    /// Visits all files of a volume. Returns `None` if it is missing, or its files are on a device or a server.
+    pub fn volume_usage(&self, name: &str) -> Option<Usage> {
+        let volume = self.volume(name).ok()?.volume;
+        let is_local = volume.options.is_empty();
+        is_local.then(|| crate::contents::usage_below(&volume.mountpoint))
+    }
+
+    /// Signals that the copies may have changed, or that a container has begun or ceased to use a volume.
+    pub fn volume_changes(&self) -> watch::Receiver<()> {
+        self.0.volumes.changes()
+    }
+}

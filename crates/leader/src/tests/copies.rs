@@ -1,0 +1,333 @@
+//! The copies of a volume: no task starts on an empty or older one while a newer one is known.
+
+use super::claims::{db, harness_with_db, mounting};
+use super::*;
+use model::copies::{Copies, FORMAT_WITH_COPIES, VolumeCopy};
+use model::{Availability, Claim};
+
+const NODES: [&str; 3] = ["a", "b", "c"];
+
+fn copy(mark: &str, follows: &[&str]) -> VolumeCopy {
+    VolumeCopy {
+        name: "data".into(),
+        volume: "data".into(),
+        mark: mark.into(),
+        follows: follows.iter().map(ToString::to_string).collect(),
+        ..VolumeCopy::default()
+    }
+}
+
+impl Harness {
+    fn enable_copies(&mut self) {
+        let format = FORMAT_WITH_COPIES;
+        self.write(vec![Change::RaiseFormat { format }]);
+    }
+
+    fn has(&mut self, node: &str, list: &[VolumeCopy]) {
+        let copies = Copies {
+            is_reported: true,
+            list: list.into(),
+        };
+        let change = crate::copies::report(&self.store, &node.into(), &copies);
+        self.write(Vec::from_iter(change));
+        self.settle();
+    }
+
+    fn data(&self) -> &Claim {
+        self.store.claim("data").unwrap()
+    }
+
+    /// The copy that the claim's node has written.
+    fn claimed_copy(&self) -> VolumeCopy {
+        VolumeCopy {
+            is_settled: false,
+            ..VolumeCopy::of(self.data())
+        }
+    }
+
+    fn choose(&mut self, node: &str, mark: &str) -> Result<Written, ControlError> {
+        let answer = self.execute(Write::ClaimVolume {
+            volume: "data".into(),
+            node: node.into(),
+            mark: mark.into(),
+            replace: true,
+        });
+        self.settle();
+        answer
+    }
+
+    fn scale(&mut self, id: &ServiceId, replicas: u64) {
+        self.update(id, db(replicas)).unwrap();
+        self.settle();
+    }
+
+    /// All nodes return after a restore. Those that `copies` does not name have none.
+    fn all_report(&mut self, lost: &Store, copies: &[(&str, &VolumeCopy)]) {
+        for node in NODES {
+            self.hear(lost, node, false);
+        }
+        for node in NODES {
+            assert!(!self.store.recovery().unwrap().awaited.is_empty());
+            let own = copies.iter().filter(|(at, _)| *at == node);
+            self.has(node, &Vec::from_iter(own.map(|(_, it)| (*it).clone())));
+        }
+    }
+}
+
+/// `db` runs on `a`, and all nodes have reported. Returns its copy too.
+fn reported() -> (Harness, ServiceId, VolumeCopy) {
+    let (mut h, id) = harness_with_db();
+    h.enable_copies();
+    let first = h.claimed_copy();
+    h.has("a", std::slice::from_ref(&first));
+    h.has("b", &[]);
+    h.has("c", &[]);
+    (h, id, first)
+}
+
+/// Three nodes that have not reported yet.
+fn unreported() -> Harness {
+    let mut h = Harness::new(&NODES);
+    h.set_volume_claims(true).unwrap();
+    h.enable_copies();
+    h
+}
+
+#[test]
+fn an_import_takes_the_place_of_a_lost_hosts_volume_in_one_step() {
+    let (mut h, id, first) = reported();
+    let refusal = h.choose("b", "import").unwrap_err().to_string();
+    assert!(refusal.contains("service db has a task"), "{refusal}");
+    h.cut_off("a");
+    let refusal = h.ask_move("data", Some("b"));
+    assert!(refusal.contains("import --force --node"), "{refusal}");
+    h.choose("c", "import").unwrap();
+    h.advance(Duration::from_secs(10));
+    assert_eq!(h.placements(&id), "c:1");
+    assert_eq!(
+        (&*h.data().service, &h.data().follows[0]),
+        ("db", &first.mark)
+    );
+}
+
+#[test]
+fn the_copy_of_a_down_host_is_known_after_a_release_and_to_the_next_leader() {
+    for has_reported in [false, true] {
+        let (mut h, id) = harness_with_db();
+        h.enable_copies();
+        let first = h.claimed_copy();
+        if has_reported {
+            h.has("a", std::slice::from_ref(&first));
+        }
+        h.cut_off("a");
+        h.release().unwrap();
+        h.advance(Duration::from_secs(10));
+        assert_eq!(h.placements(&id), "b:1");
+        assert_eq!(h.data().follows, std::slice::from_ref(&first.mark));
+        let next = Store::restore(h.store.snapshot());
+        let copies = next.copies_of("data");
+        assert_eq!(
+            (copies[0].0.id.as_str(), &copies[0].1.mark),
+            ("a", &first.mark)
+        );
+        h.reconnect("a");
+        h.has("a", &[first]);
+        assert_eq!((h.store.doubt("data"), h.data().node.as_str()), (None, "b"));
+    }
+}
+
+#[test]
+fn a_restored_claim_follows_a_release_and_an_import() {
+    for replicas in [0, 1] {
+        let (mut h, id, first) = reported();
+        let backup = h.store.snapshot();
+        h.scale(&id, 0);
+        h.release().unwrap();
+        h.choose("c", "import").unwrap();
+        h.scale(&id, replicas);
+        let second = h.claimed_copy();
+        let lost = h.restore(backup);
+        h.all_report(&lost, &[("a", &first), ("c", &second)]);
+        assert_eq!(h.data().node.as_str(), "c");
+        assert!(h.store.is_frozen(&id), "only a worker says so");
+        h.update(&id, changed(&db(1), |task| task.force_update = 1))
+            .unwrap();
+        h.advance(Duration::from_secs(10));
+        assert_eq!(h.placements(&id), "c:1");
+    }
+}
+
+#[test]
+fn a_volume_that_was_claimed_after_the_backup_keeps_its_node() {
+    let mut h = unreported();
+    let lost = h.restore(h.store.snapshot());
+    let (old, new) = (copy("z", &[]), copy("m", &["z"]));
+    h.all_report(&lost, &[("a", &old), ("c", &new)]);
+    let id = h.start(db(1));
+    assert_eq!((&*h.placements(&id), h.data().task.as_str()), ("c:1", "m"));
+}
+
+#[test]
+fn no_task_starts_while_the_newest_copy_is_uncertain_or_absent() {
+    for is_moved in [false, true] {
+        let (mut h, id, first) = reported();
+        let backup = h.store.snapshot();
+        h.scale(&id, 0);
+        let lost = h.restore(backup);
+        let retired = VolumeCopy {
+            name: "data.retired-1".into(),
+            ..first.clone()
+        };
+        let unrelated = copy("other", &[]);
+        let (copies, remedy) = match is_moved {
+            true => (vec![("a", &retired)], "import --force --node"),
+            false => (vec![("a", &first), ("b", &unrelated)], "volume claim data"),
+        };
+        h.all_report(&lost, &copies);
+        h.advance(Duration::from_secs(10));
+        assert_eq!(h.placements(&id), "");
+        assert!(h.reason(&id).contains(remedy), "{}", h.reason(&id));
+        assert!(h.ask_move("data", Some("c")).contains(remedy));
+        h.choose("b", "chosen").unwrap();
+        assert_eq!(h.placements(&id), "b:1");
+    }
+}
+
+#[test]
+fn a_newer_copy_that_comes_late_holds_up_the_next_task_and_takes_no_claim() {
+    let (mut h, id) = harness_with_db();
+    h.enable_copies();
+    let (mark, running) = (h.data().task.to_string(), h.running(&id));
+    h.has("b", &[copy("newer", &[&mark])]);
+    assert_eq!(h.running(&id), running);
+    let (node, force) = ("b".into(), false);
+    h.cut_off("b");
+    let refusal = h.execute(Write::RemoveNode { id: node, force });
+    assert!(refusal.unwrap_err().to_string().contains("newer copy"));
+    h.scale(&id, 0);
+    h.scale(&id, 1);
+    assert_eq!((&*h.placements(&id), h.data().node.as_str()), ("", "a"));
+    h.choose("a", &mark).unwrap();
+    assert_eq!(h.placements(&id), "a:1");
+}
+
+#[test]
+fn only_a_nodes_first_report_can_hold_up_or_claim_a_volume() {
+    let (mut h, _, first) = reported();
+    let other = VolumeCopy {
+        name: "other".into(),
+        volume: "other".into(),
+        ..copy("x", &[])
+    };
+    h.has("b", &[copy("newer", &[&first.mark]), other]);
+    assert_eq!((h.store.doubt("data"), h.store.claims().len()), (None, 1));
+    assert_eq!(h.data().node.as_str(), "a");
+}
+
+#[test]
+fn a_release_permits_an_empty_start_beside_unsettled_copies() {
+    let mut h = unreported();
+    let retired = VolumeCopy {
+        name: "data.retired-1".into(),
+        ..copy("x", &[])
+    };
+    h.has("c", &[retired]);
+    let id = h.start(db(1));
+    let reader = h.start(mounting(&replicated("reader", 2), "data", true));
+    assert_eq!(h.placements(&id) + &h.placements(&reader), "");
+    h.release().unwrap();
+    assert_eq!((&*h.placements(&id), &*h.data().follows[0]), ("a:1", "x"));
+}
+
+#[test]
+fn a_copy_that_was_released_before_the_upgrade_stays_released() {
+    let mut h = unreported();
+    let old = VolumeCopy {
+        is_settled: true,
+        ..copy("x", &[])
+    };
+    h.has("c", &[old]);
+    assert_eq!(
+        (h.store.claims().len(), h.store.copies_of("data").len()),
+        (0, 1)
+    );
+    let id = h.start(db(1));
+    assert_eq!(h.placements(&id), "a:1");
+}
+
+#[test]
+fn nothing_about_copies_is_written_while_older_managers_remain() {
+    let (mut h, id) = harness_with_db();
+    h.has("b", &[copy("x", &[])]);
+    h.move_data_to("b");
+    assert!(h.data().follows.is_empty());
+    h.scale(&id, 0);
+    h.choose("c", "import").unwrap();
+    assert!(h.data().follows.is_empty());
+    assert!(h.store.nodes().all(|it| it.copies == Copies::default()));
+}
+
+#[test]
+fn a_move_extends_the_chain() {
+    let (mut h, _, first) = reported();
+    h.move_data_to("b");
+    let second = h.data().task.to_string();
+    h.move_data_to("c");
+    assert_eq!(h.data().follows, [second, first.mark]);
+}
+
+#[test]
+fn a_node_may_remove_only_a_volume_of_its_own_that_no_service_needs() {
+    let remove = |h: &mut Harness, node: &str, force| {
+        let (volume, node) = ("data".into(), node.into());
+        let answer = h.execute(Write::ReleaseUnused {
+            volume,
+            node,
+            force,
+        });
+        answer.err().map(|it| it.to_string()).unwrap_or_default()
+    };
+    let (mut h, id, _) = reported();
+    h.set_availability("a", Availability::Drain);
+    assert!(remove(&mut h, "a", true).contains("service db has a task"));
+    h.scale(&id, 0);
+    assert!(remove(&mut h, "a", false).contains("use --force"));
+    remove(&mut h, "b", true);
+    assert!(h.store.claim("data").is_some());
+    assert_eq!(remove(&mut h, "a", true), "");
+    h.scale(&id, 1);
+    assert_eq!(h.placements(&id), "b:1");
+    h.execute(Write::RemoveService(id)).unwrap();
+    h.settle();
+    assert_eq!(remove(&mut h, "b", false), "");
+    assert_eq!(h.store.claim("data"), None);
+}
+
+#[test]
+fn a_task_that_has_not_started_is_not_adopted_with_its_claim() {
+    let (mut h, id, _) = reported();
+    let backup = h.store.snapshot();
+    h.scale(&id, 0);
+    h.scale(&id, 1);
+    let lost = h.restore(backup);
+    let mut tasks = super::recovery::inventory(&lost, &"a".into()).tasks;
+    let (_, mut task) = tasks.pop_first().unwrap();
+    for (state, is_adopted) in [(TaskState::Ready, false), (TaskState::Running, true)] {
+        task.1.state = state;
+        let changes = crate::recovery::adopt(&h.store, &"a".into(), &task, h.now);
+        assert_eq!(changes.is_some(), is_adopted);
+    }
+}
+
+#[test]
+fn a_move_fails_when_a_newer_copy_is_reported_and_retiring_that_one_settles_nothing() {
+    let (mut h, _) = harness_with_db();
+    h.enable_copies();
+    let newer = copy("newer", &[h.data().task.as_str()]);
+    assert_eq!(h.ask_move("data", Some("b")), "");
+    h.has("b", std::slice::from_ref(&newer));
+    assert_eq!(h.data().moving(), None);
+    let name = "data.retired-1".into();
+    h.has("b", &[VolumeCopy { name, ..newer }]);
+    assert!(h.store.is_in_doubt("data"));
+}

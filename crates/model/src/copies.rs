@@ -1,0 +1,233 @@
+//! The copies of claimed volumes that nodes have, and their order.
+//!
+//! Each claim of a volume has its own mark, and a copy keeps the mark of its last claim with the marks that came before
+//! it. That chain alone says which of two copies is newer.
+//!
+//! A swarm normally knows of each copy, because it made the claim. A node's first report, after it has joined or the
+//! swarm was restored, may have others. They are *unsettled*: no task starts with their volume until they are claimed,
+//! are known to be older, or an operator has chosen.
+
+use crate::validate::is_volume_name;
+use crate::{Claim, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The first log format with copies.
+pub const FORMAT_WITH_COPIES: u32 = 5;
+/// The copies that are known of one node. Its report then stays well below the largest log entry.
+pub const MAX_COPIES: usize = 1_000;
+/// The marks that a copy remembers. One that is further behind counts as unrelated, which leaves it to an operator.
+pub const MAX_CHAIN: usize = 16;
+/// The bytes of a mark: twice those of the longest ID.
+const MAX_MARK: usize = 64;
+
+/// What is known of the volumes of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Copies {
+    /// Whether the node has reported since it joined, and since the last restore.
+    pub is_reported: bool,
+    /// The copies, with different names.
+    pub list: Arc<[VolumeCopy]>,
+}
+
+/// A volume on a node that has or once had a claim.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeCopy {
+    /// Its name on that node, which differs from `volume` if it is retired.
+    pub name: String,
+    /// The name of the claimed volume.
+    pub volume: String,
+    /// The mark of its last claim; empty if 0.3.0 retired it.
+    pub mark: String,
+    /// The marks of the copies that it succeeds, the nearest first.
+    pub follows: Vec<String>,
+    /// Absent until the node has measured it.
+    pub usage: Option<Usage>,
+    /// Whether the swarm has decided about it. Written by the store. In a report, it says that the copy has no chain on
+    /// disk: the swarm of 0.3.0 that wrote it made its decisions without a record.
+    pub is_settled: bool,
+}
+
+/// The size and age of a copy. They are only displayed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The size of its files.
+    pub bytes: u64,
+    /// The latest modification time in it (its host's clock).
+    pub written_at: Timestamp,
+}
+
+impl VolumeCopy {
+    /// The copy that a claim stands for.
+    pub fn of(claim: &Claim) -> VolumeCopy {
+        // A move that was made before the format had chains has left only this trace.
+        let retired = claim.retired.iter().rev().map(|it| &it.mark);
+        VolumeCopy {
+            name: claim.volume.clone(),
+            volume: claim.volume.clone(),
+            mark: claim.task.to_string(),
+            follows: chain(claim.task.as_str(), claim.follows.iter().chain(retired)),
+            usage: None,
+            is_settled: true,
+        }
+    }
+
+    /// Whether a move has renamed it, so that no task can get it.
+    pub fn is_retired(&self) -> bool {
+        self.name != self.volume
+    }
+
+    /// Whether it is later in the chain than `other`. A retired copy stands for the one that a move has made of it.
+    pub fn succeeds(&self, other: &VolumeCopy) -> bool {
+        self.follows.contains(&other.mark)
+            || (self.mark == other.mark && self.is_retired() && !other.is_retired())
+    }
+
+    /// Its mark, and then those that it succeeds.
+    pub fn marks(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.mark).chain(&self.follows)
+    }
+}
+
+/// Whether `text` is a mark that can be stored and shown.
+fn is_mark(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    text.len() <= MAX_MARK && text.bytes().all(is_allowed)
+}
+
+/// The chain of the copy with the mark `own`: the first of the other valid `marks`, each once.
+pub fn chain<'a>(own: &str, marks: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let mut seen = BTreeSet::from([own, ""]);
+    let mut chain = Vec::new();
+    for mark in marks {
+        if chain.len() < MAX_CHAIN && is_mark(mark) && seen.insert(mark.as_str()) {
+            chain.push(mark.clone());
+        }
+    }
+    chain
+}
+
+/// The chain of a copy that succeeds all of `earlier`. The copies that tasks could get are the last to be forgotten.
+pub fn chain_after<'a>(
+    own: &str,
+    earlier: impl IntoIterator<Item = &'a VolumeCopy>,
+) -> Vec<String> {
+    let mut earlier = Vec::from_iter(earlier);
+    earlier.retain(|copy| !copy.follows.iter().any(|mark| mark == own));
+    earlier.sort_by_key(|copy| copy.is_retired());
+    let ancestors = earlier.iter().flat_map(|copy| &copy.follows);
+    chain(own, earlier.iter().map(|copy| &copy.mark).chain(ancestors))
+}
+
+/// The part of a report that is valid and within the limits. Retired copies are the first to be left out.
+pub fn bounded(mut list: Vec<VolumeCopy>) -> Vec<VolumeCopy> {
+    list.retain(|it| is_volume_name(&it.name) && is_volume_name(&it.volume) && is_mark(&it.mark));
+    list.sort_by(|a, b| (a.is_retired(), &a.name).cmp(&(b.is_retired(), &b.name)));
+    let mut names = BTreeSet::new();
+    list.retain(|it| names.len() < MAX_COPIES && names.insert(it.name.clone()));
+    for copy in &mut list {
+        copy.follows = chain(&copy.mark, &copy.follows);
+    }
+    list
+}
+
+/// The command that puts an archive in the place of a volume whose host is lost.
+pub fn import_command(volume: &str) -> String {
+    format!("'starling volume import --force --node NODE {volume} FILE'")
+}
+
+/// Why the tasks of a volume with unsettled copies wait, and what ends that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// A sentence that names the volume and the hosts.
+    pub problem: String,
+    /// The command to run.
+    pub remedy: String,
+}
+
+impl Doubt {
+    /// The hosts that a sentence names; `volume ls` has the rest.
+    const MAX_HOSTS: usize = 5;
+
+    /// `unsettled` has the volume's unsettled copies, each with its host. Returns `None` if it is empty.
+    pub fn of(claim: Option<&Claim>, unsettled: &[(&str, &VolumeCopy)]) -> Option<Doubt> {
+        let volume = &unsettled.first()?.1.volume;
+        let claimed = claim.map(VolumeCopy::of);
+        let describe = |(host, copy): &(&str, &VolumeCopy)| match &claimed {
+            _ if copy.is_retired() => format!("{host} has a copy that a move has retired"),
+            Some(claimed) if copy.succeeds(claimed) => format!("{host} has a newer copy"),
+            Some(claimed) if copy.mark == claimed.mark => format!("{host} has that copy"),
+            _ => format!("{host} has a copy that may be newer"),
+        };
+        let hosts = Vec::from_iter(unsettled.iter().take(Doubt::MAX_HOSTS).map(describe));
+        let hosts = hosts.join(", and ");
+        let problem = match claim {
+            Some(claim) => format!("volume {volume} is claimed on {}, but {hosts}", claim.host),
+            None => format!("volume {volume} has no claim, but {hosts}"),
+        };
+        let remedy = match unsettled.iter().all(|(_, copy)| copy.is_retired()) {
+            true => format!(
+                "bring back the host that it was moved to, or restore an archive with {}",
+                import_command(volume)
+            ),
+            false => format!(
+                "compare the copies in 'starling volume ls', and choose one with 'starling volume claim {volume} NODE'"
+            ),
+        };
+        Some(Doubt { problem, remedy })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn copy(name: &str, mark: &str, follows: &[&str]) -> VolumeCopy {
+        VolumeCopy {
+            name: name.into(),
+            volume: "data".into(),
+            mark: mark.into(),
+            follows: follows.iter().map(ToString::to_string).collect(),
+            ..VolumeCopy::default()
+        }
+    }
+
+    #[test]
+    fn only_the_chain_says_which_copy_is_newer() {
+        let (mut first, second) = (copy("data", "a", &[]), copy("data", "b", &["a"]));
+        first.usage = Some(Usage {
+            bytes: 1,
+            written_at: Timestamp(i64::MAX),
+        });
+        let (retired, other) = (copy("data.old", "a", &[]), copy("data", "x", &[]));
+        assert!(second.succeeds(&first) && !first.succeeds(&second));
+        assert!(retired.succeeds(&first) && second.succeeds(&retired));
+        assert!(!other.succeeds(&first) && !first.succeeds(&other));
+        assert_eq!(
+            chain_after("c", [&retired, &second, &other]),
+            ["b", "x", "a"]
+        );
+        assert_eq!(chain_after("a", [&first, &second, &other]), ["x"]);
+    }
+
+    #[test]
+    fn a_report_is_bounded_and_keeps_the_copies_that_tasks_could_get() {
+        let marks = Vec::from_iter((0..2 * MAX_CHAIN).map(|n| format!("m{n}")));
+        let retired = (0..2 * MAX_COPIES).map(|n| copy(&format!("data.{n}"), "a", &[]));
+        let mut list = Vec::from_iter(retired);
+        list.extend([
+            copy("../data", "a", &[]),
+            copy("data", "\u{1b}[2J", &[]),
+            copy("data", &"m".repeat(MAX_MARK + 1), &[]),
+            VolumeCopy {
+                follows: marks.clone(),
+                ..copy("data", "b", &[])
+            },
+            copy("data", "twice", &[]),
+        ]);
+        let list = bounded(list);
+        assert_eq!((list.len(), list[0].mark.as_str()), (MAX_COPIES, "b"));
+        assert_eq!(list[0].follows, marks[..MAX_CHAIN]);
+        assert!(list[1..].iter().all(|it| it.name.starts_with("data.")));
+    }
+}

@@ -1,0 +1,118 @@
+//! Tells each leader which copies of claimed volumes this node has.
+
+use super::{CALL_AGAIN, Moves, REPORT_LIMIT, blocking};
+use crate::copies::back_off;
+use engine::Engine;
+use model::copies::{Copies, MAX_COPIES, Usage, VolumeCopy, bounded};
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The least time between two measurements. It doubles while no container starts or stops, up to the longest.
+const MEASURE_AGAIN: Duration = Duration::from_secs(2);
+const LONGEST_PERIOD: Duration = Duration::from_secs(10 * 60);
+/// How many times as long as a measurement took the disk is left alone after it.
+const MEASURE_REST: u32 = 100;
+/// The same for reading the marks, which the leader needs sooner.
+const LIST_REST: u32 = 10;
+
+/// The last measurements, by name and mark.
+type Measured = BTreeMap<(String, String), Usage>;
+
+fn measure(engine: &Engine) -> io::Result<Measured> {
+    let copies = bounded(engine.volume_copies()?).into_iter();
+    let usage = |copy: VolumeCopy| {
+        let usage = engine.volume_usage(&copy.name)?;
+        Some(((copy.name, copy.mark), usage))
+    };
+    Ok(copies.filter_map(usage).collect())
+}
+
+impl Moves {
+    /// Never returns. A large volume takes long to measure, so no report waits for that.
+    pub(super) async fn report_copies(&self) {
+        let (measured, usage) = watch::channel(Measured::new());
+        tokio::join!(self.keep_measuring(&measured), self.keep_telling(usage));
+    }
+
+    async fn keep_measuring(&self, measured: &watch::Sender<Measured>) {
+        let (mut changes, mut period) = (self.engine.volume_changes(), MEASURE_AGAIN);
+        loop {
+            changes.mark_unchanged();
+            let began = Instant::now();
+            // The other loop logs the error.
+            let all = blocking(&self.engine, measure).await.unwrap_or_default();
+            if !all.is_empty() {
+                measured.send_replace(all);
+            }
+            sleep(MEASURE_AGAIN.max(began.elapsed() * MEASURE_REST)).await;
+            period = match timeout(period, changes.changed()).await {
+                Ok(_) => MEASURE_AGAIN,
+                Err(_) => LONGEST_PERIOD.min(period * 2),
+            };
+        }
+    }
+
+    async fn keep_telling(&self, mut measured: watch::Receiver<Measured>) {
+        let (mut leaders, mut changes) = (self.leader.subscribe(), self.engine.volume_changes());
+        let (mut told, mut pause) = (None, CALL_AGAIN);
+        loop {
+            changes.mark_unchanged();
+            let (leader, began) = (leaders.borrow_and_update().clone(), Instant::now());
+            let listed = blocking(&self.engine, Engine::volume_copies).await;
+            let rest = began.elapsed() * LIST_REST;
+            let usage = measured.borrow_and_update().clone();
+            let is_done = match (leader, listed) {
+                (None, _) => true,
+                (Some(leader), Ok(list)) => self.tell(&leader, list, &usage, &mut told).await,
+                (_, Err(error)) => {
+                    tracing::warn!(%error, "cannot list this host's copies of claimed volumes");
+                    false
+                }
+            };
+            if is_done {
+                pause = CALL_AGAIN;
+            }
+            sleep(rest).await;
+            tokio::select! {
+                _ = leaders.changed() => told = None,
+                // Repeating the report also corrects one that was overtaken by an earlier attempt.
+                _ = measured.changed() => told = None,
+                _ = changes.changed() => {}
+                () = back_off(&mut pause), if !is_done => {}
+            }
+        }
+    }
+
+    /// Returns whether the leader has the list. `told` is the last one that it has confirmed.
+    async fn tell(
+        &self,
+        leader: &str,
+        list: Vec<VolumeCopy>,
+        usage: &Measured,
+        told: &mut Option<Copies>,
+    ) -> bool {
+        let count = list.len();
+        let mut list = bounded(list);
+        for copy in &mut list {
+            copy.usage = usage.get(&(copy.name.clone(), copy.mark.clone())).copied();
+        }
+        let copies = Copies {
+            is_reported: true,
+            list: list.into(),
+        };
+        if told.as_ref() != Some(&copies) {
+            if count > MAX_COPIES {
+                tracing::warn!(
+                    count,
+                    "the swarm knows only {MAX_COPIES} of this host's copies of volumes"
+                );
+            }
+            let answer = timeout(REPORT_LIMIT, self.managers.report_copies(leader, &copies)).await;
+            *told = matches!(answer, Ok(Ok(()))).then_some(copies);
+        }
+        told.is_some()
+    }
+}

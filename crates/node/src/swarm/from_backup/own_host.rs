@@ -1,0 +1,98 @@
+//! The host that restores a swarm may have been one of its nodes. Its new node then takes that one's place. Pure.
+
+use model::copies::{Copies, VolumeCopy};
+use model::snapshot::Snapshot;
+use model::{Change, Node, NodeDescription, NodeId, Proposal, Timestamp};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use store::Store;
+
+/// What a restore knows of its own host.
+#[derive(Default)]
+pub struct OwnHost {
+    /// As its agent will report it.
+    pub description: Option<NodeDescription>,
+    /// Its copies of claimed volumes.
+    pub copies: Vec<VolumeCopy>,
+}
+
+/// The node that this host was: one with its name, and with its address or one of its volumes. Managers are all lost, so
+/// the name alone is enough for one of them, unless another node has it too.
+fn former_node(view: &Store, me: &NodeId, host: &OwnHost, addr: IpAddr) -> Option<Arc<Node>> {
+    let name = &host.description.as_ref()?.hostname;
+    let named = view
+        .nodes()
+        .filter(|it| it.id != *me && it.hostname() == name);
+    let named = Vec::from_iter(named);
+    let claims = host.copies.iter().filter_map(|copy| {
+        let claim = view.claim(&copy.name)?;
+        (claim.task.as_str() == copy.mark).then_some(&claim.node)
+    });
+    let holders = BTreeSet::from_iter(claims);
+    let is_this = |it: &&Arc<Node>| it.status.addr == addr.to_string() || holders.contains(&it.id);
+    let was_manager =
+        |it: &&Arc<Node>| view.recovery().is_some_and(|r| !r.unheard.contains(&it.id));
+    let only = named.first().copied().filter(|_| named.len() == 1);
+    let found = named.iter().copied().find(is_this);
+    found.or(only.filter(was_manager)).cloned()
+}
+
+/// Adds what this host has to the first state of a restored swarm, whose manager is `me`. Returns a note if it replaces
+/// a node.
+pub(super) fn add(
+    mut state: Snapshot,
+    me: &NodeId,
+    host: OwnHost,
+    (addr, now): (IpAddr, Timestamp),
+) -> (Snapshot, Option<String>) {
+    let former = former_node(&Store::restore(state.clone()), me, &host, addr);
+    for node in state.nodes.iter_mut().filter(|node| node.id == *me) {
+        let node = Arc::make_mut(node);
+        node.description.clone_from(&host.description);
+        if let Some(former) = &former {
+            // What the swarm had decided about its copies still holds.
+            node.copies.list = Arc::clone(&former.copies.list);
+        }
+    }
+    let recovery =
+        (state.cluster.as_mut()).and_then(|it| Arc::make_mut(it).backups.recovery.as_mut());
+    if let Some((former, recovery)) = former.as_ref().zip(recovery) {
+        recovery.awaited.remove(&former.id);
+        recovery.unheard.remove(&former.id);
+    }
+    let mut store = Store::restore(state);
+    let apply = |store: &mut Store, changes: Vec<Change>| {
+        let proposal = Proposal {
+            request: None,
+            at: now,
+            changes,
+        };
+        store.apply(store.index(), &[proposal]).outcomes == [Ok(())]
+    };
+    let copies = Copies {
+        is_reported: true,
+        list: host.copies.into(),
+    };
+    let report = leader::copies::report(&store, me, &copies);
+    apply(&mut store, Vec::from_iter(report));
+    let mut note = None;
+    if let Some((old, new)) = former.zip(store.node(me).cloned()) {
+        let changes = leader::recovery::take_place(&store, &old, &new, now);
+        note = apply(&mut store, changes).then(|| {
+            format!(
+                "This host takes the place of the node {}, with its labels and the volumes that are still here. Its node ID is new.",
+                old.hostname()
+            )
+        });
+    }
+    // The leader makes these decisions at the end of its wait, if it has one.
+    let mut goes_on = store.recovery().is_some_and(|it| it.awaited.is_empty());
+    while goes_on {
+        goes_on = false;
+        for changes in leader::copies::decide(&store, true) {
+            goes_on |= apply(&mut store, changes);
+        }
+    }
+    (store.snapshot(), note)
+}

@@ -1,0 +1,130 @@
+//! Reading the copies of volumes that nodes have; see [`model::copies`].
+
+use crate::Store;
+use crate::indexes::Indexes;
+use crate::tables::Tables;
+use model::copies::{Copies, Doubt, VolumeCopy};
+use model::{Node, Task};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Indexes {
+    pub(crate) fn copies_changed(&mut self, old: Option<&Node>, new: Option<&Node>) {
+        if let Some((old, new)) = old.zip(new)
+            && Arc::ptr_eq(&old.copies.list, &new.copies.list)
+        {
+            return;
+        }
+        if let Some(node) = old {
+            for copy in node.copies.list.iter() {
+                for index in [&mut self.copies, &mut self.unsettled] {
+                    let Some(nodes) = index.get_mut(&copy.volume) else {
+                        continue;
+                    };
+                    nodes.remove(&node.id);
+                    if nodes.is_empty() {
+                        index.remove(&copy.volume);
+                    }
+                }
+            }
+        }
+        let Some(node) = new else { return };
+        for copy in node.copies.list.iter() {
+            let unsettled = (!copy.is_settled).then_some(&mut self.unsettled);
+            for index in unsettled.into_iter().chain([&mut self.copies]) {
+                let nodes = index.entry(copy.volume.clone()).or_default();
+                nodes.insert(node.id.clone());
+            }
+        }
+    }
+}
+
+impl Tables {
+    fn claims_are_on(&self) -> bool {
+        self.cluster().is_some_and(|it| it.spec.volume_claims)
+    }
+
+    pub(crate) fn copies_of(&self, volume: &str) -> Vec<(&Node, &VolumeCopy)> {
+        let ids = self.indexes.copies.get(volume).into_iter().flatten();
+        let mut copies = Vec::new();
+        for node in ids.filter_map(|id| self.nodes.get(id)) {
+            let own = node.copies.list.iter().filter(|it| it.volume == volume);
+            copies.extend(own.map(|copy| (node.as_ref(), copy)));
+        }
+        copies
+    }
+
+    pub(crate) fn is_in_doubt(&self, volume: &str) -> bool {
+        self.indexes.unsettled.contains_key(volume) && self.claims_are_on()
+    }
+
+    pub(crate) fn mounts_volume_in_doubt(&self, task: &Task) -> bool {
+        !self.indexes.unsettled.is_empty()
+            && (task.local_volumes().iter()).any(|it| self.is_in_doubt(&it.name))
+    }
+
+    pub(crate) fn copies_after(&self, node: &Node, report: &Copies) -> Copies {
+        let is_first = !node.copies.is_reported;
+        let is_restored = (self.cluster()).is_some_and(|it| it.backups.recovery.is_some());
+        let known = node.copies.list.iter().map(|it| ((&it.name, &it.mark), it));
+        let known = BTreeMap::from_iter(known);
+        let unsettled = node.copies.list.iter().filter(|it| !it.is_settled);
+        let unsettled = BTreeSet::from_iter(unsettled.map(|it| (&it.volume, &it.mark)));
+        let merge = |reported: &VolumeCopy| {
+            let mut copy = reported.clone();
+            if let Some(known) = known.get(&(&reported.name, &reported.mark)) {
+                (copy.is_settled, copy.usage) = (known.is_settled, copy.usage.or(known.usage));
+                if known.follows.len() > copy.follows.len() {
+                    copy.follows.clone_from(&known.follows);
+                }
+                return copy;
+            }
+            let is_claimed = (self.claims.get(&copy.name))
+                .is_some_and(|claim| claim.node == node.id && claim.task.as_str() == copy.mark);
+            // A later report cannot have news of a claim, so it starts no doubt. Retiring a copy ends none.
+            let may_be_newer = (is_first && (is_restored || !copy.is_settled))
+                || unsettled.contains(&(&reported.volume, &reported.mark));
+            copy.is_settled =
+                is_claimed || !may_be_newer || copy.mark.is_empty() || !self.claims_are_on();
+            copy
+        };
+        Copies {
+            is_reported: report.is_reported || !is_first,
+            list: report.list.iter().map(merge).collect(),
+        }
+    }
+}
+
+impl Store {
+    /// The known copies of a volume, each with its node.
+    pub fn copies_of(&self, volume: &str) -> Vec<(&Node, &VolumeCopy)> {
+        self.tables.copies_of(volume)
+    }
+
+    /// Whether a volume has unsettled copies, so that no task may start with it.
+    pub fn is_in_doubt(&self, volume: &str) -> bool {
+        self.tables.is_in_doubt(volume)
+    }
+
+    /// The names of all such volumes.
+    pub fn volumes_in_doubt(&self) -> impl Iterator<Item = &str> {
+        let volumes = self.tables.indexes.unsettled.keys().map(String::as_str);
+        volumes.filter(|_| self.claims_are_on())
+    }
+
+    /// Describes the doubt about a volume, if there is one.
+    pub fn doubt(&self, volume: &str) -> Option<Doubt> {
+        if !self.is_in_doubt(volume) {
+            return None;
+        }
+        let copies = self.copies_of(volume).into_iter();
+        let unsettled = copies.filter(|(_, copy)| !copy.is_settled);
+        let unsettled = Vec::from_iter(unsettled.map(|(node, copy)| (node.hostname(), copy)));
+        Doubt::of(self.claim(volume).map(AsRef::as_ref), &unsettled)
+    }
+
+    /// What would be known of a node's copies after this report.
+    pub fn copies_after(&self, node: &Node, report: &Copies) -> Copies {
+        self.tables.copies_after(node, report)
+    }
+}
