@@ -182,8 +182,14 @@ pub fn copies_of_tasks(
 }
 
 /// The changes by which the manager `new` replaces `old`, the node that its host was before the restore. It gets the
-/// labels, and the claims of the volumes that it may have.
-pub fn take_place(view: &Store, old: &Node, new: &Node, now: Timestamp) -> Vec<Change> {
+/// labels, and the claims of the volumes that it has. `volumes` has the names of all that are on its host.
+pub fn take_place(
+    view: &Store,
+    old: &Node,
+    new: &Node,
+    volumes: &[String],
+    now: Timestamp,
+) -> Vec<Change> {
     let mut changes = stopped_tasks(view, &old.id, &Inventory::default(), now);
     changes.push(Change::UpdateNodeSpec {
         id: new.id.clone(),
@@ -204,8 +210,9 @@ pub fn take_place(view: &Store, old: &Node, new: &Node, now: Timestamp) -> Vec<C
             state,
             ..
         } = claim.as_ref();
-        // An adopted volume has no mark to be recognized by. Its task is rejected if it is missing.
-        if *state == ClaimState::Adopted || held.contains(&(volume.as_str(), task.as_str())) {
+        // An adopted volume has no mark to be recognized by.
+        let is_adopted = *state == ClaimState::Adopted && volumes.contains(volume);
+        if is_adopted || held.contains(&(volume.as_str(), task.as_str())) {
             let own = Claim {
                 follows: VolumeCopy::of(claim).follows,
                 ..Claim::with_mark(volume.clone(), task.clone(), service, new, *state)

@@ -302,6 +302,12 @@ async fn survey(
     let copies = ours.copies.iter().filter(|it| it.node_id == machine.node);
     for copy in copies.filter(|it| it.state != "claimed") {
         let (state, name) = (&copy.state, &copy.name);
+        // The managers would refuse to remove its node only after it has left.
+        if state == "unclaimed" && !force {
+            return Err(failed(format!(
+                "its copy of volume {name} may be the current one: choose a copy with 'starling volume claim {name} NODE', or remove this one with 'starling volume rm --node NODE {name}'"
+            )));
+        }
         progress.warn(&format!(
             "the {state} copy {name} is on it: the data {fate}; to save it, run 'volume export --node' first"
         ));

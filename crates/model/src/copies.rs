@@ -167,7 +167,7 @@ impl Doubt {
         };
         let remedy = match unsettled.iter().all(|(_, copy)| copy.is_retired()) {
             true => format!(
-                "bring back the host that it was moved to, or restore an archive with {}",
+                "bring back the host that it was moved to, restore an archive with {}, or give up the data with 'starling volume release {volume}'",
                 import_command(volume)
             ),
             false => format!(

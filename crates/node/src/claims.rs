@@ -5,6 +5,8 @@ use crate::swarm::LocalState;
 use engine::{ANONYMOUS_LABEL, Engine, Volume, VolumeMark};
 use futures_util::future::select_ok;
 use manager::Connector;
+use model::copies::VolumeCopy;
+use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Code;
@@ -89,22 +91,50 @@ impl Claims {
     /// Why a prune keeps an unused volume, if it does. Without the leader's response, all named volumes are kept: one that
     /// was claimed while its task ran has no mark yet.
     pub(crate) fn reason_to_keep(&self, engine: &Engine, volume: &Volume) -> Option<&'static str> {
-        if volume.labels.contains_key(ANONYMOUS_LABEL) {
-            return None;
-        }
-        let copy = engine.as_copy(volume);
+        self.reason_with(volume, &engine.as_copy(volume))
+    }
+
+    fn reason_with(
+        &self,
+        volume: &Volume,
+        copy: &io::Result<Option<VolumeCopy>>,
+    ) -> Option<&'static str> {
+        // A service can mount an anonymous volume by its name, and so claim it.
+        let is_anonymous = volume.labels.contains_key(ANONYMOUS_LABEL);
         match self {
             Claims::Known(claimed, ..) if claimed.names.contains(&volume.name) => {
                 Some("it is claimed by the swarm")
             }
-            _ if matches!(&copy, Ok(Some(copy)) if copy.is_retired()) => {
+            _ if matches!(copy, Ok(Some(copy)) if copy.is_retired()) => {
                 Some("it is a retired copy")
             }
-            Claims::Unknown => Some("it may be claimed, and no manager answers"),
+            Claims::Unknown if !is_anonymous || !matches!(copy, Ok(None)) => {
+                Some("it may be claimed, and no manager answers")
+            }
             Claims::Known(..) if !matches!(copy, Ok(None)) => {
                 Some("it once had a claim, and may be the last copy of its data")
             }
-            Claims::Known(..) | Claims::Outside => None,
+            Claims::Known(..) | Claims::Unknown | Claims::Outside => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prune_keeps_an_anonymous_volume_that_has_a_mark() {
+        let volume = Volume {
+            name: "0123abcd".into(),
+            labels: [(ANONYMOUS_LABEL.into(), String::new())].into(),
+            options: std::collections::BTreeMap::new(),
+            created_at: 0,
+            owner: None,
+            mountpoint: std::path::PathBuf::new(),
+        };
+        let is_kept = |copy| Claims::Unknown.reason_with(&volume, &Ok(copy)).is_some();
+        assert!(is_kept(Some(VolumeCopy::default())));
+        assert!(!is_kept(None));
     }
 }

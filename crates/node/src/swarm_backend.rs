@@ -256,10 +256,13 @@ impl backend::Swarm for SwarmBackend {
         let copies = copies.map_err(|error| {
             ControlError::FailedPrecondition(format!("cannot read this host's volumes: {error}"))
         })?;
+        let volumes = self.tasks.engine().volumes().into_iter();
+        let volumes = volumes.map(|view| view.volume.name).collect();
         let restore = swarm::Restore {
             host: swarm::OwnHost {
                 description: Some(self.host.describe()),
                 copies,
+                volumes,
             },
             archive: request.archive,
             clone: request.clone,

@@ -158,7 +158,10 @@ impl World {
         let kept = self.store.claim(VOLUME);
         let kept = kept.filter(|it| it.node == *node && it.task.as_str() == copy.mark);
         let mark = kept.map_or_else(|| TaskId::generate(&mut self.ids), |it| it.task.clone());
-        if self.claim(host, mark) {
+        let is_behind =
+            (copies.iter()).any(|(_, it)| it.follows.iter().any(|old| old == mark.as_str()));
+        let renewed = is_behind.then(|| TaskId::generate(&mut self.ids));
+        if renewed.is_some_and(|it| self.claim(host, it)) || self.claim(host, mark) {
             self.give_up_all("chosen", host);
         }
     }

@@ -107,12 +107,21 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
             )));
         }
     };
-    let write = Write::ClaimVolume {
+    let write = |mark: TaskId| Write::ClaimVolume {
         volume: volume.into(),
         node: node.id.clone(),
         mark,
         replace: true,
     };
-    call.api.write(write).await?;
+    // Only a new mark can succeed a newer copy. The leader refuses one while a task runs, and the choice then holds without it.
+    let is_behind = all(&found.nodes)
+        .any(|(_, it)| it.volume == volume && it.follows.iter().any(|old| old == mark.as_str()));
+    if is_behind {
+        let renewal = write(new_mark(&call.api));
+        if call.api.write(renewal).await.is_ok() {
+            return Ok(body::empty(StatusCode::NO_CONTENT));
+        }
+    }
+    call.api.write(write(mark)).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

@@ -193,8 +193,15 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
             replace: to.claim.is_some(),
         };
         api.write(claim).await.map_err(|error| {
+            // While a manager or that node runs 0.3.0, the swarm knows no copy that could be claimed.
+            let remedy = match to.node.copies.is_reported {
+                true => format!("then run 'starling volume claim {name} {host}'"),
+                false => format!(
+                    "stop its services, run 'starling volume release {name}' if it has a claim, and import it again with --force"
+                ),
+            };
             conflict(format!(
-                "volume {name} was imported on {host}, but not claimed: {error}; then run 'starling volume claim {name} {host}'"
+                "volume {name} was imported on {host}, but not claimed: {error}; {remedy}"
             ))
         })?;
     }

@@ -3,8 +3,8 @@
 //! `<data root>/volumes/<name>/chain` has one mark on each line: the copy's own, and then those that it succeeds. It
 //! counts only if its first line is the mark in `claim`, which 0.3.0 changes alone. A retired copy has no `claim`.
 
+use super::Volume;
 use super::mark::MARK;
-use super::{ANONYMOUS_LABEL, Volume};
 use crate::engine::Engine;
 use model::copies::{Usage, VolumeCopy};
 use std::fs::File;
@@ -66,11 +66,17 @@ impl Engine {
     /// # Errors
     /// When its directory cannot be read.
     pub fn as_copy(&self, volume: &Volume) -> io::Result<Option<VolumeCopy>> {
-        let directory = self.0.paths.volumes().join(&volume.name);
+        let former = volume.labels.get(RETIRED_LABEL).map(String::as_str);
+        self.read_copy(&volume.name, former)
+    }
+
+    /// `former` is the name that the volume had, if it was retired.
+    fn read_copy(&self, name: &str, former: Option<&str>) -> io::Result<Option<VolumeCopy>> {
+        let directory = self.0.paths.volumes().join(name);
         let claimed = read_marks(&directory.join(MARK))?.into_iter().next();
-        let of = match (&claimed, volume.labels.get(RETIRED_LABEL)) {
-            (Some(_), _) => &volume.name,
-            (None, Some(former)) if *former != volume.name => former,
+        let of = match (&claimed, former) {
+            (Some(_), _) => name,
+            (None, Some(former)) if former != name => former,
             (None, _) => return Ok(None),
         };
         let mut chain = read_marks(&directory.join(CHAIN))?;
@@ -80,8 +86,8 @@ impl Engine {
         let is_settled = chain.is_empty();
         let mut marks = chain.into_iter();
         Ok(Some(VolumeCopy {
-            name: volume.name.clone(),
-            volume: of.clone(),
+            name: name.to_owned(),
+            volume: of.to_owned(),
             mark: marks.next().or(claimed).unwrap_or_default(),
             follows: marks.collect(),
             usage: None,
@@ -89,16 +95,22 @@ impl Engine {
         }))
     }
 
-    /// All copies, without their usage.
+    /// All copies, without their usage. One whose record is damaged still has its data, so it counts.
     ///
     /// # Errors
     /// When a volume's directory cannot be read: a list without it would say that it is gone.
     pub fn volume_copies(&self) -> io::Result<Vec<VolumeCopy>> {
         let volumes = self.volumes().into_iter().map(|view| view.volume);
-        let named = volumes.filter(|it| !it.labels.contains_key(ANONYMOUS_LABEL));
-        named
-            .filter_map(|it| self.as_copy(&it).transpose())
-            .collect()
+        let mut copies = Vec::new();
+        for volume in volumes {
+            copies.extend(self.as_copy(&volume)?);
+        }
+        for name in self.0.volumes.unreadable() {
+            // Its label is in the record, so only its name says that it is retired.
+            let former = name.rsplit_once(".retired-").map(|(former, _)| former);
+            copies.extend(self.read_copy(&name, former)?);
+        }
+        Ok(copies)
     }
 
     /// Visits all files of a volume. Returns `None` if it is missing, or its files are on a device or a server.

@@ -173,6 +173,11 @@ impl Store {
         views.collect()
     }
 
+    /// The names of the volumes that exist but cannot be read.
+    pub(super) fn unreadable(&self) -> BTreeSet<String> {
+        lock(&self.index).unreadable.clone()
+    }
+
     pub(crate) fn get(&self, name: &str) -> Result<VolumeView, VolumeError> {
         let index = lock(&self.index);
         let entry = index.entries.get(name);

@@ -147,6 +147,25 @@ async fn a_released_copy_makes_room_for_a_move_and_keeps_its_files_and_its_chain
 }
 
 #[tokio::test]
+async fn a_copy_is_listed_if_it_is_anonymous_or_its_record_is_damaged() {
+    let mut host = Host::new().await;
+    let anonymous = VolumeRequest {
+        labels: [(engine::ANONYMOUS_LABEL.into(), String::new())].into(),
+        ..request()
+    };
+    let view = host.engine().create_volume(anonymous).await.unwrap();
+    host.engine().mark_volume("data", "a").unwrap();
+    let copies = host.engine().volume_copies().unwrap();
+    assert_eq!(copies.len(), 1);
+    for record in ["volume.json", "volume.json.copy"] {
+        std::fs::write(view.volume.mountpoint.with_file_name(record), "{").unwrap();
+    }
+    restart(&mut host).await;
+    assert!(host.engine().volumes().is_empty());
+    assert_eq!(host.engine().volume_copies().unwrap(), copies);
+}
+
+#[tokio::test]
 async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
     let (a, mut b) = (Host::new().await, Host::new().await);
     let user = using(&a, "user", "sleep 1000");

@@ -137,12 +137,17 @@ pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected
             import_command("VOLUME")
         ));
     }
+    Ok(())
+}
+
+/// Refuses to forget a copy that may be the newest: tasks would start on an older or empty one, which nobody has chosen.
+pub(super) fn ensure_settled_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
     let copies = view.node(node).into_iter();
     let mut copies = copies.flat_map(|node| node.copies.list.iter());
     let unsettled = copies.find(|copy| !copy.is_settled);
     match unsettled.and_then(|copy| view.doubt(&copy.volume)) {
         Some(doubt) => precondition(format!(
-            "{}: {}; with --force, the swarm forgets the copies on node {node}",
+            "node {node} cannot be removed yet, because {}: {}",
             doubt.problem, doubt.remedy
         )),
         None => Ok(()),

@@ -62,6 +62,7 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NodeId, force: bool) -> P
     if !force && node.status.state == NodeState::Ready {
         return precondition(format!("node {id} is not down and can't be removed"));
     }
+    claims::ensure_settled_on(context.view, &id)?;
     if !force {
         claims::ensure_none_on(context.view, &id)?;
     }

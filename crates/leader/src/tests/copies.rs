@@ -200,10 +200,12 @@ fn a_newer_copy_that_comes_late_holds_up_the_next_task_and_takes_no_claim() {
     let (mark, running) = (h.data().task.to_string(), h.running(&id));
     h.has("b", &[copy("newer", &[&mark])]);
     assert_eq!(h.running(&id), running);
-    let (node, force) = ("b".into(), false);
     h.cut_off("b");
-    let refusal = h.execute(Write::RemoveNode { id: node, force });
-    assert!(refusal.unwrap_err().to_string().contains("newer copy"));
+    for force in [false, true] {
+        let node = "b".into();
+        let refusal = h.execute(Write::RemoveNode { id: node, force });
+        assert!(refusal.unwrap_err().to_string().contains("newer copy"));
+    }
     h.scale(&id, 0);
     h.scale(&id, 1);
     assert_eq!((&*h.placements(&id), h.data().node.as_str()), ("", "a"));
@@ -235,6 +237,8 @@ fn a_release_permits_an_empty_start_beside_unsettled_copies() {
     let id = h.start(db(1));
     let reader = h.start(mounting(&replicated("reader", 2), "data", true));
     assert_eq!(h.placements(&id) + &h.placements(&reader), "");
+    let remedy = h.store.doubt("data").unwrap().remedy;
+    assert!(remedy.contains("volume release data"), "{remedy}");
     h.release().unwrap();
     assert_eq!((&*h.placements(&id), &*h.data().follows[0]), ("a:1", "x"));
 }
@@ -330,4 +334,29 @@ fn a_move_fails_when_a_newer_copy_is_reported_and_retiring_that_one_settles_noth
     let name = "data.retired-1".into();
     h.has("b", &[VolumeCopy { name, ..newer }]);
     assert!(h.store.is_in_doubt("data"));
+}
+
+#[test]
+fn an_older_copy_that_is_chosen_with_a_new_mark_succeeds_the_rejected_one() {
+    let (mut h, id) = harness_with_db();
+    h.enable_copies();
+    let mark = h.data().task.to_string();
+    h.has("b", &[copy("newer", &[&mark])]);
+    h.scale(&id, 0);
+    h.choose("a", "chosen").unwrap();
+    assert!(h.claimed_copy().succeeds(&copy("newer", &[&mark])));
+}
+
+#[test]
+fn a_restoring_host_gets_an_adopted_claim_only_with_its_volume() {
+    let mut h = unreported();
+    h.choose("c", "import").unwrap();
+    let old = h.store.node(&"c".into()).unwrap();
+    let new = h.store.node(&"b".into()).unwrap();
+    for (name, is_moved) in [("other", false), ("data", true)] {
+        let volumes = [name.to_owned()];
+        let changes = crate::recovery::take_place(&h.store, old, new, &volumes, h.now);
+        let is_claim = |it: &Change| matches!(it, Change::CreateClaim(_));
+        assert_eq!(changes.iter().any(is_claim), is_moved);
+    }
 }

@@ -30,6 +30,13 @@ fn measure(engine: &Engine) -> io::Result<Measured> {
     Ok(copies.filter_map(usage).collect())
 }
 
+/// Keeps the figures that were reported already, since each new one is an entry in the log.
+fn keep_reported(all: &mut Measured, reported: &Measured) {
+    for (copy, usage) in all {
+        *usage = reported.get(copy).copied().unwrap_or(*usage);
+    }
+}
+
 impl Moves {
     /// Never returns. A large volume takes long to measure, so no report waits for that.
     pub(super) async fn report_copies(&self) {
@@ -39,11 +46,17 @@ impl Moves {
 
     async fn keep_measuring(&self, measured: &watch::Sender<Measured>) {
         let (mut changes, mut period) = (self.engine.volume_changes(), MEASURE_AGAIN);
+        let mut renewed = Instant::now();
         loop {
             changes.mark_unchanged();
             let began = Instant::now();
             // The other loop logs the error.
-            let all = blocking(&self.engine, measure).await.unwrap_or_default();
+            let mut all = blocking(&self.engine, measure).await.unwrap_or_default();
+            if renewed.elapsed() < LONGEST_PERIOD {
+                keep_reported(&mut all, &measured.borrow());
+            } else {
+                renewed = Instant::now();
+            }
             if !all.is_empty() {
                 measured.send_replace(all);
             }
@@ -114,5 +127,27 @@ impl Moves {
             *told = matches!(answer, Ok(Ok(()))).then_some(copies);
         }
         told.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_copy_gets_its_figures_early() {
+        let sized = |name: &str, bytes| {
+            let usage = Usage {
+                bytes,
+                ..Usage::default()
+            };
+            ((name.to_owned(), "mark".to_owned()), usage)
+        };
+        let mut all = Measured::from([sized("old", 2), sized("new", 3)]);
+        keep_reported(
+            &mut all,
+            &Measured::from([sized("old", 1), sized("gone", 1)]),
+        );
+        assert_eq!(all, Measured::from([sized("old", 1), sized("new", 3)]));
     }
 }

@@ -15,10 +15,13 @@ pub struct OwnHost {
     pub description: Option<NodeDescription>,
     /// Its copies of claimed volumes.
     pub copies: Vec<VolumeCopy>,
+    /// The names of all its volumes.
+    pub volumes: Vec<String>,
 }
 
 /// The node that this host was: one with its name, and with its address or one of its volumes. Managers are all lost, so
-/// the name alone is enough for one of them, unless another node has it too.
+/// the name alone is enough for one of them, unless another node has it too, or it had data: a new host may have
+/// got its name, and its disk may still return.
 fn former_node(view: &Store, me: &NodeId, host: &OwnHost, addr: IpAddr) -> Option<Arc<Node>> {
     let name = &host.description.as_ref()?.hostname;
     let named = view
@@ -35,7 +38,17 @@ fn former_node(view: &Store, me: &NodeId, host: &OwnHost, addr: IpAddr) -> Optio
         |it: &&Arc<Node>| view.recovery().is_some_and(|r| !r.unheard.contains(&it.id));
     let only = named.first().copied().filter(|_| named.len() == 1);
     let found = named.iter().copied().find(is_this);
-    found.or(only.filter(was_manager)).cloned()
+    let is_empty = |it: &&Arc<Node>| {
+        it.copies.list.is_empty() && view.claims().all(|claim| claim.node != it.id)
+    };
+    // Forgetting an unsettled copy would end the doubt about its volume.
+    let is_here = |copy: &VolumeCopy| {
+        (host.copies.iter()).any(|own| own.name == copy.name && own.mark == copy.mark)
+    };
+    let loses_none =
+        |it: &&Arc<Node>| (it.copies.list.iter()).all(|copy| copy.is_settled || is_here(copy));
+    let found = found.or(only.filter(was_manager).filter(is_empty));
+    found.filter(loses_none).cloned()
 }
 
 /// Adds what this host has to the first state of a restored swarm, whose manager is `me`. Returns a note if it replaces
@@ -78,7 +91,7 @@ pub(super) fn add(
     apply(&mut store, Vec::from_iter(report));
     let mut note = None;
     if let Some((old, new)) = former.zip(store.node(me).cloned()) {
-        let changes = leader::recovery::take_place(&store, &old, &new, now);
+        let changes = leader::recovery::take_place(&store, &old, &new, &host.volumes, now);
         note = apply(&mut store, changes).then(|| {
             format!(
                 "This host takes the place of the node {}, with its labels and the volumes that are still here. Its node ID is new.",
@@ -95,4 +108,66 @@ pub(super) fn add(
         }
     }
     (store.snapshot(), note)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::backup::Recovery;
+    use model::cluster::{JoinSecret, RootCa};
+    use model::{Cluster, ClusterSpec, Meta, Role};
+
+    #[test]
+    fn a_name_alone_replaces_only_a_manager_that_had_no_data() {
+        let mut cluster = Cluster {
+            id: "swarm".into(),
+            meta: Meta::default(),
+            spec: ClusterSpec::default(),
+            ca: RootCa {
+                cert_pem: String::new(),
+                key_pem: String::new(),
+            },
+            trust: Default::default(),
+            users: Default::default(),
+            backups: Default::default(),
+            worker_token: JoinSecret("worker".into()),
+            manager_token: JoinSecret("manager".into()),
+            tokens: Vec::new(),
+        };
+        cluster.backups.recovery = Some(Recovery::default());
+        let host = OwnHost {
+            description: Some(NodeDescription {
+                hostname: "m1".into(),
+                ..NodeDescription::default()
+            }),
+            ..OwnHost::default()
+        };
+        let copy = VolumeCopy {
+            is_settled: true,
+            ..VolumeCopy::default()
+        };
+        for (list, is_replaced) in [(Vec::new(), true), (vec![copy], false)] {
+            let old = Node {
+                id: "old".into(),
+                meta: Meta::default(),
+                spec: Default::default(),
+                role: Role::Worker,
+                description: host.description.clone(),
+                status: Default::default(),
+                certificate: None,
+                manager: None,
+                copies: Copies {
+                    is_reported: false,
+                    list: list.into(),
+                },
+            };
+            let view = Store::restore(Snapshot {
+                cluster: Some(Arc::new(cluster.clone())),
+                nodes: vec![Arc::new(old)],
+                ..Snapshot::default()
+            });
+            let former = former_node(&view, &"new".into(), &host, IpAddr::from([127, 0, 0, 1]));
+            assert_eq!(former.is_some(), is_replaced);
+        }
+    }
 }
