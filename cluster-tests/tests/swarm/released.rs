@@ -99,7 +99,10 @@ fn its_other_files_work(host: &Host, version: &str) -> Result<()> {
     host.cli_words(&restore, &[&backup, "--passphrase-file", &passphrase])?;
     ensure!(host.cli_words("service ls -q", &[])? == services);
     // The volume and its claim are older than this version, and the manager is a new node.
-    serves(&host.api(), "db", 1, DEADLINE).map(drop)
+    eventually("the database runs with its data", DEADLINE, || {
+        ensure!(host.cli_words("service exec db cat /d/row", &[])? == "first\n");
+        Ok(())
+    })
 }
 
 fn open_recorded(version: &str) -> Result<()> {

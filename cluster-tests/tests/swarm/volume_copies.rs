@@ -168,6 +168,11 @@ fn a_restore_on_the_managers_host_keeps_its_place_and_finds_the_newest_copies() 
             eventually("the export", DEADLINE, || {
                 m1.cli_words("volume export data -o", &[&archive])
             })?;
+            let binary = m1.binary()?.display();
+            let declines = format!("echo n | script -qec '{binary} volume release data' /dev/null");
+            let asked = m1.exec(&["sh", "-c", &declines])?;
+            ensure!(!asked.status.success(), "{asked:?}");
+            has(&String::from_utf8(asked.stdout)?, "data was not released")?;
             let released = m1.try_cli(&["volume", "release", "data"])?;
             has(
                 &String::from_utf8(released.stderr)?,

@@ -182,7 +182,7 @@ async fn the_tasks_of_a_service_that_left_the_stack_are_not_found() {
 }
 
 #[tokio::test]
-async fn the_claims_of_other_stacks_are_not_listed() {
+async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
     let (server, fake, _) = start().await;
     let node = fake.state().nodes[0].node.clone();
     let tasks = fake.state().tasks.clone();
@@ -191,9 +191,15 @@ async fn the_claims_of_other_stacks_are_not_listed() {
         let claim = model::Claim::new(volume, task, &node, model::claim::ClaimState::Marked);
         fake.state().claims.push(Arc::new(claim));
     }
+    let claims = fake.state().claims.clone();
+    let retired = claims.iter().map(|claim| model::copies::VolumeCopy {
+        name: format!("{}.retired", claim.volume),
+        ..model::copies::VolumeCopy::of(claim)
+    });
+    Arc::make_mut(&mut fake.state().nodes[0].node).copies.list = retired.collect();
     let list = server.get("/volumes?claims=1").await.expect(200).text();
     assert!(
-        list.contains("shop_claimed") && !list.contains("bank"),
+        list.contains("shop_claimed.retired") && !list.contains("bank"),
         "{list}"
     );
 }

@@ -438,7 +438,10 @@ impl FakeState {
             }
             // As a leader of 0.3.0 does.
             Query::HeldBack => found.services.clone_from(&self.services),
-            Query::Claims => found.claims.clone_from(&self.claims),
+            Query::Claims => {
+                found.claims.clone_from(&self.claims);
+                found.nodes.clone_from(&self.nodes);
+            }
             Query::Plan(..) => found.plan = Some(plan()),
             Query::Audit | Query::Images(_) => {}
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
