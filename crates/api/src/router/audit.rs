@@ -121,7 +121,7 @@ impl Audited {
     fn local_container(&self) -> Option<(String, bool)> {
         let engine = self.api.engine.as_ref().filter(|_| !self.is_forwarded)?;
         let id = match self.route.resource {
-            Resource::Container if self.route.path.contains("{id}") => self.object.clone(),
+            Resource::Container if self.route.path.contains("{id") => self.object.clone(),
             Resource::Exec => engine.inspect_exec(&self.object).ok()?.container,
             _ => return None,
         };

@@ -196,7 +196,10 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
         name: format!("{}.retired", claim.volume),
         ..model::copies::VolumeCopy::of(claim)
     });
-    Arc::make_mut(&mut fake.state().nodes[0].node).copies.list = retired.collect();
+    let mut other = fake.state().nodes[0].clone();
+    let node = Arc::make_mut(&mut other.node);
+    (node.id, node.copies.list) = ("other".into(), retired.collect());
+    fake.state().nodes.push(other);
     let list = server.get("/volumes?claims=1").await.expect(200).text();
     assert!(
         list.contains("shop_claimed.retired") && !list.contains("bank"),
