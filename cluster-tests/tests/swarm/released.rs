@@ -100,7 +100,7 @@ fn its_other_files_work(host: &Host, version: &str) -> Result<()> {
     ensure!(host.cli_words("service ls -q", &[])? == services);
     // The volume and its claim are older than this version, and the manager is a new node.
     eventually("the database runs with its data", DEADLINE, || {
-        ensure!(host.cli_words("service exec db cat /d/row", &[])? == "first\n");
+        ensure!(host.cli_words("service exec db cat /d/row", &[])? == "first");
         Ok(())
     })
 }

@@ -2,7 +2,7 @@
 
 use super::claims::{db, harness_with_db, on};
 use super::*;
-use model::node::FORMAT_WITH_FULL_DISKS;
+use model::node::{Availability, FORMAT_WITH_FULL_DISKS};
 
 const LONG: Duration = Duration::from_secs(20);
 
