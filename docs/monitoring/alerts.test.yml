@@ -222,11 +222,12 @@ tests:
       - expr: *firing
         eval_time: 25h
         exp_samples: []
-  - name: a service is frozen, a global one matches no node, and a disk is full
+  - name: services are frozen and held back, a global one matches no node, and a disk is full
     interval: 1m
     input_series:
       - {series: 'starling_service_frozen{instance="m1", service="db"}', values: 1x20}
       - {series: 'starling_service_frozen{instance="m1", service="web"}', values: 0x20}
+      - {series: 'starling_service_held_back{instance="m1", service="large"}', values: 1x20}
       - {series: 'starling_service_desired_replicas{instance="m1", service="agent", mode="global"}', values: 0x20}
       - {series: 'starling_service_stopped{instance="m1", service="agent", mode="global"}', values: 0x20}
       - {series: 'starling_service_desired_replicas{instance="m1", service="off", mode="global"}', values: 0x20}
@@ -240,6 +241,7 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="StarlingServiceFrozen", service="db"}', value: 1}
+          - {labels: '{alertname="StarlingServiceHeldBack", service="large"}', value: 1}
           - {labels: '{alertname="StarlingServiceWithoutNode", service="agent"}', value: 1}
           - {labels: '{alertname="StarlingDiskFull", instance="m1"}', value: 1}
   - name: canaries may wait for a day

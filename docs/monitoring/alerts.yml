@@ -105,6 +105,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Service {{ $labels.service }} is frozen since a restore, so its tasks are not replaced. Update or remove it."
+      - alert: StarlingServiceHeldBack
+        expr: max without (instance) (starling_service_held_back) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} starts no new task, because its spec is too large. `starling info` tells what to reduce."
       - alert: StarlingTasksFailing
         expr: max without (instance) (changes(starling_service_last_failure_timestamp_seconds[15m])) > 3
         labels: {severity: warning}

@@ -34,7 +34,14 @@ fn a_harmful_spec_of_0_3_0_is_held_back_and_a_large_one_runs() -> Result<()> {
             .start()
     })?;
     let host = cluster.host("m1");
+    let file = host.dir().join("stack.json").display().to_string();
     story.step("it stores the specs", || {
+        let preferences =
+            Vec::from_iter((0..1_100).map(|n| json!({"spread": format!("node.labels.a{n}")})));
+        let deploy = json!({"replicas": 0, "placement": {"preferences": preferences}});
+        let stack = json!({"services": {"web": {"image": IMAGE, "deploy": deploy}}});
+        std::fs::write(&file, stack.to_string())?;
+        host.cli_words("stack deploy --resolve-image never s -c", &[&file])?;
         let label = json!({"large": "x".repeat(600_000)});
         preferring("large", 100)
             .with("/Labels", label)
@@ -64,14 +71,19 @@ fn a_harmful_spec_of_0_3_0_is_held_back_and_a_large_one_runs() -> Result<()> {
         eventually("the task says why it waits", DEADLINE, || {
             let tasks = host.cli_words("service ps --no-trunc removed", &[])?;
             ensure!(tasks.contains("held back"), "{tasks}");
-            ensure!(held_back(host)? == 3, "{}", host.api().get("/info")?);
             Ok(())
-        })
+        })?;
+        ensure!(held_back(host)? == 3);
+        let findings = host.api().get("/swarm/doctor")?["Findings"].to_string();
+        ensure!(findings.contains("template is held back"), "{findings}");
+        let refusal = host.cli_refuses("stack deploy --resolve-image never s -c", &[&file])?;
+        ensure!(refusal.contains("s_web is held back"), "{refusal}");
+        Ok(())
     })?;
     story.step("an admin corrects one and removes the others", || {
         let correct = "service update -d --no-resolve-image --placement-pref-rm spread=node.labels.a corrected";
         host.cli_words(correct, &[])?;
-        host.cli_words("service rm removed template", &[])?;
+        host.cli_words("service rm removed template s_web", &[])?;
         settled(&host.api(), "corrected", 1, DEADLINE)?;
         ensure!(held_back(host)? == 0);
         Ok(())

@@ -189,6 +189,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
             ("starling_service_desired_replicas", broken, 1),
             ("starling_service_running_replicas", broken, 0),
             ("starling_service_frozen", web, 0),
+            ("starling_service_held_back", web, 0),
             ("starling_service_rollback_timestamp_seconds", web, 0),
             ("starling_job_last_run_state", r#"state="failed""#, 1),
             ("swarm_manager_tasks_total", "failed", 2),
@@ -350,7 +351,7 @@ fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<
         })
     };
     manager_says("info", "no new tasks go to w1")?;
-    says(worker, "starling info 2>&1", "is nearly full (0B free)")?;
+    says(worker, "starling info 2>&1", "is nearly full")?;
     shows(worker, &[("starling_data_root_nearly_full", "", 1)])?;
     service::force_update(&api, "db")?;
     manager_says("service ps --no-trunc db", "disk nearly full on 1 node")?;
@@ -363,7 +364,8 @@ fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<
         ensure!(service::ids(&settled(&api, "db", 1, DEADLINE)?) != old);
         Ok(())
     })?;
-    shows(worker, &[("starling_data_root_nearly_full", "", 0)]).map(drop)
+    shows(worker, &[("starling_data_root_nearly_full", "", 0)])?;
+    cluster.take_down()
 }
 
 #[test]

@@ -212,7 +212,7 @@ pub enum Query {
     Nodes(Selector<NodeId>),
     /// Services.
     Services(Selector<ServiceId>),
-    /// The services that are [held back](crate::held_back), or whose templates nodes reject. A leader up to 0.3.0 answers all services.
+    /// The services that are [held back](crate::held_back). A leader up to 0.3.0 answers all services.
     HeldBack,
     /// The audit log; answers [`Found::audit`].
     Audit,

@@ -25,7 +25,7 @@ pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
         Ok(findings) => diagnosis.findings.extend(findings),
         Err(error) => diagnosis.unchecked.push(format!("volume claims: {error}")),
     }
-    match super::held_back::findings(&call.api).await {
+    match super::held_back::all_findings(&call.api).await {
         Ok(findings) => drop(diagnosis.findings.splice(0..0, findings)),
         Err(error) => diagnosis.unchecked.push(format!("limits: {error}")),
     }

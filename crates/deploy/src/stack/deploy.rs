@@ -10,7 +10,7 @@ use super::survey::{Survey, survey};
 use super::trial::{self, Outcomes};
 use super::{DeployArgs, about, label, remove};
 use crate::project::{self, Disk, invalid};
-use client::Result;
+use client::{Error, Result};
 use commands::service::progress;
 use commands::session::{Session, object};
 
@@ -60,6 +60,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     }
     create_shared(session, &mut survey).await?;
     write_services(session, args, &stack, &survey, &outcomes).await?;
+    ensure_none_is_held_back(session, &stack, &survey).await?;
     if args.detach == Some(false) {
         let services = stack
             .services
@@ -68,6 +69,25 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         progress::wait_for_all(session, services, args.quiet).await?;
     }
     survey.secrets_and_configs.sweep(session, &stack.name).await
+}
+
+/// Fails if the file has not corrected a service that starts no task.
+async fn ensure_none_is_held_back(session: &Session, stack: &Stack, survey: &Survey) -> Result<()> {
+    let reason = |service: &Service| service.starling.as_ref()?.held_back.clone();
+    let before = stack
+        .services
+        .iter()
+        .filter_map(|it| survey.found.service(&it.name));
+    for service in before.filter(|it| reason(it).is_some()) {
+        let path = object("/services", &service.id, "")?;
+        if let Some(why) = reason(&session.client.get(&path, &[]).await?) {
+            return Err(Error::Failed(format!(
+                "service {} is held back and starts no new task, because it has {} {}: reduce them to at most {}",
+                service.spec.name, why.count, why.what, why.limit
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Creates networks, secrets and configs, and records their IDs.

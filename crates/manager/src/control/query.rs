@@ -39,14 +39,7 @@ pub(crate) fn answer(
         }
         Query::Services(selector) => found.services = select_services(view, selector)?,
         Query::HeldBack => {
-            // Templates are only tried for the few services that have a rejected task.
-            let is_rejected = |service: &Service| {
-                let mut tasks = view.tasks_of_service(&service.id);
-                tasks.any(|task| task.status.state == model::TaskState::Rejected)
-                    && model::validate::has_costly_templates(&service.spec)
-            };
-            let services = view.services();
-            let held_back = services.filter(|it| it.held_back().is_some() || is_rejected(it));
+            let held_back = view.services().filter(|it| it.held_back().is_some());
             found.services = held_back.cloned().collect();
         }
         Query::Tasks(selector) => {

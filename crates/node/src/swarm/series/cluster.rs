@@ -168,11 +168,12 @@ fn write_schedules(page: &mut Page, rows: &[Row]) {
 type Reading = fn(&Row) -> i64;
 
 #[rustfmt::skip]
-const CONDITIONS: [(&str, &str, Reading); 4] = [
+const CONDITIONS: [(&str, &str, Reading); 5] = [
     ("starling_service_last_failure_timestamp_seconds", "When a task in a service's history last failed, or 0", |it| it.last_failure.unwrap_or(0)),
     ("starling_service_rollback_timestamp_seconds", "When a service's last update was rolled back automatically, or 0", rolled_back_at),
     ("starling_service_stopped", "Whether a service is stopped", |it| it.service.spec.stopped.is_some().into()),
     ("starling_service_frozen", "Whether a service starts no task since a restore", |it| it.is_frozen.into()),
+    ("starling_service_held_back", "Whether a service starts no task because its stored spec is too large", |it| it.service.held_back().is_some().into()),
 ];
 
 fn rolled_back_at(row: &Row) -> i64 {
