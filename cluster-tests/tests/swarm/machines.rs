@@ -245,11 +245,23 @@ fn upgrade(operator: &Operator<'_>) -> Result<()> {
 }
 
 fn remove(operator: &Operator<'_>) -> Result<()> {
+    let m2 = operator.0.host("m2");
+    on(
+        m2,
+        "tar -cf - -C /etc passwd | starling -H /run/starling.sock volume import old -",
+    )?;
+    on(m2, "starling -H /run/starling.sock volume release old")?;
+    eventually("the released copy is known", DEADLINE, || {
+        let table = on(m2, "starling -H /run/starling.sock volume ls")?;
+        ensure!(table.contains("released on m2"), "{table}");
+        Ok(())
+    })?;
     operator.ends(
         1,
         "echo n | starling machine rm m2",
         &[
             "volume shop_data of service shop_db",
+            "the released copy old is on it",
             "About to remove m2",
             "Nothing was removed",
         ],

@@ -31,6 +31,7 @@ fn the_requests_of_panels_are_answered_as_by_docker() -> Result<()> {
     story.step("builds", || builds(host))?;
     story.step("networks", || networks(host))?;
     story.step("formats", || formats(host))?;
+    story.step("an app is deleted with its volume", || delete_app(host))?;
     cluster.take_down()
 }
 
@@ -56,6 +57,21 @@ fn onboarding(host: &Host) -> Result<()> {
         host.api().get("/info")?["RegistryConfig"]["IndexConfigs"]["docker.io"],
         json!({"Name": "docker.io", "Mirrors": [], "Secure": true, "Official": true})
     );
+    Ok(())
+}
+
+fn delete_app(host: &Host) -> Result<()> {
+    let create = format!(
+        "docker service create -q --name db --init --update-monitor 1ms --mount src=data,dst=/data {IMAGE} sleep 1000"
+    );
+    run(host, &create)?;
+    assert_eq!(run(host, "starling volume ls --cluster -q")?, "data");
+    run(host, "docker service rm db")?;
+    eventually("the removal", DEADLINE, || {
+        run(host, "docker volume rm data")
+    })?;
+    ensure!(!host.dir().join("data/volumes/data").exists());
+    assert_eq!(run(host, "starling volume ls --cluster -q")?, "");
     Ok(())
 }
 

@@ -53,7 +53,7 @@ fn warning(volume: &str, claim: Option<&VolumeClaim>) -> String {
         None => ("on its hosts".into(), "on a node with a copy"),
     };
     format!(
-        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore an archive in its place, run 'starling volume import --force --node NODE {volume} FILE' before a task starts."
+        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore an archive in its place, stop the services that mount it, run 'starling volume import --force --node NODE {volume} FILE', and start them again."
     )
 }
 

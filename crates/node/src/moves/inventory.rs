@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 const MEASURE_AGAIN: Duration = Duration::from_secs(2);
 const LONGEST_PERIOD: Duration = Duration::from_secs(10 * 60);
 /// How many times as long as a measurement took the disk is left alone after it.
-const MEASURE_REST: u32 = 100;
+const MEASURE_REST: u32 = 20;
 /// The same for reading the marks, which the leader needs sooner.
 const LIST_REST: u32 = 10;
 
