@@ -1,4 +1,4 @@
-//! The cluster for the dashboard's browser test, which is in `crates/dashboard/web/e2e`.
+//! The cluster for the dashboard's browser test, which is in `crates/client/dashboard/web/e2e`.
 
 use std::path::Path;
 use std::time::Duration;

@@ -40,7 +40,7 @@ install_log_receivers() {
     fi
 }
 
-web=$PWD/crates/dashboard/web
+web=$PWD/crates/client/dashboard/web
 
 # The dashboard's tools need Node 20.11, which is newer than that of Debian 12.
 has_recent_node() {
@@ -123,7 +123,7 @@ export_test_tools() {
     [ ! -x "$target/traefik/bin/traefik" ] || export STARLING_TRAEFIK="${STARLING_TRAEFIK:-$target/traefik/bin/traefik}"
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"
     [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
-    [ ! -d crates/dashboard/web/node_modules ] || export STARLING_WEB="${STARLING_WEB:-$PWD/crates/dashboard/web}"
+    [ ! -d crates/client/dashboard/web/node_modules ] || export STARLING_WEB="${STARLING_WEB:-$PWD/crates/client/dashboard/web}"
     [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
 }
 

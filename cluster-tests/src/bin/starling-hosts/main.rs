@@ -28,7 +28,7 @@ enum Command {
     Demo(demo::Demo),
     /// Run the dashboard's browser test on a new cluster
     Browse {
-        /// The directory crates/dashboard/web, after `npm ci`
+        /// The directory crates/client/dashboard/web, after `npm ci`
         web: PathBuf,
     },
     /// Show the clusters that were left up

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::support::{list, members, metadata, root, sources, text};
+use crate::support::{directory, list, members, metadata, root, sources, text};
 
 /// Which of our crates each crate may use. An arrow that is not here is a decision: make it, then write it down.
 const ARROWS: &[(&str, &[&str])] = &[
@@ -196,6 +196,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// The directories in `crates`, from the bottom up. `api` and the binary are above them all.
+const GROUPS: [&str; 5] = ["shared", "host", "builds", "swarm", "client"];
+
 /// The crate that needs no arrow: every crate that is not pure may use it.
 const FOR_ALL: &str = "isolation";
 
@@ -298,6 +301,31 @@ fn arrows_go_down_only() {
 }
 
 #[test]
+fn a_group_uses_only_the_groups_below_it() {
+    let metadata = metadata();
+    let group_of = |package: &serde_json::Value| {
+        let parent = directory(package).parent()?.file_name()?;
+        GROUPS.iter().position(|group| parent == *group)
+    };
+    let groups: BTreeMap<&str, usize> = members(&metadata)
+        .into_iter()
+        .filter_map(|package| Some((text(package, "name"), group_of(package)?)))
+        .collect();
+    let mut wrong = Vec::new();
+    for (name, arrows) in ARROWS.iter().filter(|(name, _)| *name != "api") {
+        let Some(own) = groups.get(name) else {
+            wrong.push(format!("{name} is in none of the groups {GROUPS:?}"));
+            continue;
+        };
+        let above = arrows
+            .iter()
+            .filter(|used| groups.get(*used).is_none_or(|group| group > own));
+        wrong.extend(above.map(|used| format!("{name} uses {used}, which is above its group")));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
 fn nothing_uses_the_binary_or_the_tests() {
     let metadata = metadata();
     for package in members(&metadata) {
@@ -334,11 +362,14 @@ fn pure_crates_use_no_others() {
 
 #[test]
 fn pure_crates_read_no_clock_and_no_file() {
+    let metadata = metadata();
+    let pure = members(&metadata)
+        .into_iter()
+        .filter(|package| PURE.contains(&text(package, "name")));
+    let pure = Vec::from_iter(pure.map(|package| directory(package).join("src")));
     let mut wrong = Vec::new();
     for (path, content) in sources() {
-        let is_pure = PURE
-            .iter()
-            .any(|name| path.starts_with(root().join("crates").join(name).join("src")));
+        let is_pure = pure.iter().any(|it| path.starts_with(it));
         if !is_pure || path.components().any(|part| part.as_os_str() == "tests") {
             continue;
         }
@@ -388,7 +419,7 @@ fn the_engine_knows_containers_and_no_tasks() {
         "model::service",
         "com.docker.swarm",
     ];
-    let engine = root().join("crates/engine/src");
+    let engine = root().join("crates/host/engine/src");
     let mut wrong = Vec::new();
     for (path, content) in sources()
         .iter()
@@ -445,7 +476,10 @@ fn no_code_continues_with_a_poisoned_lock() {
         let Ok(inner) = path.strip_prefix(root().join("crates")) else {
             continue;
         };
-        if inner.starts_with(FOR_ALL) || inner.iter().any(|it| it == "tests" || it == "tests.rs") {
+        if inner
+            .iter()
+            .any(|it| it == FOR_ALL || it == "tests" || it == "tests.rs")
+        {
             continue;
         }
         let uses = code_lines(&content)

@@ -58,8 +58,8 @@ fn every_licence_is_permissive() {
 
 #[test]
 fn the_dashboards_packages_name_no_registry_and_those_it_ships_are_permissive() {
-    let lock =
-        fs::read(root().join("crates/dashboard/web/package-lock.json")).expect("a lock file");
+    let lock = fs::read(root().join("crates/client/dashboard/web/package-lock.json"))
+        .expect("a lock file");
     let lock: serde_json::Value = serde_json::from_slice(&lock).expect("JSON");
     let packages = lock["packages"].as_object().expect("a table of packages");
     // The entry without a name is the application itself.

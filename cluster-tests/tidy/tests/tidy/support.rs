@@ -63,6 +63,12 @@ pub(crate) fn members(metadata: &Value) -> Vec<&Value> {
         .collect()
 }
 
+/// The directory of a package.
+pub(crate) fn directory(package: &Value) -> &Path {
+    let manifest = Path::new(text(package, "manifest_path"));
+    manifest.parent().expect("a manifest is in a directory")
+}
+
 /// All files of the repository's own text, with their content.
 pub(crate) fn sources() -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();

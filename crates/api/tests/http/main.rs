@@ -9,7 +9,7 @@ mod events;
 mod fake;
 mod limits;
 #[allow(dead_code, reason = "it is shared with the registry's own tests")]
-#[path = "../../../registry/tests/client/mock.rs"]
+#[path = "../../../host/registry/tests/client/mock.rs"]
 mod mock;
 mod objects;
 mod panics_and_costs;

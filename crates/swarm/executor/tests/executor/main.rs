@@ -4,7 +4,7 @@ mod pulls;
 mod secrets;
 mod stack_volumes;
 #[allow(dead_code, reason = "the engine's own tests use the rest")]
-#[path = "../../../engine/tests/engine/support.rs"]
+#[path = "../../../../host/engine/tests/engine/support.rs"]
 mod support;
 mod tasks;
 

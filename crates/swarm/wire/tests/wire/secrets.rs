@@ -191,7 +191,7 @@ fn tunnel_chunks_hide_their_data() {
 /// Every field that looks like a secret or can hold arbitrary data must be classified in one of the lists above.
 #[test]
 fn every_field_that_may_be_a_secret_is_known() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../proto");
     let mut found = std::collections::BTreeSet::new();
     for entry in std::fs::read_dir(root).unwrap() {
         let path = entry.unwrap().path();

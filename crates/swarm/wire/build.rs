@@ -25,7 +25,7 @@ const BOXED_CHANGES: [&str; 12] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     // Read the variable at run time, not compile time: the checkout may have been moved with its target directory.
-    let root = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
+    let root = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join("../../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
     let mut files: Vec<_> = std::fs::read_dir(&root)?
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))

@@ -11,7 +11,10 @@ const GROUPS: [&str; 5] = ["swarm ", "node ", "service ", "stack ", "volume "];
 fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        if path.file_stem().is_some_and(|name| name == "tests") {
+        if path
+            .file_stem()
+            .is_some_and(|name| name == "tests" || name == "examples" || name == "web")
+        {
             continue;
         }
         match path.is_dir() {
@@ -57,12 +60,10 @@ fn fault(command: &str) -> Option<ErrorKind> {
 #[test]
 fn every_command_that_a_message_or_the_troubleshooting_page_quotes_is_known() {
     assert!(fault("swarm repair").is_some() && fault("node rm --hard w1").is_some());
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut commands = std::collections::BTreeMap::new();
     let mut files = Vec::new();
-    for entry in fs::read_dir(root.join("crates")).unwrap() {
-        sources(&entry.unwrap().path().join("src"), &mut files);
-    }
+    sources(&root.join("crates"), &mut files);
     files.retain(|file| !file.ends_with("quoted_commands.rs"));
     for file in files {
         let text = messages(&fs::read_to_string(&file).unwrap());

@@ -22,7 +22,7 @@ macro_rules! packaged {
     ($name:literal) => {
         (
             $name,
-            include_str!(concat!("../../../../scripts/lib/package/", $name)),
+            include_str!(concat!("../../../../../scripts/lib/package/", $name)),
         )
     };
 }

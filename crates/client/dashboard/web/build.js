@@ -49,7 +49,7 @@ if (process.argv.includes("--check")) {
   const committed = new Map(readdirSync(dist).map((name) => [name, text("../dist", name)]));
   const stale = [...new Set([...files.keys(), ...committed.keys()])].filter((name) => files.get(name) !== committed.get(name));
   if (stale.length > 0)
-    fail(`crates/dashboard/dist differs from its sources in ${stale.join(", ")}. Run \`npm run build\` and commit the result.`);
+    fail(`crates/client/dashboard/dist differs from its sources in ${stale.join(", ")}. Run \`npm run build\` and commit the result.`);
 } else {
   mkdirSync(dist, { recursive: true });
   for (const [name, content] of files) writeFileSync(join(dist, name), content);
