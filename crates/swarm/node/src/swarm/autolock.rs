@@ -2,7 +2,7 @@
 
 use super::local_node::{self, LocalNode, RETRY_DELAY};
 use super::state::Paths;
-use super::{Swarm, SwarmError, enter};
+use super::{Swarm, SwarmError, ca_client};
 use isolation::MutexGuard;
 use manager::{Connector, Manager};
 use model::cluster::UnlockKey;
@@ -152,7 +152,7 @@ pub(super) async fn prepare(
     managers: &[String],
 ) -> Result<(), SwarmError> {
     let connector = Connector::new(local_node::credentials(identity.clone())?);
-    let found = enter::query(&connector, managers, &Query::Cluster).await?;
+    let found = ca_client::query(&connector, managers, &Query::Cluster).await?;
     let cluster = cluster_of(Ok(found))?;
     let Some(key) = unlock_key(&cluster.spec)? else {
         return paths.remove_lock(None);

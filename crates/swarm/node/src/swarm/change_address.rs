@@ -2,7 +2,7 @@
 
 use super::init::with_port;
 use super::local_node::LocalNode;
-use super::restore::Found;
+use super::restart::Found;
 use super::{Phase, Recover, Swarm, SwarmError};
 use model::control::ControlError;
 use std::net::{IpAddr, SocketAddr};

@@ -3,7 +3,7 @@
 use super::init::with_port;
 use super::local_node::{LocalNode, credentials};
 use super::state::{self, RaftState, State};
-use super::{Phase, Swarm, SwarmError, addr, enter};
+use super::{Phase, Swarm, SwarmError, ca_client, route};
 use model::{Availability, ClusterSpec, Role};
 use pki::random;
 use std::fmt;
@@ -71,7 +71,7 @@ impl Swarm {
         let config = &self.inner.config;
         let paths = config.paths();
         let mut listen = request.listen;
-        let connection = enter::find(&request.remote_addrs, &request.token).await?;
+        let connection = ca_client::find(&request.remote_addrs, &request.token).await?;
         // Bind before registering with the cluster, so that a port in use changes nothing.
         let listener = match connection.role().await? {
             Role::Worker => None,
@@ -89,7 +89,7 @@ impl Swarm {
         };
         // Managers already see the route's source address, or a better one behind NAT.
         let is_other = |own: &IpAddr| {
-            manager::is_local(*own) && addr::towards(&connection.remote) != Some(*own)
+            manager::is_local(*own) && route::towards(&connection.remote) != Some(*own)
         };
         let named = Some(advertise.ip()).filter(|own| !own.is_loopback() && is_other(own));
         let data_path = request.data_path.or(named);
@@ -133,7 +133,7 @@ impl Swarm {
 }
 
 fn source_address(remote: &str) -> Result<IpAddr, SwarmError> {
-    addr::towards(remote).ok_or_else(|| {
+    route::towards(remote).ok_or_else(|| {
         let text = format!(
             "could not find the address of this host on the route to {remote} - specify one with --advertise-addr"
         );

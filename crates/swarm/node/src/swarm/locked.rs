@@ -5,9 +5,9 @@
 
 use super::key_source::KeySource;
 use super::local_node::{self, RETRY_DELAY};
-use super::restore::Found;
+use super::restart::Found;
 use super::state::State;
-use super::{Membership, Phase, Swarm, SwarmError, enter};
+use super::{Membership, Phase, Swarm, SwarmError, ca_client};
 use model::Role;
 use pki::{Credentials, WrappingKey};
 use std::sync::Arc;
@@ -81,7 +81,7 @@ impl Swarm {
     }
 
     async fn start_from(&self, mut found: Option<Found>) -> Result<(), SwarmError> {
-        let started = self.restore(&mut found).await;
+        let started = self.start(&mut found).await;
         started.inspect_err(|error| self.try_later(error.to_string(), None, found))
     }
 
@@ -235,11 +235,11 @@ impl Swarm {
                 let connector = state.connector(credentials);
                 let until_due = timeout(due.min(MAX_CHECK_INTERVAL), role.changed());
                 tokio::select! {
-                    () = enter::until_outdated(&identity, &connector, managers) => {}
+                    () = ca_client::until_outdated(&identity, &connector, managers) => {}
                     _ = until_due => continue,
                 }
             }
-            let renewed = enter::renew(&identity, &managers()).await;
+            let renewed = ca_client::renew(&identity, &managers()).await;
             let kept = match renewed {
                 Ok(renewed) if renewed.is_standby() => self.use_standby(credentials, renewed).await,
                 Ok(worker) => {
@@ -256,7 +256,7 @@ impl Swarm {
             }
             // If this host's clock is far ahead, a renewal is always due, and a rotation must not wait for that to end.
             let identity = credentials.get().identity.clone();
-            drop(enter::report(&identity, None, &managers()).await);
+            drop(ca_client::report(&identity, None, &managers()).await);
             sleep(RETRY_DELAY).await;
         }
     }

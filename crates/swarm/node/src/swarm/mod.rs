@@ -1,12 +1,11 @@
 //! This node's swarm membership: creating a swarm, joining, leaving, and restoring it after a restart.
 
-mod addr;
 mod autolock;
 mod backups;
+mod ca_client;
 mod change_address;
-mod enter;
 mod error;
-mod from_backup;
+mod force_new_cluster;
 mod info;
 mod init;
 mod join;
@@ -15,27 +14,28 @@ mod keys;
 mod leave;
 mod local_node;
 mod locked;
-mod recover;
+mod metrics;
 mod regroup;
 mod renew;
 mod repair;
 mod requests;
+mod restart;
 mod restore;
 mod role;
-mod series;
+mod route;
 mod state;
 mod user_port;
 
 pub use api::backend::LocalState;
-pub use enter::{enroll, until_outdated};
+pub use ca_client::{enroll, until_outdated};
 pub use error::SwarmError;
-pub use from_backup::{OwnHost, Restore};
+pub use force_new_cluster::{Addresses, Recover};
 pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;
 pub use key_source::KeySource;
 pub use locked::UnlockError;
-pub use recover::{Addresses, Recover};
+pub use restore::{OwnHost, Restore};
 pub use user_port::{UserPort, fingerprint};
 
 use crate::announce::Hint;
@@ -46,7 +46,7 @@ use manager::{End, Manager};
 use model::doctor::Problem;
 use model::{ClusterId, NodeId, Role};
 use pki::Credentials;
-use restore::{Found, MIN_STABLE_UPTIME};
+use restart::{Found, MIN_STABLE_UPTIME};
 use state::{Paths, State};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -184,7 +184,7 @@ enum Phase {
         error: String,
         /// The failed node, whose manager no longer runs.
         local_node: Option<Arc<LocalNode>>,
-        /// Identifies the [`Swarm::restore_later`] task that is retrying, if any.
+        /// Identifies the [`Swarm::start_later`] task that is retrying, if any.
         again: Option<u64>,
     },
 }

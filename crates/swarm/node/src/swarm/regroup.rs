@@ -79,7 +79,7 @@ impl LocalNode {
         let node = NodeId::from(deposed.node.as_str());
         let (raft, member) = (manager.raft(), deposed.member());
         let notify = async {
-            match super::from_backup::connector_as(&manager, &node) {
+            match super::restore::connector_as(&manager, &node) {
                 Some(connector) => raft.dismiss_through(member, Arc::new(connector)).await,
                 None => raft.dismiss(member).await,
             }

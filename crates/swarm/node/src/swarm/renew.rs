@@ -4,7 +4,7 @@
 //! Then it waits at a manager for the next change. This needs no session and no valid certificate.
 
 use super::local_node::{LocalNode, RETRY_DELAY};
-use super::{SwarmError, enter};
+use super::{SwarmError, ca_client};
 use model::Role;
 use pki::random;
 use pki::{CertificateAuthority, Identity, Issued};
@@ -50,7 +50,7 @@ impl LocalNode {
                     let managers = self.managers_to_ask();
                     tokio::select! {
                         () = until_due => {}
-                        changed = enter::watch(&self.connector, &managers, serial) => if changed { continue },
+                        changed = ca_client::watch(&self.connector, &managers, serial) => if changed { continue },
                     }
                 }
                 Err(error) if is_due && due().is_zero() => {
@@ -60,7 +60,7 @@ impl LocalNode {
                     tracing::debug!(%error, "the CA has not confirmed this node's certificate")
                 }
             }
-            sleep(pause + enter::next_turn(&self.connector)).await;
+            sleep(pause + ca_client::next_turn(&self.connector)).await;
             pause = (2 * pause).min(RETRY_DELAY);
         }
     }
@@ -91,7 +91,7 @@ impl LocalNode {
         self.write_identity(&mut renewals)?;
         // An unreadable standby identity is of no use, and is replaced.
         let standby = self.paths.load_standby().ok().flatten();
-        enter::report(&self.identity(), standby.as_ref(), &self.managers_to_ask()).await
+        ca_client::report(&self.identity(), standby.as_ref(), &self.managers_to_ask()).await
     }
 
     /// Renews the certificate, with the same key.
@@ -126,7 +126,7 @@ impl LocalNode {
             self.write_identity(&mut renewals)?;
         }
         let identity = self.identity();
-        let renewed = enter::renew_with(&identity, new_key, &self.managers_to_ask()).await?;
+        let renewed = ca_client::renew_with(&identity, new_key, &self.managers_to_ask()).await?;
         if renewed.role() != identity.role() {
             // Without a valid certificate, the agent has no session in which it could learn of the role.
             if let Some(role) = role {
@@ -182,7 +182,7 @@ impl LocalNode {
     fn note_refusal(&self, error: Option<&SwarmError>) {
         let refusal = match error {
             None => String::new(),
-            Some(SwarmError::Remote { code, text }) if enter::is_final(code) => format!(
+            Some(SwarmError::Remote { code, text }) if ca_client::is_final(code) => format!(
                 "the managers do not renew the certificate of this node: {text}; {JOIN_AGAIN}"
             ),
             Some(error @ SwarmError::Untrusted(_)) => format!(

@@ -4,9 +4,9 @@
 //! the old one it could vote twice in a term, or elect a leader that lacks entries which it had acknowledged.
 
 use super::local_node::{self, LocalNode};
-use super::restore::Found;
+use super::restart::Found;
 use super::state::{Paths, RaftState, State};
-use super::{Phase, Swarm, SwarmError, enter};
+use super::{Phase, Swarm, SwarmError, ca_client};
 use manager::Connector;
 use model::control::{Query, Selector};
 use model::doctor::Problem;
@@ -140,7 +140,7 @@ async fn identity_outside_group(
     managers: &[String],
 ) -> Result<Option<Identity>, SwarmError> {
     let own = found.credentials.get().identity.clone();
-    let identity = enter::renew(&own, managers).await?;
+    let identity = ca_client::renew(&own, managers).await?;
     // The group cannot have removed an ID that it has yet to add.
     let is_joining = found.state.raft.as_ref().is_some_and(|raft| !raft.joined);
     let is_outside = identity.role() == Role::Worker
@@ -155,7 +155,7 @@ pub(super) async fn is_left_out(
 ) -> Result<bool, SwarmError> {
     let connector = Connector::new(local_node::credentials(identity.clone())?);
     let query = Query::Nodes(Selector::Id(identity.node().clone()));
-    let found = enter::query(&connector, managers, &query).await?;
+    let found = ca_client::query(&connector, managers, &query).await?;
     Ok(found.nodes.iter().any(|found| {
         let node = &found.node;
         node.spec.role == Role::Manager && node.role == Role::Manager && node.manager.is_none()

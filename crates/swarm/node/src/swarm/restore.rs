@@ -1,207 +1,266 @@
-//! Starts the swarm node from saved state: after a daemon restart, or after it failed to start during a role change.
+//! `swarm restore`: this host becomes the only manager of a swarm whose state comes from a backup.
 
-use super::local_node::{self, LocalNode};
-use super::state::{self, State};
-use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, enter, regroup};
-use isolation::Mutex;
-use pki::Credentials;
+mod own_host;
+mod rewrite;
+
+pub use own_host::OwnHost;
+
+use super::init::{InitialCredentials, with_port};
+use super::local_node::{LocalNode, credentials, raft_config};
+use super::state::{self, Deposed, RaftState, State};
+use super::{Phase, Swarm, SwarmError, ca_client};
+use crate::host::unix_nanos;
+use api_types::backup::Restored;
+use backup::Archive;
+use manager::{Connector, Manager};
+use model::node::ManagerStatus;
+use model::snapshot::Snapshot;
+use model::{Availability, Cluster, NodeId, Timestamp};
 use pki::Identity;
-use pki::random;
-use std::sync::{Arc, Mutex as Lock};
-use std::time::{Duration, SystemTime};
-use tokio::sync::watch;
+use pki::random::{self, OsIds};
+use rewrite::Target;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+use wire::log::formats;
 
-/// The initial delay before retrying a node that failed to start (its port is in use, its address does not exist yet,
-/// or the disk is full). It doubles with each attempt.
-pub(super) const RETRY: Duration = Duration::from_secs(2);
-/// The maximum delay, which bounds how long an operator waits after fixing the cause.
-const RETRY_MAX: Duration = Duration::from_secs(30);
-/// A manager that ran for longer than this before it stopped is restarted after the initial delay.
-pub(super) const MIN_STABLE_UPTIME: Duration = Duration::from_secs(60);
+/// How long one of the backup's managers has to accept a connection, and then to show whose it is.
+const LOOK_FOR_MANAGERS: Duration = Duration::from_secs(2);
+/// How often a silent port is asked, so that a short stall of a stranger's host does not prevent a recovery.
+const LOOK_ATTEMPTS: usize = 3;
 
-/// The saved state from which a node can be started.
-pub(super) struct Found {
-    pub(super) credentials: Arc<Credentials>,
-    pub(super) state: State,
-    /// An identity that is not on disk yet. The state must be written along with it.
-    pub(super) unwritten: Option<Identity>,
-}
-
-impl Found {
-    /// The state of a node whose manager stopped.
-    pub(super) fn of(local_node: &LocalNode) -> Found {
-        Found {
-            credentials: Arc::clone(local_node.credentials()),
-            state: local_node.state().clone(),
-            unwritten: None,
-        }
-    }
-
-    /// Renews the certificate if due, since no background task does so while the node is not running.
-    async fn renew(&mut self) {
-        let identity = self.credentials.get().identity.clone();
-        if !identity.renew_in(SystemTime::now(), 0.0).is_zero() {
-            return;
-        }
-        let renewed = enter::renew(&identity, &self.state.managers).await;
-        let renewed = renewed.and_then(|renewed| {
-            // A role change gets its own certificate once the node is running.
-            if renewed.role() == identity.role() {
-                let replaced = self.credentials.replace(renewed.clone());
-                replaced.map_err(SwarmError::refused)?;
-                self.unwritten = Some(renewed);
-            }
-            Ok(())
-        });
-        if let Err(error) = renewed {
-            tracing::warn!(%error, "the certificate of this node was not renewed; trying again");
-        }
-    }
-
-    fn write(&mut self, paths: &state::Paths) -> Result<(), SwarmError> {
-        if let Some(identity) = &self.unwritten {
-            let stored = paths.store_identity(identity);
-            stored.map_err(SwarmError::refused)?;
-            self.state.store(paths).map_err(SwarmError::refused)?;
-            if self.state.raft.is_none() {
-                super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
-                paths.remove_lock(None)?;
-            }
-            self.unwritten = None;
-        }
-        Ok(())
-    }
+/// The options of `swarm restore`.
+pub struct Restore {
+    /// The decrypted backup.
+    pub archive: Vec<u8>,
+    /// Whether to make a separate swarm, rather than to recover the one that was lost.
+    pub clone: bool,
+    /// Whether to stop before anything changes.
+    pub dry_run: bool,
+    /// As in [`super::Init`].
+    pub listen: SocketAddr,
+    /// As in [`super::Init`].
+    pub advertise: SocketAddr,
+    /// As in [`super::Init`].
+    pub data_path: Option<IpAddr>,
+    /// This node's availability.
+    pub availability: Availability,
+    /// How long a recovery waits for its nodes before it replaces their tasks.
+    pub node_wait: Duration,
+    /// The host that restores.
+    pub host: OwnHost,
 }
 
 impl Swarm {
-    /// Restores this node's previous swarm membership, if any. If that fails (for example, a manager's port is in use),
-    /// the node is in [`LocalState::Error`] and retries; its agent can work meanwhile.
-    pub async fn open(config: SwarmConfig) -> Swarm {
-        let swarm = Swarm {
-            inner: Arc::new(Inner {
-                config,
-                changing: Mutex::new(()),
-                phase: watch::Sender::default(),
-                membership: watch::Sender::default(),
-                role: watch::Sender::default(),
-                fingerprint: watch::Sender::default(),
-                key_unread: watch::Sender::default(),
-                held_back: Lock::default(),
-                user_port_error: Lock::default(),
-                peer_port_problem: Lock::default(),
-                pause: Lock::new(RETRY),
-            }),
+    /// Creates a swarm from a backup, with this node as its only manager. Returns once it is serving.
+    ///
+    /// # Errors
+    /// Fails if the node is in a swarm, the backup is unusable, a manager of the swarm to recover still runs, an
+    /// address is unusable, or a write fails. Leaves no state.
+    pub async fn restore_backup(&self, request: Restore) -> Result<Restored, SwarmError> {
+        let swarm = self.clone();
+        Self::uninterrupted(async move { swarm.restore_now(request).await }).await
+    }
+
+    async fn restore_now(&self, mut request: Restore) -> Result<Restored, SwarmError> {
+        let _turn = self.inner.changing.lock().await;
+        self.must_be_outside()?;
+        let archive = std::mem::take(&mut request.archive);
+        let (saved, cluster) = blocking(move || read(&archive)).await?;
+        let listener = manager::listen(&request.listen.to_string()).await;
+        let listener = listener.map_err(SwarmError::refused)?;
+        let listen = listener.local_addr().map_err(SwarmError::refused)?;
+        let addr = with_port(request.advertise, listen).to_string();
+        let founder = match request.clone {
+            true => InitialCredentials::new(&cluster.spec, None)?,
+            false => manager_of(&cluster, &NodeId::generate(&mut OsIds))?,
         };
-        tokio::spawn(swarm.clone().follow_role());
+        let raft_id = random::number();
+        let mut state = State::new(listen.to_string(), addr.clone(), vec![addr.clone()]);
+        state.data_path = request.data_path;
+        state.raft = Some(RaftState::new(raft_id, true, &cluster.spec));
+        if !request.clone {
+            state.deposed = old_managers(&saved, &addr);
+            none_runs(&state.deposed, listen, &founder.identity).await?;
+        }
+        let manager = ManagerStatus {
+            raft_id,
+            addr: addr.clone(),
+        };
+        let target = Target {
+            clone: request.clone,
+            cluster: founder.identity.cluster().clone(),
+            node: founder.node(request.availability, manager),
+            key: founder.identity.key_digest(),
+            ca: founder.ca,
+            now: Timestamp(unix_nanos()),
+            node_wait: request.node_wait,
+        };
+        let mut restored = Restored {
+            advertise_addr: addr,
+            ..Restored::default()
+        };
+        if !(request.dry_run && request.clone) {
+            restored.cluster_id = target.cluster.to_string();
+        }
+        let (me, here) = (target.node.id.clone(), (request.advertise.ip(), target.now));
+        let snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
+        let (snapshot, note) = own_host::add(snapshot, &me, request.host, here);
+        restored.notes = rewrite::notes(&snapshot, &cluster);
+        restored.notes.extend(note);
+        let recovery = snapshot.cluster.iter().flat_map(|it| &it.backups.recovery);
+        restored.workers = (recovery.flat_map(|it| &it.awaited).map(ToString::to_string)).collect();
+        if request.dry_run {
+            return Ok(restored);
+        }
+        self.inner.phase.send_replace(Phase::Pending);
+        match self
+            .begin_with(snapshot, founder.identity, state, listener)
+            .await
         {
-            let _turn = swarm.inner.changing.lock().await;
-            let mut found = None;
-            if let Err(error) = swarm.restore(&mut found).await {
-                tracing::error!(%error, "cannot restore the swarm membership");
-                swarm.try_later(error.to_string(), None, found);
+            Ok(local_node) => {
+                restored.node_id = local_node.node().to_string();
+                self.enter(local_node);
+                Ok(restored)
             }
-        }
-        swarm.await_first_attempt().await;
-        swarm
-    }
-
-    /// Reports an error for a node that cannot start now, and retries in the background. `left` is the previous
-    /// instance, which keeps renewing the certificate meanwhile.
-    pub(super) fn try_later(
-        &self,
-        error: String,
-        left: Option<Arc<LocalNode>>,
-        found: Option<Found>,
-    ) {
-        let attempt = random::number();
-        self.fail(error, left.clone(), Some(attempt));
-        tokio::spawn(self.clone().restore_later(attempt, left, found));
-    }
-
-    /// Resets the retry delay to its initial value.
-    pub(super) fn reset_pause(&self) {
-        let pause = &self.inner.pause;
-        *pause.lock().unwrap_or_else(isolation::poisoned) = RETRY;
-    }
-
-    fn next_pause(&self) -> Duration {
-        let pause = &self.inner.pause;
-        let mut pause = pause.lock().unwrap_or_else(isolation::poisoned);
-        let next = (2 * *pause).min(RETRY_MAX);
-        std::mem::replace(&mut pause, next)
-    }
-
-    /// Starts the node from the state on disk, which is cached in `found`.
-    pub(super) async fn restore(&self, found: &mut Option<Found>) -> Result<(), SwarmError> {
-        if found.is_none() && !self.enter_if_locked()? {
-            *found = self.find()?;
-            if let Some(found) = found {
-                self.publish(&found.credentials, &found.state);
-            }
-        }
-        if let Some(found) = found {
-            found.write(&self.inner.config.paths())?;
-            let identity = found.credentials.get().identity.clone();
-            regroup::form_new_group(&self.inner.config, &identity, &mut found.state).await?;
-            let (credentials, state) = (Arc::clone(&found.credentials), found.state.clone());
-            let local_node = LocalNode::take(&self.inner.config, credentials, state, None).await?;
-            self.enter(local_node);
-        }
-        Ok(())
-    }
-
-    pub(super) fn find(&self) -> Result<Option<Found>, SwarmError> {
-        let paths = self.inner.config.paths();
-        let Some(state) = State::load(&paths).map_err(SwarmError::refused)? else {
-            // Remove the leftovers of an unfinished init or join.
-            state::wipe(&paths).map_err(SwarmError::refused)?;
-            return Ok(None);
-        };
-        let identity = paths.load_identity().map_err(SwarmError::refused)?;
-        let missing = || SwarmError::Refused("the certificate of this node is missing".into());
-        let credentials = local_node::credentials(identity.ok_or_else(missing)?)?;
-        Ok(Some(Found {
-            credentials,
-            state,
-            unwritten: None,
-        }))
-    }
-
-    async fn restore_later(
-        self,
-        attempt: u64,
-        left: Option<Arc<LocalNode>>,
-        mut found: Option<Found>,
-    ) {
-        let mut assigned = self.inner.role.subscribe();
-        let is_over = || {
-            let phase = self.inner.phase.borrow();
-            !matches!(&*phase, Phase::Failed { again, .. } if *again == Some(attempt))
-        };
-        loop {
-            tokio::select! {
-                () = tokio::time::sleep(self.next_pause()) => {}
-                // Retry immediately when the leader sends the role again.
-                _ = assigned.changed() => {}
-            }
-            if is_over() {
-                return;
-            }
-            if let (None, Some(found)) = (&left, &mut found) {
-                found.renew().await;
-            }
-            let _turn = self.inner.changing.lock().await;
-            if is_over() {
-                return;
-            }
-            match self.restore(&mut found).await {
-                Ok(()) if found.is_some() || self.is_locked() => return,
-                Ok(()) => {
-                    self.inner.phase.send_replace(Phase::Outside);
-                    return;
+            Err(error) => {
+                if let Err(error) = state::wipe(&self.inner.config.paths()) {
+                    tracing::warn!(%error, "cannot clean up after a failed swarm restore");
                 }
-                Err(error) => self.fail(error.to_string(), left.clone(), Some(attempt)),
+                self.inner.phase.send_replace(Phase::Outside);
+                Err(error)
             }
         }
+    }
+
+    async fn begin_with(
+        &self,
+        snapshot: Snapshot,
+        identity: Identity,
+        state: State,
+        listener: TcpListener,
+    ) -> Result<Arc<LocalNode>, SwarmError> {
+        let config = &self.inner.config;
+        let paths = config.paths();
+        state::wipe(&paths).map_err(SwarmError::refused)?;
+        let cluster = snapshot
+            .cluster
+            .as_ref()
+            .expect("a restored state has a cluster");
+        if let Some(key) = super::autolock::unlock_key(&cluster.spec)? {
+            paths.set_lock(&key)?;
+        }
+        let stored = paths.store_identity(&identity);
+        stored.map_err(SwarmError::refused)?;
+        let raft = state.raft.as_ref().expect("a manager has a Raft state");
+        let raft = raft_config(config, &identity, &state.advertise_addr, raft);
+        blocking(move || {
+            let bytes = wire::log::encode_snapshot(&snapshot);
+            consensus::seed_group(&raft, snapshot.index, &bytes).map_err(SwarmError::refused)
+        })
+        .await?;
+        // Writing the state file commits the node to the swarm. No worker may connect before that.
+        state.store(&paths).map_err(SwarmError::refused)?;
+        let credentials = credentials(identity)?;
+        let local_node = LocalNode::take(config, credentials, state, Some(listener)).await?;
+        if let Err(error) = local_node.depose_others().await {
+            local_node.stop().await;
+            return Err(error);
+        }
+        Ok(local_node)
+    }
+}
+
+/// A manager of `cluster`, which may be in the middle of a rotation of its CA.
+fn manager_of(cluster: &Cluster, node: &NodeId) -> Result<InitialCredentials, SwarmError> {
+    let signed =
+        InitialCredentials::under(cluster.signer().clone(), &cluster.id, node, &cluster.spec)?;
+    let own = &signed.identity;
+    let (certificate, key) = (own.certificate_pem().into(), own.key_pem().into());
+    let identity = Identity::new(cluster.roots(), certificate, key);
+    Ok(InitialCredentials {
+        ca: cluster.ca.clone(),
+        identity: identity.map_err(SwarmError::refused)?,
+    })
+}
+
+/// In a restored swarm, a connector with a certificate in the name of the former manager `node`, to tell that manager of
+/// its removal. If it leads, it refuses the nodes that its state lacks, and so every present manager.
+pub(super) fn connector_as(manager: &Manager, node: &NodeId) -> Option<Connector> {
+    let cluster = manager.local(|view| view.recovery().and(view.cluster()).cloned())?;
+    let issued = manager_of(&cluster, node).and_then(|it| credentials(it.identity));
+    let failed = |error: &SwarmError| tracing::warn!(%node, %error, "a former manager may refuse its removal");
+    issued.inspect_err(failed).ok().map(Connector::new)
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SwarmError> + Send + 'static,
+) -> Result<T, SwarmError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(SwarmError::refused)?
+}
+
+fn read(archive: &[u8]) -> Result<(Snapshot, Arc<Cluster>), SwarmError> {
+    let unusable = |why: String| SwarmError::Invalid(format!("cannot restore the backup: {why}"));
+    let Archive { header, state } =
+        Archive::decode(archive).map_err(|e| unusable(e.to_string()))?;
+    if header.state_format > formats::NEWEST {
+        return Err(unusable(format!(
+            "starling {} made it, whose state this version cannot read: upgrade this host first",
+            header.version
+        )));
+    }
+    let snapshot = wire::log::decode_snapshot(state).map_err(|e| unusable(e.to_string()))?;
+    let cluster = snapshot.cluster.clone();
+    let cluster = cluster.ok_or_else(|| unusable("it has no swarm".into()))?;
+    Ok((snapshot, cluster))
+}
+
+/// The backup's managers, except one whose address this host has taken.
+fn old_managers(saved: &Snapshot, own_addr: &str) -> Vec<Deposed> {
+    let managers = saved.nodes.iter().filter_map(|node| {
+        let manager = node.manager.as_ref().filter(|it| it.addr != own_addr)?;
+        Some(Deposed {
+            raft_id: manager.raft_id,
+            node: node.id.to_string(),
+            addr: manager.addr.clone(),
+        })
+    });
+    managers.collect()
+}
+
+/// Fails if one of the managers runs. It has a newer state than the backup, and a recovery would depose it.
+///
+/// A handshake is proof enough. It also succeeds after a rotation of the CA, when a call would be refused.
+async fn none_runs(
+    managers: &[Deposed],
+    listen: SocketAddr,
+    identity: &Identity,
+) -> Result<(), SwarmError> {
+    let runs = |addr| async move {
+        let connected = timeout(LOOK_FOR_MANAGERS, TcpStream::connect(addr)).await;
+        let peer = connected.ok()?.ok()?.peer_addr().ok()?;
+        let is_bound_here = listen.ip().is_unspecified() || listen.ip() == peer.ip();
+        if is_bound_here && listen.port() == peer.port() && manager::is_local(peer.ip()) {
+            return None;
+        }
+        for _ in 0..LOOK_ATTEMPTS {
+            if let Ok(answer) = timeout(LOOK_FOR_MANAGERS, ca_client::reach(identity, addr)).await {
+                return answer.is_ok().then_some(addr);
+            }
+        }
+        // A port that accepts and then stays silent may belong to an overloaded manager.
+        Some(addr)
+    };
+    let asked: Vec<_> = managers.iter().map(|it| runs(it.addr.as_str())).collect();
+    let answers = futures_util::future::join_all(asked).await;
+    match answers.into_iter().flatten().next() {
+        None => Ok(()),
+        Some(addr) => Err(SwarmError::Refused(format!(
+            "a manager of this swarm is running at {addr}: recover there with `starling swarm init --force-new-cluster`, \
+             or stop it first. To make a separate swarm from the backup, use --clone"
+        ))),
     }
 }

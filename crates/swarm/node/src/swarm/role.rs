@@ -5,9 +5,9 @@
 
 use super::init::with_port;
 use super::local_node::LocalNode;
-use super::restore::Found;
+use super::restart::Found;
 use super::state::{RaftState, State};
-use super::{Phase, Swarm, SwarmError, enter, repair};
+use super::{Phase, Swarm, SwarmError, ca_client, repair};
 use model::{ClusterSpec, Role};
 use pki::random;
 use pki::{Credentials, Identity};
@@ -96,7 +96,7 @@ impl Swarm {
     async fn become_manager(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
         let _renewals = local_node.renewals.lock().await;
         let managers = local_node.state().managers.clone();
-        let identity = enter::renew(&local_node.identity(), &managers).await?;
+        let identity = ca_client::renew(&local_node.identity(), &managers).await?;
         must_be(&identity, Role::Manager)?;
         let mut state = local_node.state().clone();
         // Bind before changing anything, because the port may be in use.
@@ -147,7 +147,8 @@ impl Swarm {
 
     async fn become_worker(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
         let _renewals = local_node.renewals.lock().await;
-        let identity = enter::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
+        let identity =
+            ca_client::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
         must_be(&identity, Role::Worker)?;
         self.settle_as_worker(local_node, identity).await;
         Ok(())
@@ -179,7 +180,7 @@ impl Swarm {
             state,
             unwritten: Some(identity),
         });
-        match self.restore(&mut found).await {
+        match self.start(&mut found).await {
             Ok(()) => tracing::info!("this node is a {role} now"),
             Err(error) => {
                 tracing::error!(%error, "this node cannot become a {role} yet");
@@ -191,7 +192,8 @@ impl Swarm {
     /// The node may have been promoted again before it learned of its demotion.
     async fn take_role_after_removal(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
         let _renewals = local_node.renewals.lock().await;
-        let identity = enter::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
+        let identity =
+            ca_client::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
         let others = local_node.other_managers();
         if identity.role() == Role::Manager && repair::is_left_out(&identity, &others).await? {
             local_node.stop().await;

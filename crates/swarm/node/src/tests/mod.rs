@@ -1,19 +1,19 @@
 //! Managers in this process, on loopback, with real TLS and real disks.
 
 mod agent;
+mod authorization;
 mod autolock;
 mod backups;
 mod certificates;
 mod cluster;
 mod failures;
+mod force_new_cluster;
 mod formats;
-mod from_backup;
 mod lifecycle;
 mod logs;
 mod promotion;
-mod recovery;
 mod repair;
-mod roles;
+mod restore;
 mod rotation;
 mod session;
 mod standalone_containers;

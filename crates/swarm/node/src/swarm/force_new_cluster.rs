@@ -5,7 +5,7 @@
 
 use super::init::with_port;
 use super::local_node::LocalNode;
-use super::restore::Found;
+use super::restart::Found;
 use super::state::State;
 use super::{Phase, Swarm, SwarmError, regroup};
 use manager::Connector;
@@ -81,10 +81,10 @@ impl Swarm {
     /// The node is then restored as it was.
     pub async fn force_new_cluster(&self, request: Recover) -> Result<NodeId, SwarmError> {
         let swarm = self.clone();
-        Self::uninterrupted(async move { swarm.recover(request).await }).await
+        Self::uninterrupted(async move { swarm.force_now(request).await }).await
     }
 
-    async fn recover(&self, request: Recover) -> Result<NodeId, SwarmError> {
+    async fn force_now(&self, request: Recover) -> Result<NodeId, SwarmError> {
         let _turn = self.inner.changing.lock().await;
         let old = match &*self.inner.phase.borrow() {
             Phase::Outside | Phase::Pending => {

@@ -1,4 +1,4 @@
-//! Node enrollment: fetch the root certificate, verify its digest, and request a node certificate.
+//! Calls to the managers' CA: enrollment with a token, renewals and reports.
 
 use super::SwarmError;
 use manager::{Connector, connect_with};
@@ -251,7 +251,7 @@ pub async fn until_outdated(
             Ok(None) => return,
             Ok(Some(serial)) if watch(connector, managers, serial).await => {}
             Ok(Some(_)) | Err(_) => {
-                tokio::time::sleep(super::restore::RETRY + next_turn(connector)).await
+                tokio::time::sleep(super::restart::RETRY + next_turn(connector)).await
             }
         }
     }

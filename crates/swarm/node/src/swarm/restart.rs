@@ -1,0 +1,207 @@
+//! Starts the swarm node from saved state: after a daemon restart, or after it failed to start during a role change.
+
+use super::local_node::{self, LocalNode};
+use super::state::{self, State};
+use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, ca_client, regroup};
+use isolation::Mutex;
+use pki::Credentials;
+use pki::Identity;
+use pki::random;
+use std::sync::{Arc, Mutex as Lock};
+use std::time::{Duration, SystemTime};
+use tokio::sync::watch;
+
+/// The initial delay before retrying a node that failed to start (its port is in use, its address does not exist yet,
+/// or the disk is full). It doubles with each attempt.
+pub(super) const RETRY: Duration = Duration::from_secs(2);
+/// The maximum delay, which bounds how long an operator waits after fixing the cause.
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// A manager that ran for longer than this before it stopped is restarted after the initial delay.
+pub(super) const MIN_STABLE_UPTIME: Duration = Duration::from_secs(60);
+
+/// The saved state from which a node can be started.
+pub(super) struct Found {
+    pub(super) credentials: Arc<Credentials>,
+    pub(super) state: State,
+    /// An identity that is not on disk yet. The state must be written along with it.
+    pub(super) unwritten: Option<Identity>,
+}
+
+impl Found {
+    /// The state of a node whose manager stopped.
+    pub(super) fn of(local_node: &LocalNode) -> Found {
+        Found {
+            credentials: Arc::clone(local_node.credentials()),
+            state: local_node.state().clone(),
+            unwritten: None,
+        }
+    }
+
+    /// Renews the certificate if due, since no background task does so while the node is not running.
+    async fn renew(&mut self) {
+        let identity = self.credentials.get().identity.clone();
+        if !identity.renew_in(SystemTime::now(), 0.0).is_zero() {
+            return;
+        }
+        let renewed = ca_client::renew(&identity, &self.state.managers).await;
+        let renewed = renewed.and_then(|renewed| {
+            // A role change gets its own certificate once the node is running.
+            if renewed.role() == identity.role() {
+                let replaced = self.credentials.replace(renewed.clone());
+                replaced.map_err(SwarmError::refused)?;
+                self.unwritten = Some(renewed);
+            }
+            Ok(())
+        });
+        if let Err(error) = renewed {
+            tracing::warn!(%error, "the certificate of this node was not renewed; trying again");
+        }
+    }
+
+    fn write(&mut self, paths: &state::Paths) -> Result<(), SwarmError> {
+        if let Some(identity) = &self.unwritten {
+            let stored = paths.store_identity(identity);
+            stored.map_err(SwarmError::refused)?;
+            self.state.store(paths).map_err(SwarmError::refused)?;
+            if self.state.raft.is_none() {
+                super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
+                paths.remove_lock(None)?;
+            }
+            self.unwritten = None;
+        }
+        Ok(())
+    }
+}
+
+impl Swarm {
+    /// Restores this node's previous swarm membership, if any. If that fails (for example, a manager's port is in use),
+    /// the node is in [`LocalState::Error`] and retries; its agent can work meanwhile.
+    pub async fn open(config: SwarmConfig) -> Swarm {
+        let swarm = Swarm {
+            inner: Arc::new(Inner {
+                config,
+                changing: Mutex::new(()),
+                phase: watch::Sender::default(),
+                membership: watch::Sender::default(),
+                role: watch::Sender::default(),
+                fingerprint: watch::Sender::default(),
+                key_unread: watch::Sender::default(),
+                held_back: Lock::default(),
+                user_port_error: Lock::default(),
+                peer_port_problem: Lock::default(),
+                pause: Lock::new(RETRY),
+            }),
+        };
+        tokio::spawn(swarm.clone().follow_role());
+        {
+            let _turn = swarm.inner.changing.lock().await;
+            let mut found = None;
+            if let Err(error) = swarm.start(&mut found).await {
+                tracing::error!(%error, "cannot restore the swarm membership");
+                swarm.try_later(error.to_string(), None, found);
+            }
+        }
+        swarm.await_first_attempt().await;
+        swarm
+    }
+
+    /// Reports an error for a node that cannot start now, and retries in the background. `left` is the previous
+    /// instance, which keeps renewing the certificate meanwhile.
+    pub(super) fn try_later(
+        &self,
+        error: String,
+        left: Option<Arc<LocalNode>>,
+        found: Option<Found>,
+    ) {
+        let attempt = random::number();
+        self.fail(error, left.clone(), Some(attempt));
+        tokio::spawn(self.clone().start_later(attempt, left, found));
+    }
+
+    /// Resets the retry delay to its initial value.
+    pub(super) fn reset_pause(&self) {
+        let pause = &self.inner.pause;
+        *pause.lock().unwrap_or_else(isolation::poisoned) = RETRY;
+    }
+
+    fn next_pause(&self) -> Duration {
+        let pause = &self.inner.pause;
+        let mut pause = pause.lock().unwrap_or_else(isolation::poisoned);
+        let next = (2 * *pause).min(RETRY_MAX);
+        std::mem::replace(&mut pause, next)
+    }
+
+    /// Starts the node from the state on disk, which is cached in `found`.
+    pub(super) async fn start(&self, found: &mut Option<Found>) -> Result<(), SwarmError> {
+        if found.is_none() && !self.enter_if_locked()? {
+            *found = self.find()?;
+            if let Some(found) = found {
+                self.publish(&found.credentials, &found.state);
+            }
+        }
+        if let Some(found) = found {
+            found.write(&self.inner.config.paths())?;
+            let identity = found.credentials.get().identity.clone();
+            regroup::form_new_group(&self.inner.config, &identity, &mut found.state).await?;
+            let (credentials, state) = (Arc::clone(&found.credentials), found.state.clone());
+            let local_node = LocalNode::take(&self.inner.config, credentials, state, None).await?;
+            self.enter(local_node);
+        }
+        Ok(())
+    }
+
+    pub(super) fn find(&self) -> Result<Option<Found>, SwarmError> {
+        let paths = self.inner.config.paths();
+        let Some(state) = State::load(&paths).map_err(SwarmError::refused)? else {
+            // Remove the leftovers of an unfinished init or join.
+            state::wipe(&paths).map_err(SwarmError::refused)?;
+            return Ok(None);
+        };
+        let identity = paths.load_identity().map_err(SwarmError::refused)?;
+        let missing = || SwarmError::Refused("the certificate of this node is missing".into());
+        let credentials = local_node::credentials(identity.ok_or_else(missing)?)?;
+        Ok(Some(Found {
+            credentials,
+            state,
+            unwritten: None,
+        }))
+    }
+
+    async fn start_later(
+        self,
+        attempt: u64,
+        left: Option<Arc<LocalNode>>,
+        mut found: Option<Found>,
+    ) {
+        let mut assigned = self.inner.role.subscribe();
+        let is_over = || {
+            let phase = self.inner.phase.borrow();
+            !matches!(&*phase, Phase::Failed { again, .. } if *again == Some(attempt))
+        };
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(self.next_pause()) => {}
+                // Retry immediately when the leader sends the role again.
+                _ = assigned.changed() => {}
+            }
+            if is_over() {
+                return;
+            }
+            if let (None, Some(found)) = (&left, &mut found) {
+                found.renew().await;
+            }
+            let _turn = self.inner.changing.lock().await;
+            if is_over() {
+                return;
+            }
+            match self.start(&mut found).await {
+                Ok(()) if found.is_some() || self.is_locked() => return,
+                Ok(()) => {
+                    self.inner.phase.send_replace(Phase::Outside);
+                    return;
+                }
+                Err(error) => self.fail(error.to_string(), left.clone(), Some(attempt)),
+            }
+        }
+    }
+}
