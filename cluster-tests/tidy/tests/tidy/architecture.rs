@@ -99,6 +99,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("client", &["notation", "api-types"]),
     (
+        "console",
+        &["disk", "notation", "rooted", "api-types", "client"],
+    ),
+    (
         "commands",
         &[
             "disk",
@@ -109,6 +113,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "compose",
             "api-types",
             "client",
+            "console",
+            "backup",
         ],
     ),
     (
@@ -120,6 +126,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "api-types",
             "client",
             "commands",
+            "console",
         ],
     ),
     (
@@ -130,18 +137,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "rooted",
             "api-types",
             "client",
-            "commands",
+            "console",
         ],
     ),
     (
         "cli",
         &[
-            "disk",
-            "notation",
-            "rooted",
-            "backup",
-            "api-types",
             "client",
+            "console",
             "commands",
             "dashboard",
             "deploy",
@@ -149,8 +152,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "migrate",
         ],
     ),
-    ("migrate", &["notation", "api-types", "client", "commands"]),
-    ("dashboard", &["client"]),
+    ("migrate", &["notation", "api-types", "client", "console"]),
+    ("dashboard", &["client", "console"]),
     ("disk", &[]),
     (FOR_ALL, &[]),
     (

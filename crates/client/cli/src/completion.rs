@@ -6,10 +6,10 @@ use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use clap_complete::env::Shells;
 use client::{Client, Environment, Error, Result};
-use commands::FAILURE;
-use commands::console::Console;
-use commands::program;
-use commands::registry;
+use console::Console;
+use console::FAILURE;
+use console::program;
+use console::registry;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::time::Duration;
@@ -159,7 +159,7 @@ fn candidates(names: Option<Vec<String>>) -> Vec<CompletionCandidate> {
 /// Fetches the names in a list, or returns `None` if the daemon does not respond quickly.
 fn ask((path, name): Names, host: Option<&str>) -> Option<Vec<String>> {
     let environment = Environment::from_process();
-    let choice = crate::docker::Choice {
+    let choice = commands::context::Choice {
         flags: &Default::default(),
         host,
         environment: &environment,

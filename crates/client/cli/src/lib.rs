@@ -1,36 +1,27 @@
-//! Starling's command line: Docker's commands, flags and tables. It talks to the daemon only, and only over its HTTP
-//! API.
+//! Starling's command line: its parser, help, completion and manual pages, and the dispatch to the crates that have the
+//! commands.
 //!
 //! The binary calls [`run`] for everything except `daemon` and `supervisor`.
 #![forbid(unsafe_code)]
 
-mod claims;
 pub mod completion;
-pub mod context;
-mod docker;
 mod flag_names;
 pub mod manual;
-pub mod network;
-pub mod node;
 #[cfg(test)]
 mod quoted_commands;
 mod shortcut;
-pub mod swarm;
-pub mod system;
-pub mod ui;
 mod usage;
-pub mod user;
-pub mod volume;
-mod volume_archive;
-mod volume_claim;
-pub mod volume_move;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use client::{Client, Environment, Error, Host, Result};
-use commands::console::Console;
 use commands::parse::{self, read_as_docker};
-use commands::session::Session;
-use commands::{FAILURE, build, container, image, program, registry, secret_or_config, service};
+use commands::{
+    build, container, context, image, login, network, node, secret_or_config, service, swarm,
+    system, user, volume,
+};
+use console::session::Session;
+use console::{Console, FAILURE, program};
+use dashboard::command as ui;
 use deploy::{compose, stack};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -109,7 +100,7 @@ pub struct Cli<C: Subcommand = TopCommand> {
     #[arg(short = 'v', short_alias = 'V', long, action = ArgAction::Version)]
     version: Option<bool>,
     #[command(flatten)]
-    docker: docker::Flags,
+    docker: context::Flags,
     /// The command to run
     #[command(subcommand)]
     pub command: C,
@@ -255,9 +246,9 @@ pub enum TopCommand {
     /// Show the versions of the client and the daemon
     Version(system::VersionArgs),
     /// Log in to a registry
-    Login(registry::LoginArgs),
+    Login(login::LoginArgs),
     /// Log out from a registry
-    Logout(registry::LogoutArgs),
+    Logout(login::LogoutArgs),
     /// Generate the completion script for a shell
     Completion(completion::CompletionArgs),
 }
@@ -375,7 +366,7 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
         return finish(&mut console, done);
     }
     let config = cli.config.clone().or_else(|| environment.config.clone());
-    let choice = docker::Choice {
+    let choice = context::Choice {
         flags: &cli.docker,
         host: cli.host.as_deref(),
         environment,
@@ -445,7 +436,7 @@ fn finish(console: &mut Console, done: Result<()>) -> i32 {
 
 async fn execute(
     session: &mut Session,
-    choice: &docker::Choice<'_>,
+    choice: &context::Choice<'_>,
     command: &TopCommand,
 ) -> Result<()> {
     use image::ImageCommand;
@@ -491,8 +482,8 @@ async fn execute(
         TopCommand::Ps(args) => container::list(session, args).await,
         TopCommand::Inspect(args) => system::inspect(session, args).await,
         TopCommand::Version(args) => system::version(session, args).await,
-        TopCommand::Login(args) => registry::login(session, args).await,
-        TopCommand::Logout(args) => registry::logout(session, args).await,
+        TopCommand::Login(args) => login::login(session, args).await,
+        TopCommand::Logout(args) => login::logout(session, args).await,
         TopCommand::Completion(args) => completion::write(&mut session.console, args),
     }
 }

@@ -3,8 +3,8 @@
 use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
-use commands::FAILURE;
-use commands::program;
+use console::FAILURE;
+use console::program;
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -1,11 +1,14 @@
 //! Parses a command line with the definition of one command only. Building the definitions of all commands takes longer
 //! than most commands run, and only help and errors need them.
 
-use crate::{Cli, TopCommand, context, network, node, swarm, system, volume};
+use crate::{Cli, TopCommand};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, CommandFactory, Subcommand};
 use commands::parse::read_as_docker;
-use commands::{build, container, image, secret_or_config, service};
+use commands::{
+    build, container, context, image, network, node, secret_or_config, service, swarm, system,
+    volume,
+};
 use deploy::{compose, stack};
 use std::ffi::OsString;
 

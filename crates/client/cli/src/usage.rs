@@ -2,8 +2,8 @@
 
 use crate::BAD_FLAG;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use commands::FAILURE;
-use commands::program::{self, Part};
+use console::FAILURE;
+use console::program::{self, Part};
 use std::io::Write;
 
 /// Docker commands that are not implemented yet, and must not be reported as typos.

@@ -5,7 +5,7 @@
 mod daemon;
 
 use client::Environment;
-use commands::console::Console;
+use console::Console;
 use daemon::{json, start};
 use std::io::{self, Write};
 use std::process::Command;

@@ -1,13 +1,13 @@
 //! Dry runs. The daemon runs its control loops on a copy of the state, and the client prints the result.
 
 use crate::resolver::Resolver;
-use crate::session::Session;
-use crate::table::align;
-use crate::template::{Missing, Template, unescape};
 use api_types::starling::{Difference, DryRunPlan, PlannedReplacement, PlannedTask};
 use bytes::Bytes;
 use clap::Args;
 use client::{Error, Result};
+use console::session::Session;
+use console::table::align;
+use console::template::{Missing, Template, unescape};
 use serde_json::Value;
 
 /// Longer spec values are truncated in the text format, but not in JSON.
@@ -24,9 +24,6 @@ pub struct PlanFlags {
     #[arg(long, value_name = "FORMAT", requires = "dry_run")]
     pub format: Option<String>,
 }
-
-/// The platform name that Starling's daemon reports. Other daemons have no dry runs.
-pub const OUR_PLATFORM: &str = "Starling";
 
 impl PlanFlags {
     /// Prints a plan in the requested format. `of` describes the change, and `apply` explains how to apply it.
@@ -95,7 +92,7 @@ async fn text(session: &Session, plan: &DryRunPlan, of: &str, apply: &str) -> Re
 
 /// Formats a difference on one line.
 pub fn changed(difference: &Difference) -> String {
-    let short = |value: &Value| crate::table::ellipsis(&value.to_string(), VALUE_WIDTH);
+    let short = |value: &Value| console::table::ellipsis(&value.to_string(), VALUE_WIDTH);
     let Difference { path, old, new } = difference;
     match (old.is_null(), new.is_null()) {
         (true, _) => format!("+ {path}: {}", short(new)),

@@ -1,10 +1,10 @@
 //! `system prune` and `container prune`.
 
-use crate::confirm::confirmed;
-use crate::session::{Session, filters};
 use api_types::{Filters, image, life, network, volume};
 use clap::Args;
 use client::{Error, Result};
+use console::confirm::confirmed;
+use console::session::{Session, filters};
 use notation::units::human_size;
 use serde::de::DeserializeOwned;
 

@@ -1,9 +1,9 @@
 //! Resolves IDs to names, requesting each only once.
 
-use crate::session::{Session, object};
 use api_types::service::Service;
 use api_types::swarm::Node;
 use client::Result;
+use console::session::{Session, object};
 use std::collections::BTreeMap;
 
 /// A cache of names. An object that no longer exists is shown by its ID.

@@ -1,15 +1,15 @@
 //! Tables of tasks: `service ps` and `node ps`.
 
-use crate::listing::{Format, Layout, Row, natural_order, row};
-use crate::reference;
 use crate::resolver::Resolver;
-use crate::session::{Session, object};
-use crate::table::{capitalized, ellipsis, short_id};
 use api_types::Timestamp;
 use api_types::swarm::Node;
 use api_types::system::Info;
 use api_types::task::Task;
 use client::Result;
+use console::listing::{Format, Layout, Row, natural_order, row};
+use console::reference;
+use console::session::{Session, object};
+use console::table::{capitalized, ellipsis, short_id};
 use notation::units::human_duration;
 
 /// The maximum width of the ERROR column without `--no-trunc`.

@@ -8,6 +8,7 @@
 
 mod answer;
 mod assets;
+pub mod command;
 mod daemon;
 mod guard;
 mod passes;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use compose::{Files, Loaded, Options, Project, Warning};
 
 use client::{Error, Result};
-use commands::session::Session;
+use console::session::Session;
 
 /// The maximum file size in bytes. It is far more than a Compose file or secret needs, and stops reading an endless
 /// device.

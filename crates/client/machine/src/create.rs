@@ -9,8 +9,8 @@ use crate::store::{Machine, Store};
 use crate::{Contexts, failed, qemu, ssh_config};
 use clap::Args;
 use client::{DEFAULT_CONTEXT, Error, Result};
-use commands::program;
-use commands::session::Session;
+use console::program;
+use console::session::Session;
 
 pub(crate) const HELP: &str = "\
 The command can be repeated: it continues after an interruption, and applies changed --engine flags.

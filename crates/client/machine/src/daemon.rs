@@ -7,7 +7,7 @@ use crate::store::{Machine, Store};
 use api_types::swarm::Node;
 use api_types::system::Info;
 use client::{Client, Error, Result};
-use commands::session::object;
+use console::session::object;
 use std::time::{Duration, Instant};
 
 /// A daemon that cannot list the nodes for this long is taken to be in no quorum. An election is over sooner.

@@ -4,8 +4,8 @@ use crate::Name;
 use crate::store::Store;
 use clap::{Args, ValueEnum};
 use client::Result;
-use commands::program;
-use commands::session::Session;
+use console::program;
+use console::session::Session;
 
 /// The variables that select a daemon. Those without a value are unset, since one left from another daemon would interfere.
 const VARIABLES: [&str; 5] = [

@@ -4,9 +4,9 @@ use crate::Name;
 use crate::store::{Machine, Store};
 use clap::Args;
 use client::{Result, Tls};
-use commands::inspect::InspectFormat;
-use commands::session::Session;
-use commands::template::{Missing, Template, unescape};
+use console::inspect::InspectFormat;
+use console::session::Session;
+use console::template::{Missing, Template, unescape};
 use serde_json::{Value, json};
 
 /// The version of docker-machine's output that has these fields.

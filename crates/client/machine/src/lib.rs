@@ -24,23 +24,14 @@ mod store;
 mod upgrade;
 
 use clap::{Args, Subcommand};
-use client::{Error, Host, Result};
-use commands::session::Session;
+use client::{Error, Result};
+use console::machines::Contexts;
+use console::session::Session;
 use std::path::PathBuf;
 use store::Store;
 
 /// The machine that a command without a name means, as in docker-machine.
 const DEFAULT_NAME: &str = "default";
-
-/// The contexts of machines. Each has the name of its machine.
-pub trait Contexts {
-    /// Fails if the name is invalid, or belongs to a context that was not made for a machine.
-    fn check(&self, name: &str) -> Result<()>;
-    /// Creates or replaces the context.
-    fn save(&self, name: &str, host: &Host) -> Result<()>;
-    /// Removes the context, if it was made for a machine.
-    fn remove(&self, name: &str) -> Result<()>;
-}
 
 /// Flags and subcommand of `machine`.
 #[derive(Debug, Clone, Args)]

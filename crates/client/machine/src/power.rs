@@ -10,7 +10,7 @@ use crate::{Names, failed};
 use api_types::swarm::Node;
 use clap::Args;
 use client::{Error, Result};
-use commands::session::Session;
+use console::session::Session;
 use std::fs::File;
 
 /// Prints an ID that changes with each boot.

@@ -3,7 +3,7 @@
 use crate::failed;
 use clap::Args;
 use client::Result;
-use commands::console::Console;
+use console::Console;
 use std::time::{Duration, Instant};
 
 /// The pause between two checks. A check may log in, so it is longer than for a local daemon.

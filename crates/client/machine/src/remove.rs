@@ -7,12 +7,12 @@ use crate::{Contexts, failed, images, qemu};
 use api_types::Filters;
 use api_types::swarm::{Node, NodeSpec};
 use api_types::task::Task;
+use api_types::task::ended;
 use api_types::volume::VolumeList;
 use clap::Args;
 use client::{Error, Result};
-use commands::confirm::confirmed;
-use commands::service::ended;
-use commands::session::{Session, object};
+use console::confirm::confirmed;
+use console::session::{Session, object};
 
 const FORCE: (&str, &str) = ("force", "1");
 const DISK_WARNING: &str = "its disk is deleted, with all images and volumes";
@@ -417,7 +417,7 @@ async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use commands::console::Console;
+    use console::Console;
     use serde_json::json;
     use std::io;
 

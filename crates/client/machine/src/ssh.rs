@@ -203,7 +203,7 @@ async fn finish(ssh: Command, input: Stdio, text: &str) -> Outcome {
 /// Shortens a host's output to one line of a message.
 pub(crate) fn excerpt(output: &str) -> String {
     let line = notation::text::printable(output.trim());
-    commands::table::ellipsis(&line, MAX_EXCERPT)
+    console::table::ellipsis(&line, MAX_EXCERPT)
 }
 
 /// Adds what to do to an error of ssh.

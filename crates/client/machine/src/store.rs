@@ -6,7 +6,7 @@ use crate::failed;
 use crate::install::EngineOptions;
 use crate::ssh::Login;
 use client::{Error, Host, Result, Tls};
-use commands::listing::natural_order;
+use console::listing::natural_order;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::io;

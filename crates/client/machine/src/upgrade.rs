@@ -7,7 +7,7 @@ use crate::store::{Machine, Store};
 use crate::{Names, failed};
 use clap::Args;
 use client::{Error, Result};
-use commands::session::Session;
+use console::session::Session;
 use futures_util::future::join_all;
 
 #[derive(Debug, Clone, Args)]

@@ -12,7 +12,7 @@ mod survey;
 
 use clap::Args;
 use client::{Error, Host, Result};
-use commands::session::Session;
+use console::session::Session;
 use docker::Docker;
 use report::Level;
 use std::path::PathBuf;

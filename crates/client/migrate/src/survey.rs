@@ -11,7 +11,7 @@ use api_types::system::{Info, VersionInfo};
 use api_types::volume::VolumeList;
 use api_types::{Filters, Timestamp};
 use client::{Client, Error, Lines, Result, escape};
-use commands::plan::OUR_PLATFORM;
+use console::program::OUR_PLATFORM;
 
 pub(crate) async fn target(client: &Client) -> Result<Target> {
     // Other daemons would execute a dry run for real.

@@ -274,3 +274,11 @@ go_json! {
         spread_descriptor: String = "SpreadDescriptor",
     }
 }
+
+/// Returns whether a task's state is terminal.
+pub fn ended(state: &str) -> bool {
+    matches!(
+        state,
+        "complete" | "shutdown" | "failed" | "rejected" | "remove" | "orphaned"
+    )
+}

@@ -2,11 +2,13 @@
 #![forbid(unsafe_code)]
 
 mod fuzz;
+mod output;
 mod prerequisite;
 mod speed;
 mod wait;
 
 pub use fuzz::fuzz;
+pub use output::Output;
 pub use prerequisite::{not_checked, released};
 pub use speed::expect_within;
 pub use wait::{DEADLINE, eventually, eventually_some, in_time};

@@ -8,17 +8,16 @@ mod flags;
 mod machines;
 mod moves;
 mod nodes;
-mod output;
 mod registry;
 mod services;
 mod slots;
 mod waits;
 
 use client::Environment;
-use commands::console::Console;
+use console::Console;
 use daemon::{Daemon, MockResponse, Request, error, json, start};
-use output::Output;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use test_support::Output;
 
 struct RunResult {
     code: i32,

@@ -3,7 +3,7 @@
 use super::daemon::{MockResponse, error, json, start};
 use super::{Output, SERVICE, assert_success, run};
 use client::Environment;
-use commands::console::Console;
+use console::Console;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

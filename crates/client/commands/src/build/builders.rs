@@ -2,13 +2,13 @@
 
 use super::request::random_id;
 use super::{names, solve};
-use crate::listing::{Format, Layout, row};
-use crate::program::{self, Part};
-use crate::session::Session;
 use buildkit::names::LIST_WORKERS;
 use buildkit::proto::{Empty, ListWorkersResponse};
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use console::listing::{Format, Layout, row};
+use console::program::{self, Part};
+use console::session::Session;
 use serde_json::json;
 
 /// Buildx's driver for the builder inside a daemon. Tools conclude from it that built images are stored there.

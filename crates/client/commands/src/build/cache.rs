@@ -1,14 +1,14 @@
 //! `builder du` and `builder prune`.
 
-use crate::confirm::confirmed;
-use crate::listing::{Format, Layout, Row, row};
 use crate::prune::{deleted, size, total};
-use crate::session::{Session, filters};
-use crate::table::{ellipsis, short_id};
 use api_types::usage::DiskUsage;
 use api_types::{Filters, Timestamp};
 use clap::Args;
 use client::{Error, Result};
+use console::confirm::confirmed;
+use console::listing::{Format, Layout, Row, row};
+use console::session::{Session, filters};
+use console::table::{ellipsis, short_id};
 use notation::units::{human_duration, parse_bytes};
 use serde_json::Value;
 
@@ -107,7 +107,7 @@ pub fn docker_rows(records: &[Value]) -> Vec<Row> {
     let complete = |(mut fields, record): (Row, &Value)| {
         let time = |key: &str| {
             let time = record[key].as_str().and_then(|text| text.parse().ok());
-            time.map(crate::image::go_time).unwrap_or_default()
+            time.map(console::times::go_time).unwrap_or_default()
         };
         let parents = record["Parents"].as_array().into_iter().flatten();
         let parents = Vec::from_iter(parents.filter_map(Value::as_str));

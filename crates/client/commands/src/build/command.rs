@@ -2,11 +2,11 @@
 
 use super::destination::Destination;
 use super::{BuildArgs, Built, Progress, builders, cache, names, outputs};
-use crate::session::Session;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use console::session::Session;
 use serde_json::Value;
 use std::path::PathBuf;
 

@@ -21,8 +21,8 @@ pub use command::{BuilderArgs, Verb, builder, run};
 pub use flags::BuildArgs;
 pub use options::{Built, Dockerfile, Options, Progress, Secret};
 
-use crate::session::Session;
 use client::{Error, Result};
+use console::session::Session;
 use display::Display;
 use request::Request;
 use solve::Failure;

@@ -1,8 +1,8 @@
 //! The names that `buildx create` gives to the daemon's builder, so that scripts which create a builder first still
 //! work. Each name is an empty file, so concurrent scripts do not overwrite each other's names.
 
-use crate::session::Session;
 use client::{Error, Result};
+use console::session::Session;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

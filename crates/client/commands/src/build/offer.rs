@@ -110,7 +110,7 @@ impl Offer {
                 let IdRequest { id } = call.input.only().await?;
                 // A credential helper may prompt the user.
                 let found = tokio::task::spawn_blocking(move || {
-                    crate::registry::for_build(self.config.as_deref(), &id)
+                    console::registry::for_build(self.config.as_deref(), &id)
                 });
                 let found = found.await.map_err(io::Error::from)?;
                 let (username, secret) =

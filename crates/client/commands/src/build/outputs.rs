@@ -3,11 +3,11 @@
 use super::Options;
 use super::destination::Destination;
 use super::request::Request;
-use crate::console::Console;
 use crate::parse;
-use crate::reference::Reference;
 use buildkit::proto::{CacheOptions, Entry};
 use client::{Error, Result};
+use console::Console;
+use console::reference::Reference;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;

@@ -2,12 +2,12 @@
 
 use super::display::printable;
 use super::{Built, Options};
-use crate::console::Console;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buildkit::proto::{RpcStatus, VertexWarning};
 use buildkit::{Message, Status, names};
 use client::{Error, Result};
+use console::Console;
 use dockerfile::Lines;
 use serde_json::Value;
 

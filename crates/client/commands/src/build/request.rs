@@ -4,10 +4,10 @@
 use super::offer::{Offer, hex};
 use super::ssh::Agent;
 use super::{Options, Secret};
-use crate::registry::ConfigFile;
-use crate::session::Session;
 use buildkit::proto::SolveRequest;
 use client::{Error, Result};
+use console::registry::ConfigFile;
+use console::session::Session;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fs::File;
 use std::io::{self, Read};

@@ -3,9 +3,9 @@
 use super::offer::{CONTEXT, DOCKERFILE};
 use super::request::{Request, read_at_most};
 use super::{Dockerfile, Options};
-use crate::reference::Reference;
 use buildkit::names::UPLOAD_URL;
 use client::{Error, Result};
+use console::reference::Reference;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsFd;

@@ -4,11 +4,11 @@ use super::detach::DetachFlag;
 use super::life::Waiting;
 use super::relay::Relay;
 use super::{given, inspect_container, on, path, terminal};
-use crate::console::Console;
 use crate::parse::flag;
-use crate::session::Session;
 use clap::Args;
 use client::{Client, Error, Hijacked, Result};
+use console::Console;
+use console::session::Session;
 
 /// Flags of `attach`.
 #[derive(Debug, Clone, Args)]

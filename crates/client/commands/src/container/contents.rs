@@ -2,11 +2,11 @@
 
 use super::{given, path};
 use crate::parse::flag;
-use crate::reference::Reference;
-use crate::session::Session;
 use api_types::files::{CommitResponse, FileChange};
 use clap::Args;
 use client::{Error, Result};
+use console::reference::Reference;
+use console::session::Session;
 use std::path::PathBuf;
 
 /// Flags of `diff`.

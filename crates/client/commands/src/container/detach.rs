@@ -1,9 +1,9 @@
 //! The key sequence that detaches from a container and leaves it running.
 
-use crate::registry::ConfigFile;
-use crate::session::Session;
 use clap::Args;
 use client::{Error, Result};
+use console::registry::ConfigFile;
+use console::session::Session;
 use notation::keys::DetachKeys;
 
 /// The key sequence that detaches from a container.

@@ -4,11 +4,11 @@ use super::detach::DetachFlag;
 use super::flags::EnvFlags;
 use super::relay::Relay;
 use super::{first_and_rest, path, terminal};
-use crate::console::Console;
-use crate::session::{Session, object};
 use api_types::exec::{ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecStartRequest};
 use clap::Args;
 use client::{Client, Error, Result};
+use console::Console;
+use console::session::{Session, object};
 use std::time::Duration;
 
 /// The exit code may be recorded shortly after the output ends. The polling interval doubles up to this limit.
@@ -144,7 +144,7 @@ async fn code(client: &Client, exec: &str) -> Result<i32> {
     while pause <= LONGEST_PAUSE {
         let found: ExecInspect = client.get(&format!("{exec}/json"), &[]).await?;
         if let Some(code) = found.exit_code.filter(|_| !found.running) {
-            return Ok(i32::try_from(code).unwrap_or(crate::FAILURE));
+            return Ok(i32::try_from(code).unwrap_or(console::FAILURE));
         }
         tokio::time::sleep(pause).await;
         pause *= 2;

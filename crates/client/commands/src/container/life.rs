@@ -2,11 +2,11 @@
 
 use super::options::ChangeableFlags;
 use super::{given, on, path};
-use crate::session::Session;
 use api_types::container::{HostConfig, UpdateResponse};
 use api_types::life::WaitResponse;
 use clap::Args;
 use client::{Client, Download, Error, Query, Result};
+use console::session::Session;
 use futures_util::{StreamExt, stream};
 use http::Method;
 
@@ -229,7 +229,7 @@ impl Waiting {
                 "error waiting for container: {}",
                 error.message
             ))),
-            None => Ok(i32::try_from(end.status_code).unwrap_or(crate::FAILURE)),
+            None => Ok(i32::try_from(end.status_code).unwrap_or(console::FAILURE)),
         }
     }
 }

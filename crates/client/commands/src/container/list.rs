@@ -1,14 +1,14 @@
 //! `ps`.
 
-use crate::image::go_time;
-use crate::listing::{Format, Layout, Row, row};
-use crate::reference::display;
-use crate::session::{Session, filter_query, filters};
-use crate::table::{ellipsis, short_id};
 use api_types::Timestamp;
 use api_types::container::Summary;
 use clap::Args;
 use client::Result;
+use console::listing::{Format, Layout, Row, row};
+use console::reference::display;
+use console::session::{Session, filter_query, filters};
+use console::table::{ellipsis, short_id};
+use console::times::go_time;
 use notation::units::{human_duration, human_size};
 
 /// The column headings of a container list, by template field.

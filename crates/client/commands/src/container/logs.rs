@@ -2,10 +2,10 @@
 
 use super::relay::Output;
 use super::{given, inspect_container, on, path};
-use crate::console::while_read;
-use crate::session::Session;
 use clap::Args;
 use client::Result;
+use console::session::Session;
+use console::while_read;
 use http::Method;
 
 /// Flags of `logs`.
@@ -18,10 +18,10 @@ pub struct LogsArgs {
     #[arg(short, long)]
     follow: bool,
     /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
-    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     since: Option<String>,
     /// Show entries before a timestamp or relative time
-    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     until: Option<String>,
     /// Number of lines to show from the end of the logs
     #[arg(short = 'n', long, value_name = "N", default_value = "all")]

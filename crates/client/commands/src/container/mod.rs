@@ -27,12 +27,12 @@ pub use ports::socket_address;
 pub use relay::Output;
 pub use start::{Attached, RunArgs};
 
-use crate::inspect::{InspectFormat, inspect};
 use crate::prune;
-use crate::session::{Session, object};
 use api_types::container::Container;
 use clap::{Args, Subcommand};
 use client::{Client, Error, Result};
+use console::inspect::{InspectFormat, inspect};
+use console::session::{Session, object};
 
 /// The subcommands for containers.
 #[derive(Debug, Clone, Subcommand)]

@@ -1,11 +1,11 @@
 //! Formats published ports for `port` and the PORTS column of `ps`.
 
 use super::inspect_container;
-use crate::listing::natural_order;
-use crate::session::Session;
 use api_types::container::Port;
 use clap::Args;
 use client::{Error, Result};
+use console::listing::natural_order;
+use console::session::Session;
 
 /// Flags of `port`.
 #[derive(Debug, Clone, Args)]

@@ -1,8 +1,8 @@
 //! Relays input, output, signals and the terminal size between this process and a process in a container.
 
 use super::terminal::{self, Raw};
-use crate::console::Console;
 use client::{Client, Error, FrameDecoder, Hijacked, Result, Stream};
+use console::Console;
 use futures_util::future::select_all;
 use nix::sys::signal::Signal::{
     self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH,

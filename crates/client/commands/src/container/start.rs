@@ -6,11 +6,11 @@ use super::life::Waiting;
 use super::relay::Relay;
 use super::{attach, exit, inspect_container, path, terminal};
 use crate::parse::flag;
-use crate::session::Session;
-use crate::{FAILURE, program};
 use api_types::container::Config;
 use clap::Args;
 use client::{Error, Result};
+use console::session::Session;
+use console::{FAILURE, program};
 use std::time::Duration;
 
 /// Docker's exit codes for `run` when the container did not start. The last two match those of shells.

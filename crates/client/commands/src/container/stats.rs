@@ -2,14 +2,14 @@
 //! connections.
 
 use super::{given, on, path};
-use crate::console::Console;
-use crate::listing::{Format, Layout, Row, row};
-use crate::session::Session;
-use crate::table::short_id;
 use api_types::container::Summary;
 use api_types::usage::{CpuStats, Stats};
 use clap::Args;
 use client::{Client, Result};
+use console::Console;
+use console::listing::{Format, Layout, Row, row};
+use console::session::Session;
+use console::table::short_id;
 use futures_util::{StreamExt, stream};
 use notation::units::{binary_size, human_size};
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! `top`.
 
 use super::{first_and_rest, given, path};
-use crate::console::Console;
-use crate::session::Session;
-use crate::table::align;
 use api_types::usage::Top;
 use clap::Args;
 use client::{Client, Result};
+use console::Console;
+use console::session::Session;
+use console::table::align;
 
 /// Flags of `top`.
 #[derive(Debug, Clone, Args)]

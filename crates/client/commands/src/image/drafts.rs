@@ -1,12 +1,12 @@
 //! Local manifest lists, stored in Docker's format: `manifests/LIST/IMAGE` next to `config.json`. Either client can
 //! continue a list that the other created.
 
-use crate::reference::Reference;
-use crate::session::Session;
 use api_types::image::RemoteManifest;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Error, Result};
+use console::reference::Reference;
+use console::session::Session;
 use serde_json::value::RawValue;
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -1,13 +1,14 @@
 //! `image ls` and `image history`.
 
 use super::{HistoryArgs, ListArgs};
-use crate::listing::{Layout, Row, row};
-use crate::reference::Reference;
-use crate::session::{Session, filter_query, filters, object};
-use crate::table::{ellipsis, short_id};
 use api_types::Timestamp;
 use api_types::image::{HistoryItem, Summary};
 use client::Result;
+use console::listing::{Layout, Row, row};
+use console::reference::Reference;
+use console::session::{Session, filter_query, filters, object};
+use console::table::{ellipsis, short_id};
+use console::times::go_time;
 use notation::units::{human_duration, human_size};
 
 const HEADINGS: &[(&str, &str)] = &[
@@ -192,16 +193,6 @@ fn ago(created: Timestamp, now: Timestamp) -> String {
     } else {
         format!("{} ago", human_duration(now.since(created)))
     }
-}
-
-/// Formats a time in Go's default format.
-pub fn go_time(time: Timestamp) -> String {
-    let (year, month, day, hour, minute, second) = time.civil();
-    let fraction = match time.subsec_nanos() {
-        0 => String::new(),
-        nanos => format!(".{}", format!("{nanos:09}").trim_end_matches('0')),
-    };
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}{fraction} +0000 UTC")
 }
 
 pub(super) async fn history(session: &mut Session, args: &HistoryArgs) -> Result<()> {

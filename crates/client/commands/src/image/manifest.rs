@@ -1,11 +1,11 @@
 //! `manifest`: manifest lists, which give the images of several platforms one name in a registry.
 
 use super::drafts::{DOCKER_MANIFEST, Draft, content, in_full};
-use crate::inspect::indent_json;
-use crate::session::{Session, object};
 use api_types::image::{Descriptor, RemoteManifest};
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use console::inspect::indent_json;
+use console::session::{Session, object};
 use serde::{Deserialize, Serialize};
 
 const DOCKER_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";

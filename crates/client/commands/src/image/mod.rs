@@ -8,7 +8,6 @@ mod push;
 mod search;
 mod transfer;
 
-pub use list::go_time;
 pub use transfer::save_archive;
 
 pub use manifest::{ManifestCommand, manifest};
@@ -16,13 +15,13 @@ pub use prune::PruneArgs;
 pub use push::PushArgs;
 pub use search::{SearchArgs, search};
 
-use crate::inspect::{InspectFormat, inspect};
-use crate::listing::Format;
-use crate::reference::Reference;
-use crate::session::{Session, object};
 use api_types::image::DeleteResponse;
 use clap::{Args, Subcommand};
 use client::Result;
+use console::inspect::{InspectFormat, inspect};
+use console::listing::Format;
+use console::reference::Reference;
+use console::session::{Session, object};
 use std::path::PathBuf;
 
 /// The subcommands for images.

@@ -1,10 +1,10 @@
 //! `image prune`.
 
-use crate::confirm::confirmed;
-use crate::session::{Session, filters};
 use api_types::image::PruneReport;
 use clap::Args;
 use client::{Error, Result};
+use console::confirm::confirmed;
+use console::session::{Session, filters};
 use notation::units::human_size;
 
 /// Significant digits of the space that was freed.

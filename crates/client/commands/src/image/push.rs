@@ -1,10 +1,10 @@
 //! `image push`.
 
 use super::transfer::follow;
-use crate::reference::Reference;
-use crate::session::{Session, object};
 use clap::Args;
 use client::{Error, Result};
+use console::reference::Reference;
+use console::session::{Session, object};
 use http::Method;
 
 /// Flags of `image push`.

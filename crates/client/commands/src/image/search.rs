@@ -1,11 +1,11 @@
 //! `search`.
 
-use crate::listing::{Format, Layout, Row, row};
-use crate::session::{Session, filters};
-use crate::table::ellipsis;
 use api_types::image::SearchResult;
 use clap::Args;
 use client::{Error, Result};
+use console::listing::{Format, Layout, Row, row};
+use console::session::{Session, filters};
+use console::table::ellipsis;
 
 const LAYOUT: Layout = Layout {
     headings: &[
@@ -65,7 +65,7 @@ pub async fn search(session: &mut Session, args: &SearchArgs) -> Result<()> {
     ];
     let found: Vec<SearchResult> = session.client.get("/images/search", &query).await?;
     let format = args.format.as_deref().unwrap_or_default();
-    let as_docker = crate::program::is_docker() && format.contains("json");
+    let as_docker = console::program::is_docker() && format.contains("json");
     let rows = found.iter().map(|one| {
         let mut row = result_row(one, args.no_trunc);
         if as_docker {

@@ -1,11 +1,11 @@
 //! `image load`, `save`, `import` and `pull`: large transfers and their progress.
 
 use super::{ImportArgs, LoadArgs, PullArgs, SaveArgs};
-use crate::progress_lines::{ProgressLines, bar};
-use crate::reference::Reference;
-use crate::session::Session;
 use api_types::image::ProgressMessage;
 use client::{Download, Error, Lines, Result};
+use console::progress_lines::{ProgressLines, bar};
+use console::reference::Reference;
+use console::session::Session;
 use http::Method;
 use notation::units::human_size;
 use std::io::{IsTerminal, Write};

@@ -1,18 +1,18 @@
 //! `secret` and `config`: small files that the swarm stores and provides to the containers that use them.
 
 mod pretty;
-pub mod warnings;
 
-use crate::inspect::{InspectFormat, inspect_pretty};
-use crate::listing::{Format, Layout, Row, natural_order, row};
 use crate::parse::lists::{label, map};
-use crate::session::{Session, filter_query, filters, object};
 use api_types::secret_or_config::{Secret, SecretSpec};
 use api_types::{Driver, Filters, IdResponse, Timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use console::content_warnings;
+use console::inspect::{InspectFormat, inspect_pretty};
+use console::listing::{Format, Layout, Row, natural_order, row};
+use console::session::{Session, filter_query, filters, object};
 use notation::units::human_duration;
 use std::io::Read;
 
@@ -254,7 +254,7 @@ fn driver(name: String) -> Driver {
 /// Reads the content and encodes it as base64 for the API.
 fn content(session: &Session, kind: Kind, file: &str) -> Result<String> {
     let data = read(kind, file)?;
-    for words in warnings::find(kind.name, &data) {
+    for words in content_warnings::find(kind.name, &data) {
         session.console.line_err(words);
     }
     Ok(STANDARD.encode(data))

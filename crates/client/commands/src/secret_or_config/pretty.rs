@@ -1,11 +1,11 @@
 //! The human-readable formats of secrets and configs, with Docker's headings.
 
-use crate::image::go_time;
-use crate::pretty::Sheet;
 use api_types::secret_or_config::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use console::pretty::Sheet;
+use console::times::go_time;
 
 fn read(bytes: &Bytes) -> Result<Secret, api_types::DecodeError> {
     api_types::from_json(bytes)
@@ -15,7 +15,7 @@ fn labels(sheet: &mut Sheet, item: &Secret) {
     if !item.spec.labels.is_empty() {
         sheet.line("Labels:");
         for (name, value) in &item.spec.labels {
-            sheet.line(format!(" - {}", crate::pretty::pair(name, value)));
+            sheet.line(format!(" - {}", console::pretty::pair(name, value)));
         }
     }
 }

@@ -7,7 +7,6 @@ use super::spec;
 use crate::container::flags::SetupFlags;
 use crate::parse::{lists, network};
 use crate::secret_or_config;
-use crate::session::Session;
 use api_types::container::HealthConfig;
 use api_types::network::NetworkAttachmentConfig;
 use api_types::service::{
@@ -20,6 +19,7 @@ use api_types::task::{
 };
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
+use console::session::Session;
 use std::collections::BTreeSet;
 
 /// Flags of `service create`.

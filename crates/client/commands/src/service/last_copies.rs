@@ -4,7 +4,7 @@ use api_types::swarm::Node;
 use api_types::swarm_images::SwarmImage;
 use client::{Client, Result};
 
-use crate::session::object;
+use console::session::object;
 
 /// The warnings for a node, given by name or ID. Errors are ignored, because they must not prevent the removal.
 pub async fn warnings(client: &Client, node: &str) -> Vec<String> {

@@ -1,14 +1,14 @@
 //! `service ls` and `service ps`.
 
 use super::{ListArgs, PsArgs, schedule};
-use crate::listing::{Layout, Row, natural_order, row};
-use crate::reference;
-use crate::session::{Session, filter_query, filters};
-use crate::table::short_id;
 use crate::tasks;
 use api_types::service::{PortConfig, Service};
 use api_types::{Filters, Timestamp, task::Task};
 use client::{Error, Result};
+use console::listing::{Layout, Row, natural_order, row};
+use console::reference;
+use console::session::{Session, filter_query, filters};
+use console::table::short_id;
 
 const LAYOUT: Layout = Layout {
     headings: &[

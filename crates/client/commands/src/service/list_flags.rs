@@ -3,7 +3,6 @@
 use super::create::{Ports, ports};
 use super::spec;
 use crate::parse::{lists, mount, network};
-use crate::session::Session;
 use api_types::StringMap;
 use api_types::container::Ulimit;
 use api_types::mount::Mount;
@@ -12,6 +11,7 @@ use api_types::service::{PortConfig, ServiceSpec};
 use api_types::task::{GenericResource, PlacementPreference};
 use clap::Args;
 use client::{Error, Result};
+use console::session::Session;
 
 /// The entries to add and remove.
 #[derive(Debug, Clone, Default, Args)]

@@ -1,14 +1,14 @@
 //! `service logs`: the output of all tasks of a service, or of one task.
 
-use crate::console::while_read;
 use crate::resolver::Resolver;
-use crate::session::{Session, object};
-use crate::table::short_id;
 use crate::tasks::slot;
 use api_types::service::Service;
 use api_types::task::Task;
 use clap::Args;
 use client::{Download, Error, FrameDecoder, Result, Stream};
+use console::session::{Session, object};
+use console::table::short_id;
+use console::while_read;
 use http::Method;
 use std::collections::BTreeMap;
 
@@ -28,10 +28,10 @@ pub struct LogsArgs {
     #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = tail, allow_hyphen_values = true)]
     pub tail: String,
     /// Show logs since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
-    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     pub since: Option<String>,
     /// Show logs before a timestamp or relative time
-    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     pub until: Option<String>,
     /// Show timestamps
     #[arg(short, long)]

@@ -23,20 +23,19 @@ mod tests;
 
 pub use create::CreateArgs;
 pub use logs::LogsArgs;
-pub use progress::ended;
 pub use promote::PromoteArgs;
 pub use reach::ReachCommand;
 pub use revisions::{HistoryArgs, RollbackArgs};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};
 pub use update::UpdateArgs;
 
-use crate::inspect::{InspectFormat, Pretty, inspect_pretty};
-use crate::listing::Format;
-use crate::session::{Session, object};
 use crate::tasks::PsFlags;
 use api_types::service::Service;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use console::inspect::{InspectFormat, Pretty, inspect_pretty};
+use console::listing::Format;
+use console::session::{Session, object};
 
 /// The subcommands for services.
 #[derive(Debug, Clone, Subcommand)]

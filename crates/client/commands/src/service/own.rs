@@ -3,7 +3,6 @@
 use super::devices;
 use crate::parse::flag;
 use crate::plan::PlanFlags;
-use crate::session::Session;
 use api_types::service::ServiceSpec;
 use api_types::starling::{
     Change, Device, MONITOR_SOCKET_LABEL, STOP_DELAY_LABEL, SecretEnv, ServiceDependency,
@@ -11,6 +10,7 @@ use api_types::starling::{
 };
 use clap::Args;
 use client::{Error, Result};
+use console::session::Session;
 use notation::units::{format_duration, parse_positive_duration};
 
 /// The flags of both commands.

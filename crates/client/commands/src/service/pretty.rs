@@ -1,11 +1,11 @@
 //! The human-readable format of a service, with Docker's headings and Starling's extensions.
 
-use crate::pretty::{Sheet, pair};
 use api_types::service::{Service, UpdateConfig};
 use api_types::starling::WAIT_FOREVER;
 use api_types::task::{ContainerSpec, Resources};
 use api_types::{StringMap, Timestamp};
 use bytes::Bytes;
+use console::pretty::{Sheet, pair};
 use notation::units::{binary_size, format_duration, human_duration};
 
 pub(super) fn service(bytes: &Bytes) -> Result<String, api_types::DecodeError> {

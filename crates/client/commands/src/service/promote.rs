@@ -3,9 +3,9 @@
 use super::progress::{self, Wait};
 use super::running::WaitFlags;
 use crate::plan::PlanFlags;
-use crate::session::{Session, object};
 use clap::Args;
 use client::{DRY_RUN, Result};
+use console::session::{Session, object};
 
 /// Flags of `service promote`.
 #[derive(Debug, Clone, Default, Args)]

@@ -2,16 +2,16 @@
 
 use super::progress::{self, Wait};
 use super::update;
-use crate::listing::{Format, Layout, Row, row};
 use crate::parse::flag;
 use crate::plan::{PlanFlags, changed};
-use crate::session::{Session, object};
-use crate::table::short_id;
-use crate::{program, reference};
 use api_types::Timestamp;
 use api_types::starling::Revision;
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
+use console::listing::{Format, Layout, Row, row};
+use console::session::{Session, object};
+use console::table::short_id;
+use console::{program, reference};
 use notation::units::human_duration;
 
 /// Flags of `service rollback`.
@@ -199,7 +199,7 @@ fn revision_row(revision: &Revision, current: bool, no_trunc: bool, now: Timesta
         ("Rollback", revision.rollback.is_some().into()),
         (
             "CreatedAt",
-            crate::image::go_time(revision.created_at).into(),
+            console::times::go_time(revision.created_at).into(),
         ),
         (
             "Created",

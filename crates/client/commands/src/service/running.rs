@@ -4,8 +4,6 @@ use super::progress::{self, Wait};
 use super::update;
 use crate::parse::flag;
 use crate::resolver::Resolver;
-use crate::session::{Session, object};
-use crate::table::{align, short_id};
 use api_types::service::Service;
 use api_types::starling::{
     Change, Move, RebalanceRequest, RebalanceResponse, RestartRequest, Stopped,
@@ -13,6 +11,8 @@ use api_types::starling::{
 use api_types::task::Task;
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
+use console::session::{Session, object};
+use console::table::{align, short_id};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Flags of `service restart`.

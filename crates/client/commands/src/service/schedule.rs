@@ -1,12 +1,12 @@
 //! Scheduled jobs: their flags, and how their runs are shown.
 
-use crate::pretty::Sheet;
 use api_types::Timestamp;
 use api_types::schedule::{JobRun, Schedule, ScheduleStatus};
 use api_types::service::{Service, ServiceSpec};
 use api_types::starling::Change;
 use clap::Args;
 use client::{Error, Result};
+use console::pretty::Sheet;
 use notation::units::{format_duration, human_duration, parse_positive_duration};
 
 /// The flags of `service create` and `service update`.

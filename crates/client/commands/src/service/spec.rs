@@ -1,7 +1,5 @@
 //! Parts of a service's spec that commands fill in.
 
-use crate::reference::Reference;
-use crate::session::{Session, object};
 use api_types::image::{DistributionInspect, Image};
 use api_types::network::{Network, NetworkAttachmentConfig};
 use api_types::service::{ServiceSpec, UpdateConfig};
@@ -9,6 +7,8 @@ use api_types::swarm::Platform;
 use api_types::swarm_images::SwarmImage;
 use api_types::task::{ContainerSpec, ResourceRequirements, RestartPolicy};
 use client::{Error, Result};
+use console::reference::Reference;
+use console::session::{Session, object};
 
 /// Swarm mode's defaults in nanoseconds. A client sends all defaults of a section if it changes one value.
 const RESTART_DELAY: i64 = 5_000_000_000;
@@ -111,7 +111,7 @@ pub async fn retry_with_credentials(
         return (found, false);
     }
     match session.registry_auth(&image.to_string()) {
-        Ok(header) if header != crate::registry::NONE => {
+        Ok(header) if header != console::registry::NONE => {
             if let Err(err) = session.client.use_registry_auth_for_lookup(&header) {
                 return (Err(err), false);
             }

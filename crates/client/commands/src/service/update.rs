@@ -8,12 +8,12 @@ use super::progress::{self, Wait};
 use super::revisions::{RollbackArgs, rollback};
 use super::spec;
 use crate::parse::words;
-use crate::session::{Session, object};
 use api_types::service::{Service, ServiceMode, ServiceSpec, ServiceUpdateResponse};
 use api_types::starling::{Change, DryRunPlan};
 use api_types::swarm_images::RESOLVE_IMAGE;
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
+use console::session::{Session, object};
 
 /// Flags of `service update`.
 #[derive(Debug, Clone, Default, Args)]

@@ -7,9 +7,9 @@ use crate::project::{Disk, invalid};
 use clap::Args;
 use client::{Error, Result};
 use commands::build::{Dockerfile, Options, Progress, Secret};
-use commands::session::Session;
 use compose::containers::labels;
 use compose::{Build, FileUse, Project, Remarks, Service};
+use console::session::Session;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use crate::project::{self, Source, invalid};
 use client::{Error, Result};
-use commands::reference::Reference;
-use commands::session::Session;
+use console::reference::Reference;
+use console::session::Session;
 
 /// Flags of `compose config`.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -200,7 +200,7 @@ fn variables(args: &Config, document: Document) -> Result<String> {
             it.required, it.default_value, it.presence_value
         );
     }
-    Ok(commands::table::align(&table))
+    Ok(console::table::align(&table))
 }
 
 async fn pin_images(session: &Session, project: &mut Project) -> Result<()> {

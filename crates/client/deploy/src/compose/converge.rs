@@ -5,11 +5,11 @@ use super::context::{ProjectContext, ignore_not_found, peers, temporary_name};
 use super::up::Up;
 use crate::project::invalid;
 use client::{Error, Result};
-use commands::session::object;
 use compose::containers::{
     Action, Existing, Found, Peer, Peers, Step, Template, Templates, UpPlan, inherit_volumes,
     labels, namespaces, needs_peers,
 };
+use console::session::object;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -220,7 +220,7 @@ impl Work<'_> {
             (Action::Keep, Some(old)) => ctx.progress.say(
                 CONTAINER,
                 &peer.name,
-                &commands::table::capitalized(&old.summary.state),
+                &console::table::capitalized(&old.summary.state),
             ),
             (Action::Restart, Some(old)) => ctx.restart(old, self.whole.up.grace).await?,
             (Action::Unpause, _) => ctx.freeze(&peer, false).await?,

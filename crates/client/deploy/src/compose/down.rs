@@ -6,9 +6,9 @@ use api_types::network::Network;
 use api_types::volume::{Volume, VolumeList};
 use clap::Args;
 use client::{Error, Result};
-use commands::confirm::confirmed;
-use commands::session::{Session, object};
 use compose::containers::{Existing, labels};
+use console::confirm::confirmed;
+use console::session::{Session, object};
 use std::collections::BTreeSet;
 
 /// The label that the daemon sets on anonymous volumes.

@@ -6,10 +6,10 @@ use api_types::events::Event;
 use api_types::{Filters, Timestamp};
 use clap::Args;
 use client::{Client, Download, Error, Lines, Result};
-use commands::console::while_read;
 use commands::container::given;
-use commands::session::Session;
 use compose::containers::labels;
+use console::session::Session;
+use console::while_read;
 use http::Method;
 use std::collections::VecDeque;
 
@@ -24,10 +24,10 @@ pub(super) struct EventsArgs {
     #[arg(long)]
     json: bool,
     /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
-    #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     since: Option<String>,
     /// Show entries before a timestamp or relative time
-    #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     until: Option<String>,
 }
 

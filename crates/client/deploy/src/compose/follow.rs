@@ -10,10 +10,10 @@ use api_types::system::Info;
 use api_types::{StringMap, Timestamp};
 use clap::Args;
 use client::{Error, Result};
-use commands::console::while_read;
 use commands::container::{given, inspect_container, on, path};
-use commands::session::Session;
 use compose::containers::{Existing, labels};
+use console::session::Session;
+use console::while_read;
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -43,10 +43,10 @@ pub(super) struct Range {
     #[arg(short, long)]
     pub(super) follow: bool,
     /// Show entries since a timestamp (e.g. 2026-11-21T10:00:00Z) or relative time (e.g. 42m)
-    #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     pub(super) since: Option<String>,
     /// Show entries before a timestamp or relative time
-    #[arg(long, value_name = "TIME", value_parser = commands::times::since)]
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
     pub(super) until: Option<String>,
     /// Number of lines to show from the end of each log
     #[arg(short = 'n', long, value_name = "N")]
@@ -220,7 +220,7 @@ impl<'a, 'b> Follower<'a, 'b> {
         let (id, attributes) = (event.actor.id, event.actor.attributes);
         let get = |name| labels::get(&attributes, name);
         let code =
-            (event.action == "die").then(|| get("exitCode").parse().unwrap_or(commands::FAILURE));
+            (event.action == "die").then(|| get("exitCode").parse().unwrap_or(console::FAILURE));
         if self.shows(&attributes) && (code.is_some() || event.action == "start") {
             let log = self.logs.entry(id.clone()).or_default();
             log.name = self.printer.enlist(get("name"));

@@ -38,7 +38,7 @@ pub(super) fn foreseen(line: &str) -> Option<Value> {
     let mut words = line.split_whitespace();
     let (verb, kind, name) = (words.next()?, words.next()?, words.next()?);
     let state = WORKING.iter().find(|it| it.0 == verb)?.1;
-    let kind = commands::table::capitalized(kind);
+    let kind = console::table::capitalized(kind);
     let mut event = event(&format!("{kind} {}", name.trim_end_matches(':')), state);
     event["dry-run"] = true.into();
     Some(event)
@@ -46,7 +46,7 @@ pub(super) fn foreseen(line: &str) -> Option<Value> {
 
 /// The event that tells a pull of new content from one that found the image up to date.
 pub(super) fn downloaded(image: &str, id: &str) -> Value {
-    let id = commands::table::short_id(id);
+    let id = console::table::short_id(id);
     json!({"id": id, "parent_id": format!("Image {image}"), "status": "Working", "text": "Pull complete"})
 }
 

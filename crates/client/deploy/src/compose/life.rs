@@ -9,8 +9,8 @@ use crate::project::invalid;
 use clap::Args;
 use client::{Error, Result};
 use commands::container::{Waiting, exit};
-use commands::session::Session;
 use compose::containers::{Existing, Peer};
+use console::session::Session;
 use futures_util::future::select_all;
 
 #[derive(Debug, Clone, Args)]

@@ -25,8 +25,8 @@ mod watch;
 use crate::project::Source;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
-use commands::program::{self, Part};
-use commands::session::Session;
+use console::program::{self, Part};
+use console::session::Session;
 
 pub(crate) use build::build_for_stack;
 

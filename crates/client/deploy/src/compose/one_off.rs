@@ -15,8 +15,8 @@ use commands::container::flags::EnvFlags;
 use commands::container::{Attached, DetachFlag, exit, first_and_rest, terminal, volume};
 use commands::parse::lists;
 use commands::parse::publish::{Published, publish};
-use commands::session::Session;
 use compose::containers::{Peer, UpOptions};
+use console::session::Session;
 use notation::words::{Words, split_all};
 use std::path::PathBuf;
 

@@ -3,7 +3,7 @@
 use super::context::{ProjectContext, own_name};
 use clap::Args;
 use client::{Download, Error, FrameDecoder, Result, Stream};
-use commands::console::Console;
+use console::Console;
 use std::cell::RefCell;
 
 /// The terminal's colours except red, which would look like an error.

@@ -2,9 +2,9 @@
 
 use super::json;
 use client::Result;
-use commands::console::Console;
-use commands::program::is_docker;
-use commands::progress_lines::ProgressLines;
+use console::Console;
+use console::program::is_docker;
+use console::progress_lines::ProgressLines;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Display;

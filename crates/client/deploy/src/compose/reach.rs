@@ -11,8 +11,8 @@ use commands::container::flags::EnvFlags;
 use commands::container::stats::StatsFlags;
 use commands::container::{self, DetachFlag, exit, first_and_rest};
 use commands::parse::{flag, lists};
-use commands::session::Session;
 use compose::containers::Existing;
+use console::session::Session;
 use std::io::{IsTerminal, stdin, stdout};
 
 #[derive(Debug, Clone, Args)]

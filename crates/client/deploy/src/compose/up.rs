@@ -9,8 +9,8 @@ use super::{ComposeArgs, Grace, Services};
 use crate::project::{Disk, invalid};
 use clap::Args;
 use client::{Error, Result};
-use commands::session::Session;
 use compose::containers::{Templates, UpOptions, plan, templates};
+use console::session::Session;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct CreateArgs {

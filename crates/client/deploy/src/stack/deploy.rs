@@ -12,7 +12,7 @@ use super::{DeployArgs, about, label, remove};
 use crate::project::{self, Disk, invalid};
 use client::{Error, Result};
 use commands::service::progress;
-use commands::session::{Session, object};
+use console::session::{Session, object};
 
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;

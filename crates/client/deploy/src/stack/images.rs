@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 
 use super::{DeployArgs, Resolve};
 use client::{Error, Result};
-use commands::reference::Reference;
 use commands::service::spec::{self, lookup_image, retry_with_credentials};
-use commands::session::Session;
+use console::reference::Reference;
+use console::session::Session;
 
 /// Returns the images that the manager pins itself. For a `built` one, that takes precedence over a registry.
 pub(super) async fn resolve(

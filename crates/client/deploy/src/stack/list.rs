@@ -8,10 +8,10 @@ use compose::stack::NAMESPACE;
 
 use super::{filtered, label, parts};
 use client::{Error, Result};
-use commands::listing::{Format, Layout, natural_order, row};
 use commands::service::{self, ListArgs};
-use commands::session::Session;
 use commands::tasks::{self, PsFlags};
+use console::listing::{Format, Layout, natural_order, row};
+use console::session::Session;
 
 const LAYOUT: Layout = Layout {
     headings: &[("Name", "NAME"), ("Services", "SERVICES")],

@@ -18,8 +18,8 @@ use serde::de::DeserializeOwned;
 use crate::project::{self, Source, invalid};
 use client::{Error, Result};
 use commands::service::ListArgs;
-use commands::session::Session;
 use commands::tasks::PsFlags;
+use console::session::Session;
 
 /// The subcommands for stacks.
 #[derive(Debug, Clone, Subcommand)]

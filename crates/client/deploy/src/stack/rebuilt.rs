@@ -11,7 +11,7 @@ use compose::stack::Found;
 
 use super::{DeployArgs, Resolve, label};
 use client::Result;
-use commands::session::{Session, object};
+use console::session::{Session, object};
 
 /// The container label that holds the ID of a task's service.
 const SERVICE: &str = "com.docker.swarm.service.id";

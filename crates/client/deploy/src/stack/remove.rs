@@ -7,10 +7,10 @@ use api_types::task::Task;
 use compose::stack::Kind;
 
 use super::{about, label, parts, secrets_and_configs};
+use api_types::task::ended;
 use client::{Error, Result};
-use commands::service::ended;
-use commands::session::{Session, object};
-use commands::wait::poll;
+use console::session::{Session, object};
+use console::wait::poll;
 
 pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool) -> Result<()> {
     stacks.iter().try_for_each(|stack| label(stack).map(drop))?;

@@ -10,8 +10,8 @@ use api_types::{Filters, IdResponse};
 use compose::stack::{Found, Kind, Stack, WantedSecretOrConfig};
 
 use super::{about, filtered, parts};
-use commands::service::ended;
-use commands::session::{Session, object};
+use api_types::task::ended;
+use console::session::{Session, object};
 
 /// The daemon's error for an update that changes the content.
 const OTHER_CONTENT: &str = "only updates to Labels are allowed";

@@ -10,7 +10,7 @@ use super::{DeployArgs, images, parts, rebuilt};
 use crate::project::{self, invalid};
 use client::{Error, Result};
 use commands::service::{list, progress, spec};
-use commands::session::Session;
+use console::session::Session;
 
 pub(super) struct Survey {
     pub(super) found: Found,
@@ -28,7 +28,8 @@ pub(super) async fn survey(
 ) -> Result<Survey> {
     // Other daemons would execute a dry run for real.
     let daemon: VersionInfo = session.client.get("/version", &[]).await?;
-    if daemon.platform.name != commands::plan::OUR_PLATFORM || daemon.version.starts_with("0.1.") {
+    if daemon.platform.name != console::program::OUR_PLATFORM || daemon.version.starts_with("0.1.")
+    {
         return Err(Error::usage(
             "`stack deploy` needs a daemon of Starling 0.2 or later: use Docker's client with this one",
         ));

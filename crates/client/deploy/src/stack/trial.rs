@@ -12,7 +12,7 @@ use super::deploy::send;
 use super::survey::Survey;
 use super::{DeployArgs, about};
 use commands::plan;
-use commands::session::Session;
+use console::session::Session;
 
 /// The path of the difference with which a dry run reports changed credentials.
 const CREDENTIALS: &str = "RegistryAuth";

@@ -187,7 +187,7 @@ pub(super) fn format(path: &Path, disk_size: u32) -> std::result::Result<&'stati
 mod tests {
     use super::*;
     use crate::progress::Patience;
-    use commands::console::Console;
+    use console::Console;
     use std::collections::HashMap;
     use std::fs;
     use std::net::TcpListener;

@@ -7,7 +7,7 @@ use crate::decide::services::Migrant;
 use crate::report::Level;
 use api_types::image::{Image, ProgressMessage};
 use client::{Error, Result, escape};
-use commands::reference::Reference;
+use console::reference::Reference;
 use std::future::ready;
 
 /// The start of the message that names a loaded image without a tag.

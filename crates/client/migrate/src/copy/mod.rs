@@ -16,7 +16,7 @@ use api_types::IdResponse;
 use api_types::network::Network;
 use api_types::swarm::Node;
 use client::{DRY_RUN, Error, Result, escape};
-use commands::session::Session;
+use console::session::Session;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@ use api_types::secret_or_config::{Secret, SecretSpec};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Error, Result};
-use commands::secret_or_config::warnings;
+use console::content_warnings;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
@@ -88,7 +88,7 @@ impl Run<'_> {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(Error::file(format!("cannot read {}", path.display())))?,
         };
-        for warning in warnings::find("secret", &content) {
+        for warning in content_warnings::find("secret", &content) {
             self.report.add(Level::Note, object, warning);
         }
         Ok(Some(content))

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::{Download, Error, Result};
-use commands::console::Console;
+use console::Console;
 use notation::units::human_size;
 use std::io;
 use std::time::{Duration, Instant};

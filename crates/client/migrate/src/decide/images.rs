@@ -6,7 +6,7 @@
 use super::{Source, Swarms, container_of};
 use api_types::image::Image;
 use api_types::service::Service;
-use commands::reference::Reference;
+use console::reference::Reference;
 use std::collections::BTreeSet;
 
 /// The length of an RFC 3339 time without its fraction and zone.

@@ -487,7 +487,7 @@ fn a_writer_that_was_removed_during_the_copy_is_noticed() {
 fn an_image_with_a_digest_is_pulled_if_the_architecture_changes() {
     let mut swarms = swarms();
     let reference =
-        commands::reference::Reference::parse(&format!("db:1@sha256:{}", "a".repeat(64))).unwrap();
+        console::reference::Reference::parse(&format!("db:1@sha256:{}", "a".repeat(64))).unwrap();
     assert!(!images::needs_registry(&swarms, &reference));
     for node in &mut swarms.target.nodes {
         node.description.platform.architecture = "aarch64".into();

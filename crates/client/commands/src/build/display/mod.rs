@@ -10,8 +10,8 @@ mod tty;
 pub(super) use step::printable;
 
 use super::Progress;
-use crate::console::Console;
 use buildkit::proto::{StatusResponse, VertexWarning};
+use console::Console;
 use plain::Plain;
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -1,10 +1,10 @@
 use super::*;
-use crate::progress_lines::tests::Shared;
 use buildkit::proto::{Timestamp, Vertex, VertexLog};
+use test_support::Output;
 
 /// One step runs and prints output, while another is cached.
-fn play(mode: Progress) -> (Display, Shared) {
-    let said = Shared::default();
+fn play(mode: Progress) -> (Display, Output) {
+    let said = Output::default();
     let mut display = Display::new(
         &Console::new(std::io::sink(), said.clone()),
         mode,

@@ -4,12 +4,12 @@ mod pack;
 pub(crate) mod unpack;
 
 use super::{given, on, path};
-use crate::console::Console;
-use crate::session::Session;
 use api_types::files::{PATH_STAT_HEADER, PathStat};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use client::{Client, Download, Error, Query, Result};
+use console::Console;
+use console::session::Session;
 use http::{HeaderMap, Method};
 use notation::units::human_size;
 use std::io::{self, BufReader, BufWriter};

@@ -4,10 +4,10 @@
 //! task therefore gets none, unless something else changes.
 
 use super::super::running::stopped;
-use crate::table::short_id;
 use api_types::service::Service;
 use api_types::swarm::Node;
 use api_types::task::Task;
+use console::table::short_id;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica's slot, or the node of a global service's task.

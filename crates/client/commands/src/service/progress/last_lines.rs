@@ -1,12 +1,12 @@
 //! Adds the last output of the task that failed to the error of a deployment.
 
 use super::given_up;
-use crate::program;
-use crate::session::{Session, object};
 use api_types::Filters;
 use api_types::service::Service;
 use api_types::task::Task;
 use client::{Error, FrameDecoder, Result, Stream};
+use console::program;
+use console::session::{Session, object};
 use http::Method;
 use std::time::Duration;
 

@@ -11,15 +11,15 @@ pub use several::{has_completed, has_given_up, wait_for_all};
 
 use super::running::stopped;
 use super::schedule;
-use crate::program;
-use crate::progress_lines::ProgressLines;
-use crate::session::{Session, object};
-use crate::wait::{POLL, poll, poll_from};
 use api_types::Filters;
 use api_types::service::{Service, UpdateStatus};
 use api_types::swarm::Node;
-use api_types::task::Task;
+use api_types::task::{Task, ended};
 use client::{Error, Result};
+use console::program;
+use console::progress_lines::ProgressLines;
+use console::session::{Session, object};
+use console::wait::{POLL, poll, poll_from};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -58,11 +58,6 @@ fn step(state: &str) -> Option<usize> {
         .iter()
         .position(|known| *known == state)
         .map(|index| index + 1)
-}
-
-/// Returns whether a state is terminal.
-pub fn ended(state: &str) -> bool {
-    step(state).is_some_and(|step| step > RUNNING) || matches!(state, "remove" | "orphaned")
 }
 
 /// Returns the state of a service's canaries, which is empty unless its update has yet to be promoted.

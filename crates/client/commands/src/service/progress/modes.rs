@@ -1,12 +1,12 @@
 //! The progress of a service in each mode.
 
 use super::{COMPLETE, RUNNING, Snapshot, Watch, crashed, ended, step};
-use crate::progress_lines::bar;
-use crate::session::Session;
-use crate::table::{ellipsis, short_id};
 use api_types::service::ReplicatedJob;
 use api_types::task::Task;
 use client::Result;
+use console::progress_lines::bar;
+use console::session::Session;
+use console::table::{ellipsis, short_id};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 

@@ -4,13 +4,13 @@
 //! But far more often a constraint has a typo, and a script must not continue as if the service were running, so the
 //! wait fails. Use `--detach` if this is intended.
 
-use crate::plan::OUR_PLATFORM;
-use crate::session::Session;
 use api_types::service::Service;
 use api_types::starling::DryRunPlan;
 use api_types::swarm::Node;
 use api_types::system::VersionInfo;
 use client::{DRY_RUN, Error, Result};
+use console::program::OUR_PLATFORM;
+use console::session::Session;
 
 use super::super::update;
 

@@ -8,10 +8,10 @@ use api_types::task::Task;
 use super::{
     Snapshot, Wait, Watch, awaits_promotion, crashed, given_up, last_lines, nowhere, snapshot,
 };
-use crate::progress_lines::ProgressLines;
-use crate::session::Session;
-use crate::wait::poll;
 use client::{Error, Result};
+use console::progress_lines::ProgressLines;
+use console::session::Session;
+use console::wait::poll;
 
 /// The number of failures in one slot after which a service counts as stuck. The count restarts whenever another
 /// service comes up, since many applications exit until their database is available.

@@ -1,12 +1,12 @@
 use super::modes::current_tasks;
 use super::*;
-use crate::console::Console;
-use crate::progress_lines::tests::Shared;
 use api_types::service::{
     GlobalService, ReplicatedService, ServiceMode, UpdateConfig, UpdateStatus,
 };
 use api_types::task::TaskStatus;
 use client::{Client, Host};
+use console::Console;
+use test_support::Output;
 
 fn task(slot: i64, desired: &str, state: &str, err: &str) -> Task {
     let status = TaskStatus {
@@ -45,7 +45,7 @@ fn seen(replicas: u64, tasks: Vec<Task>, update: Option<(&str, &str)>) -> Snapsh
     }
 }
 
-fn session(out: &Shared) -> Session {
+fn session(out: &Output) -> Session {
     Session {
         client: Client::new(Host::parse("/nowhere").unwrap(), None),
         console: Console::new(out.clone(), std::io::sink()),
@@ -54,7 +54,7 @@ fn session(out: &Shared) -> Session {
 }
 
 fn play(snapshots: &[Snapshot]) -> (String, Option<Result<()>>) {
-    let out = Shared::default();
+    let out = Output::default();
     let mut session = session(&out);
     let mut watch = Watch::new(Wait::new("web", false));
     let mut end = None;
@@ -425,7 +425,7 @@ fn many_tasks_are_only_counted() {
 #[test]
 fn tasks_that_are_replaced_do_not_count() {
     let mut watch = Watch::new(Wait::new("web", true).replacing(vec!["old".into()]));
-    let out = Shared::default();
+    let out = Output::default();
     let mut session = Session {
         client: Client::new(Host::parse("/nowhere").unwrap(), None),
         console: Console::new(out, std::io::sink()),
@@ -477,7 +477,7 @@ fn a_global_service_without_tasks_asks_why_after_some_time() {
         global: Some(GlobalService {}),
         ..ServiceMode::default()
     };
-    let out = Shared::default();
+    let out = Output::default();
     let mut session = session(&out);
     let mut watch = Watch::new(Wait::new("web", false));
     watch.judge(&mut session, &snapshot).unwrap();

@@ -1,9 +1,9 @@
 //! Runs one command in several tasks concurrently, prefixing each line with the task's name.
 
 use super::target::Target;
-use crate::FAILURE;
-use crate::console::Console;
 use client::{Result, Stream};
+use console::Console;
+use console::FAILURE;
 use futures_util::{StreamExt, stream};
 use std::io::{self, Write};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};

@@ -3,15 +3,15 @@
 mod every;
 mod target;
 
-use crate::console::Console;
 use crate::container::attach::{self, AttachFlags};
 use crate::container::copy::{CopyEndpoint, CopyFlags, copy_in, copy_out};
 use crate::container::exec::{self, ExecFlags};
 use crate::container::stats::{self, StatsFlags};
 use crate::container::{exit, first_and_rest, top};
-use crate::session::Session;
 use clap::{Args, Subcommand};
 use client::{Error, Result};
+use console::Console;
+use console::session::Session;
 use std::num::NonZeroUsize;
 use target::Target;
 

@@ -1,12 +1,12 @@
 //! Resolves an argument to tasks: `web`, `web.2`, `web.NODE`, or a task's ID or name.
 
-use crate::listing::natural_order;
 use crate::resolver::Resolver;
-use crate::session::{Session, object};
 use api_types::Filters;
 use api_types::service::Service;
 use api_types::task::Task;
 use client::{Client, Error, Result};
+use console::listing::natural_order;
+use console::session::{Session, object};
 
 /// A task that has a container.
 pub(super) struct Target {

@@ -1,0 +1,48 @@
+//! The contexts that `machine create` makes.
+
+use super::store::Context;
+use super::{Choice, Contexts, Store, check_name};
+use client::{Error, Host, Result};
+
+/// The description that marks a context as a machine's.
+const DESCRIPTION: &str = "Created by 'machine create'";
+
+impl Choice<'_> {
+    /// Returns whether the context belongs to a machine, or `None` if it does not exist.
+    fn is_of_machine(&self, name: &str) -> Result<Option<bool>> {
+        let store = Store::new(self.config)?;
+        let context = store.has(name).then(|| store.read(name)).transpose()?;
+        Ok(context.map(|context| context.description() == DESCRIPTION))
+    }
+}
+
+impl console::machines::Contexts for Choice<'_> {
+    fn check(&self, name: &str) -> Result<()> {
+        check_name(name)?;
+        if self.is_of_machine(name)? == Some(false) {
+            return Err(Error::Failed(format!(
+                "context {name:?} already exists: choose another name for the machine, or run 'context rm {name}'"
+            )));
+        }
+        Ok(())
+    }
+
+    fn save(&self, name: &str, host: &Host) -> Result<()> {
+        let mut context = Context::named(name);
+        context.describe(DESCRIPTION);
+        context.set_endpoint(host);
+        Store::new(self.config)?.write(&context)
+    }
+
+    fn remove(&self, name: &str) -> Result<()> {
+        if self.is_of_machine(name)? != Some(true) {
+            return Ok(());
+        }
+        let store = Store::new(self.config)?;
+        Contexts {
+            choice: self,
+            store,
+        }
+        .remove(name, true)
+    }
+}

@@ -1,0 +1,131 @@
+//! The flags that encrypt and open backups. Private keys and passphrases stay in this process.
+
+use backup::{Archive, Header, Key, Lock};
+use clap::Args;
+use client::{Error, Result};
+use console::prompt::hidden_line;
+use console::session::Session;
+use std::io::{IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+/// The public keys that a backup is encrypted to.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct RecipientFlags {
+    /// Encrypt to this public key of age (age1...); can be repeated
+    #[arg(short, long, value_name = "KEY")]
+    pub recipient: Vec<String>,
+    /// Encrypt to the public keys in this file, one per line; can be repeated
+    #[arg(short = 'R', long, value_name = "FILE")]
+    pub recipients_file: Vec<PathBuf>,
+}
+
+/// A backup file and what opens it.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct OpenFlags {
+    /// The backup
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// The file with the private key, as age-keygen wrote it
+    #[arg(short, long, value_name = "FILE", conflicts_with = "passphrase_file")]
+    pub identity: Option<PathBuf>,
+    /// Read the passphrase from this file instead of asking for it
+    #[arg(long, value_name = "FILE")]
+    pub passphrase_file: Option<PathBuf>,
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    // The name may be a private key that was pasted instead of its file.
+    if path.to_string_lossy().starts_with("AGE-SECRET-KEY-") {
+        return Err(Error::usage("give the name of the key's file, not the key"));
+    }
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(backup::MAX_BYTES as u64).read_to_end(&mut bytes))
+        .map_err(Error::file(format!("cannot read {}", path.display())))?;
+    Ok(bytes)
+}
+
+fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
+    Error::Failed(format!("cannot use {}: {why}", path.display()))
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String> {
+    let text = client::text::decode(&read(path)?).map_err(|why| unusable(path, why))?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+async fn passphrase(session: &mut Session, file: Option<&Path>, question: &str) -> Result<String> {
+    let Some(file) = file else {
+        return match std::io::stdin().is_terminal() {
+            true => hidden_line(session, question).await,
+            false => Err(Error::usage(
+                "there is no terminal to ask for the passphrase: use --passphrase-file",
+            )),
+        };
+    };
+    let text = read_text(file)?;
+    let line = text.trim_end_matches(['\r', '\n']);
+    match line.contains('\n') {
+        true => Err(unusable(file, "a passphrase must be a single line")),
+        false => Ok(line.to_owned()),
+    }
+}
+
+/// Reads a new passphrase from `file`, or asks for it twice.
+pub(super) async fn passphrase_lock(session: &mut Session, file: Option<&Path>) -> Result<Lock> {
+    let first = passphrase(session, file, "Passphrase: ").await?;
+    if file.is_none()
+        && !first.is_empty()
+        && first != passphrase(session, None, "Passphrase again: ").await?
+    {
+        return Err(Error::usage("the passphrases differ"));
+    }
+    Lock::passphrase(first).map_err(|error| Error::usage(error.to_string()))
+}
+
+impl RecipientFlags {
+    /// The recipients, checked here so that a private key given by mistake is never sent.
+    pub(super) fn read(&self) -> Result<(Vec<String>, Lock)> {
+        let given = self.recipient.iter().map(|it| it.trim().to_owned());
+        let mut recipients: Vec<String> = given.collect();
+        for file in &self.recipients_file {
+            let text = read_text(file)?;
+            let found: Vec<String> = backup::recipients_in(&text).map(Into::into).collect();
+            Lock::recipients(&found).map_err(|why| unusable(file, why))?;
+            recipients.extend(found);
+        }
+        let lock = Lock::recipients(&recipients).map_err(|why| Error::usage(why.to_string()))?;
+        Ok((recipients, lock))
+    }
+}
+
+impl OpenFlags {
+    /// Decrypts and verifies the backup. Returns its header and its archive.
+    pub(super) async fn open(&self, session: &mut Session) -> Result<(Header, Vec<u8>)> {
+        let path = self.file.as_path();
+        let file = read(path)?;
+        let needs_passphrase =
+            backup::needs_passphrase(&file).map_err(|why| unusable(path, why))?;
+        let key = match (needs_passphrase, &self.identity) {
+            (false, Some(identity)) => {
+                Key::identities(&read_text(identity)?).map_err(|why| unusable(identity, why))?
+            }
+            (true, None) => {
+                let file = self.passphrase_file.as_deref();
+                Key::passphrase(passphrase(session, file, "Passphrase: ").await?)
+            }
+            (false, None) => {
+                let why = "it is encrypted to a public key: give the private key with --identity";
+                return Err(unusable(path, why));
+            }
+            (true, Some(_)) => {
+                let why = "it is encrypted with a passphrase: omit --identity";
+                return Err(unusable(path, why));
+            }
+        };
+        let archive = super::blocking(move || key.decrypt(&file)).await?;
+        let archive = archive.map_err(|why| unusable(path, why))?;
+        let decoded = Archive::decode(&archive).map_err(|why| unusable(path, why))?;
+        Ok((decoded.header, archive))
+    }
+}

@@ -1,0 +1,150 @@
+//! `swarm restore`.
+
+use super::keys::OpenFlags;
+use super::{NOT_INSIDE, describe, unless_older};
+use crate::swarm::{DEFAULT_LISTEN_ADDRESS, availability, listen_address, unless_interrupted};
+use api_types::backup::{RestoreStatus, Restored};
+use clap::Args;
+use client::{Error, Result};
+use console::session::Session;
+use notation::units::parse_positive_duration;
+use std::time::Duration;
+
+const PATH: &str = "/swarm/restore";
+/// How often the progress is asked for.
+const POLL: Duration = Duration::from_millis(200);
+
+const ABSENT: &str = "\
+Their tasks are replaced now, and run twice if those hosts are up. A worker still returns once it reaches this manager.
+Run 'starling info' on each: after a rotation of the CA, it must leave and join again.
+Remove those that are lost with 'starling node rm --force NODE'.";
+
+pub(in crate::swarm) const HELP: &str = "\
+Run this on a host that is not in a swarm. It becomes the only manager.
+
+By default the swarm is recovered after the loss of all managers: workers reconnect, and their containers keep running.
+With --clone, a separate swarm is made that has the same services and secrets, and never gets the original's workers.
+
+Examples:
+  starling swarm restore swarm.age --identity key.txt --dry-run
+  starling swarm restore swarm.age --identity key.txt --advertise-addr eth0";
+
+/// Flags of `swarm restore`.
+#[derive(Debug, Clone, Args)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    open: OpenFlags,
+    /// Make a separate swarm with a new ID and CA, and without the original's nodes
+    #[arg(long)]
+    clone: bool,
+    /// Check the backup and the addresses, and display what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Advertised address (format: <ip|interface>[:port])
+    #[arg(long, value_name = "ADDRESS")]
+    advertise_addr: Option<String>,
+    /// Listen address
+    #[arg(long, value_name = "ADDRESS", default_value = DEFAULT_LISTEN_ADDRESS, value_parser = listen_address)]
+    listen_addr: String,
+    /// Address to use for data path traffic
+    #[arg(long, value_name = "ADDRESS")]
+    data_path_addr: Option<String>,
+    /// Availability of the node: active, pause or drain (default active)
+    #[arg(long, value_name = "AVAILABILITY", value_parser = availability)]
+    availability: Option<String>,
+    /// How long to wait for the workers before their tasks are replaced (default 2m)
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration, conflicts_with = "clone")]
+    node_wait: Option<i64>,
+    /// Exit without waiting for the workers
+    #[arg(short, long)]
+    detach: bool,
+}
+
+pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()> {
+    let (header, archive) = super::interruptible(args.open.open(session)).await?;
+    let restored = unless_interrupted(send(session, args, archive), "restoring").await?;
+    let Restored {
+        node_id,
+        cluster_id,
+        advertise_addr: addr,
+        workers,
+        notes,
+    } = restored;
+    let outcome = match (args.dry_run, args.clone) {
+        (true, true) => format!("Dry run: this host would manage a clone of the swarm at {addr}."),
+        (true, false) => format!("Dry run: this host would recover the swarm at {addr}."),
+        (false, true) => format!("This node ({node_id}) manages the clone {cluster_id} at {addr}."),
+        (false, false) => format!("This node ({node_id}) is now the only manager, at {addr}."),
+    };
+    let general = ["A restored swarm has new join tokens.", NOT_INSIDE].map(String::from);
+    for line in [describe(&header), outcome]
+        .iter()
+        .chain(&notes)
+        .chain(&general)
+    {
+        session.console.line(line)?;
+    }
+    if args.dry_run || args.detach || args.clone {
+        return Ok(());
+    }
+    let status = unless_interrupted(wait(session), "waiting for the workers").await?;
+    for why in &status.frozen {
+        let advice =
+            "Its tasks are neither started nor stopped until you deploy, update or remove it.";
+        session.console.line(format!("WARNING: {why}. {advice}"))?;
+    }
+    let absent = workers.iter().filter_map(|id| status.absent.get(id));
+    let absent = Vec::from_iter(absent.map(String::as_str));
+    if !absent.is_empty() {
+        let hosts = absent.join(", ");
+        return Err(Error::Failed(format!(
+            "the manager is restored, but these workers have not returned: {hosts}\n{ABSENT}"
+        )));
+    }
+    let done = "The swarm is recovered. 'starling node ls' shows its nodes.";
+    session.console.line(done)
+}
+
+async fn send(session: &Session, args: &RestoreArgs, archive: Vec<u8>) -> Result<Restored> {
+    let seconds = |nanos: i64| Duration::from_nanos(nanos.unsigned_abs()).as_secs();
+    let query = [
+        ("clone", Some(args.clone.to_string())),
+        ("dryRun", Some(args.dry_run.to_string())),
+        ("listenAddr", Some(args.listen_addr.clone())),
+        ("advertiseAddr", args.advertise_addr.clone()),
+        ("dataPathAddr", args.data_path_addr.clone()),
+        ("availability", args.availability.clone()),
+        ("nodeWait", args.node_wait.map(|it| seconds(it).to_string())),
+    ];
+    let query = query.iter();
+    let query = query.filter_map(|(key, value)| Some((*key, value.as_deref()?)));
+    let query: Vec<_> = query.collect();
+    let sent = session
+        .client
+        .upload(PATH, &query, std::io::Cursor::new(archive));
+    let (mut answer, mut bytes) = (sent.await.map_err(unless_older)?, Vec::new());
+    while let Some(chunk) = answer.next().await? {
+        bytes.extend_from_slice(&chunk);
+    }
+    api_types::from_json(&bytes).map_err(|why| Error::Answer {
+        path: PATH.into(),
+        why: why.to_string(),
+    })
+}
+
+/// Waits until the leader waits for no node, because all are back or the time is over.
+async fn wait(session: &Session) -> Result<RestoreStatus> {
+    let mut shown = Vec::new();
+    loop {
+        let status: RestoreStatus = session.client.get(PATH, &[]).await?;
+        if status.awaited.is_empty() {
+            return Ok(status);
+        }
+        if status.awaited != shown {
+            shown = status.awaited;
+            let hosts = shown.join(", ");
+            session.console.line_err(format!("Waiting for {hosts}"));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}

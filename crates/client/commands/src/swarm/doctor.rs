@@ -1,0 +1,137 @@
+//! `swarm doctor`: diagnoses problems between hosts and suggests fixes.
+
+use api_types::starling::{Diagnosis, Finding};
+use bytes::Bytes;
+use clap::Args;
+use client::{Error, Result};
+use console::session::Session;
+use console::table::{align, capitalized};
+use console::template::{Missing, Template, unescape};
+use serde_json::Value;
+
+const PATH: &str = "/swarm/doctor";
+
+/// Flags of `swarm doctor`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct DoctorArgs {
+    /// Format the output: 'json', or a Go TEMPLATE such as '{{len .Findings}}'
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<String>,
+}
+
+pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> {
+    let answer: Bytes = session.client.get_bytes(PATH, &[]).await?;
+    let wrong = |why: api_types::DecodeError| Error::Answer {
+        path: PATH.to_owned(),
+        why: why.to_string(),
+    };
+    let diagnosis: Diagnosis = api_types::from_json(&answer).map_err(wrong)?;
+    match args.format.as_deref().filter(|format| !format.is_empty()) {
+        Some("json") => {
+            let json = String::from_utf8_lossy(&answer);
+            session.console.verbatim(json.trim_end())?;
+        }
+        Some(template) => {
+            let value: Value = api_types::from_json(&answer).map_err(wrong)?;
+            let template = Template::parse(&unescape(template))?;
+            let text = template.render(&value, Missing::Empty)?;
+            session.console.verbatim(text)?;
+        }
+        None => session.console.text(&text(&diagnosis))?,
+    }
+    match diagnosis.findings.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Silent),
+    }
+}
+
+/// Renders the findings as a table, or as one line if there are none.
+fn text(diagnosis: &Diagnosis) -> String {
+    let Diagnosis {
+        hosts,
+        checked,
+        findings,
+        not_checked,
+    } = diagnosis;
+    let list = |what: &str, things: &[String]| match things {
+        [] => String::new(),
+        _ => format!("{what}: {}.", things.join("; ")),
+    };
+    if findings.is_empty() {
+        let on = match hosts.len() {
+            1 => "Nothing is wrong on 1 host.".to_owned(),
+            count => format!("Nothing is wrong on {count} hosts."),
+        };
+        let parts = [
+            on,
+            list("Checked", checked),
+            list("Not checked", not_checked),
+        ];
+        let parts = parts.into_iter().filter(|part| !part.is_empty());
+        return parts.collect::<Vec<_>>().join(" ") + "\n";
+    }
+    let line = |finding: &Finding| {
+        let Finding {
+            severity,
+            problem,
+            remedy,
+            ..
+        } = finding;
+        format!("{}\t{problem}: {remedy}\n", capitalized(severity))
+    };
+    let lines: String = findings.iter().map(line).collect();
+    let mut text = align(&format!("SEVERITY\tFINDING\n{lines}"));
+    if !not_checked.is_empty() {
+        text.push_str(&format!("\n{}\n", list("Not checked", not_checked)));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn finding(severity: &str, problem: &str, remedy: &str) -> Finding {
+        Finding {
+            severity: severity.into(),
+            problem: problem.into(),
+            remedy: remedy.into(),
+            ..Finding::default()
+        }
+    }
+
+    #[test]
+    fn nothing_found_is_one_line() {
+        let mut diagnosis = Diagnosis {
+            hosts: vec!["h1".into(), "h2".into()],
+            checked: vec!["tunnels".into(), "clocks".into()],
+            ..Diagnosis::default()
+        };
+        let all = "Nothing is wrong on 2 hosts. Checked: tunnels; clocks.";
+        assert_eq!(text(&diagnosis), format!("{all}\n"));
+        diagnosis.not_checked = vec!["h3: its version is older".into()];
+        let rest = "Not checked: h3: its version is older.";
+        assert_eq!(text(&diagnosis), format!("{all} {rest}\n"));
+    }
+
+    #[test]
+    fn findings_are_a_table_with_remedies() {
+        let diagnosis = Diagnosis {
+            findings: vec![
+                finding("error", "a port is closed", "open it"),
+                finding("warning", "a clock is wrong", "set it"),
+            ],
+            not_checked: vec!["h3: older".into()],
+            ..Diagnosis::default()
+        };
+        let lines = [
+            "SEVERITY   FINDING",
+            "Error      a port is closed: open it",
+            "Warning    a clock is wrong: set it",
+            "",
+            "Not checked: h3: older.",
+            "",
+        ];
+        assert_eq!(text(&diagnosis), lines.join("\n"));
+    }
+}

@@ -1,0 +1,146 @@
+//! `volume export` and `volume import`.
+
+use crate::parse::lists::label;
+use api_types::starling::VolumeImported;
+use clap::Args;
+use client::{Error, Result};
+use console::session::{Session, object};
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use tokio::io::AsyncRead;
+
+/// The volume of an export or import.
+#[derive(Debug, Clone, Args)]
+struct Which {
+    /// Volume name
+    #[arg(value_name = "VOLUME")]
+    name: String,
+    /// Use the volume of this node (default: the node of its claim, or this host)
+    #[arg(long, value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    node: Option<String>,
+    /// Neither follow nor create a claim
+    #[arg(long)]
+    no_claim: bool,
+}
+
+impl Which {
+    fn query(&self, flag: &'static str, is_set: bool) -> Vec<(&str, &str)> {
+        let mut query = Vec::from_iter(self.node.as_deref().map(|node| ("node", node)));
+        query.extend(self.no_claim.then_some(("noClaim", "1")));
+        query.extend(is_set.then_some((flag, "1")));
+        query
+    }
+}
+
+/// Flags of `volume export`.
+#[derive(Debug, Clone, Args)]
+pub struct ExportArgs {
+    #[command(flatten)]
+    volume: Which,
+    /// Write to a file instead of STDOUT
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Export while a container writes to the volume; the copy may be inconsistent
+    #[arg(long)]
+    live: bool,
+}
+
+/// Flags of `volume import`.
+#[derive(Debug, Clone, Args)]
+pub struct ImportArgs {
+    #[command(flatten)]
+    volume: Which,
+    /// A tar archive, plain or compressed with gzip, bzip2, xz or zstd (default: STDIN)
+    #[arg(value_name = "FILE|-")]
+    file: Option<PathBuf>,
+    /// Replace all files of a volume that is not empty, or the volume of a lost host
+    #[arg(short, long)]
+    force: bool,
+    /// Set labels if the volume is created (NAME=VALUE)
+    #[arg(long, value_name = "LABEL", value_parser = label)]
+    label: Vec<(String, String)>,
+}
+
+pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<()> {
+    let name = &args.volume.name;
+    let path = object("/volumes", name, "/export")?;
+    let query = args.volume.query("live", args.live);
+    let output = args
+        .output
+        .as_deref()
+        .filter(|file| file.as_os_str() != "-");
+    let saved = crate::image::save_archive(session, &path, &query, output).await;
+    saved.map_err(|error| match error {
+        Error::Api { status: 501, .. } => too_old("export"),
+        Error::Transport(_) => Error::Failed(format!(
+            "the export of volume {name} is incomplete: {error}; the log of the daemon on the volume's host may have the reason"
+        )),
+        error => error,
+    })
+}
+
+pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<()> {
+    let name = &args.volume.name;
+    let path = object("/volumes", name, "/import")?;
+    let labels = Vec::from_iter(
+        args.label
+            .iter()
+            .map(|(key, value)| format!("{key}={value}")),
+    );
+    let mut query = args.volume.query("force", args.force);
+    query.extend(labels.iter().map(|label| ("label", label.as_str())));
+    let archive = open(args).await?;
+    let sent = session.client.upload(&path, &query, archive).await;
+    let mut response = sent.map_err(|error| match &error {
+        Error::Api { status: 501, .. } => too_old("import"),
+        // An older daemon looks the volume up before it finds that it lacks the route.
+        Error::Api {
+            status: 404,
+            message,
+        } if message.ends_with("no such volume") => too_old("import"),
+        _ => error,
+    })?;
+    let mut json = Vec::new();
+    while let Some(bytes) = response.next().await? {
+        json.extend_from_slice(&bytes);
+    }
+    let answer: VolumeImported = api_types::from_json(&json).map_err(|error| Error::Answer {
+        path,
+        why: error.to_string(),
+    })?;
+    for warning in &answer.warnings {
+        session.console.line_err(format!("WARNING: {warning}"));
+    }
+    if !answer.claimed_on.is_empty() {
+        let host = &answer.claimed_on;
+        session.console.line_err(format!(
+            "volume {name} is claimed on {host}: its tasks run there"
+        ));
+    }
+    session.console.line(name)
+}
+
+async fn open(args: &ImportArgs) -> Result<Box<dyn AsyncRead + Send + Unpin>> {
+    let Some(path) = args.file.as_ref().filter(|file| file.as_os_str() != "-") else {
+        if std::io::stdin().is_terminal() {
+            return Err(Error::usage(
+                "cannot read an archive from a terminal: name its file, or send it through a pipe",
+            ));
+        }
+        return Ok(Box::new(tokio::io::stdin()));
+    };
+    let opened = match path.is_dir() {
+        true => Err(std::io::ErrorKind::IsADirectory.into()),
+        false => tokio::fs::File::open(path).await,
+    };
+    let what = format!("cannot open {}", path.display());
+    Ok(Box::new(
+        opened.map_err(|source| Error::File { what, source })?,
+    ))
+}
+
+fn too_old(verb: &str) -> Error {
+    Error::Failed(format!(
+        "the daemon runs a version that has no 'volume {verb}': upgrade it first"
+    ))
+}

@@ -1,0 +1,80 @@
+//! `volume claim` and `volume release`: an operator says which copy of a volume counts, or that none does.
+
+use super::claims::WITH_CLAIMS;
+use api_types::starling::VolumeClaim;
+use api_types::volume::VolumeList;
+use clap::Args;
+use client::{Error, Result};
+use console::confirm::confirmed;
+use console::session::{Session, object};
+use std::io::IsTerminal;
+
+/// Flags of `volume claim`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ClaimArgs {
+    /// Volume name
+    #[arg(value_name = "VOLUME")]
+    pub name: String,
+    /// Name or ID of the node that has the copy
+    #[arg(value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub node: String,
+}
+
+/// Flags of `volume release`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ReleaseArgs {
+    /// Volume names
+    #[arg(required = true, value_name = "VOLUME")]
+    pub names: Vec<String>,
+    /// Do not prompt for confirmation on a terminal
+    #[arg(short, long)]
+    pub force: bool,
+}
+
+pub(crate) async fn claim(session: &mut Session, args: &ClaimArgs) -> Result<()> {
+    let path = object("/swarm/claims", &args.name, "")?;
+    let query = [("node", args.node.as_str())];
+    session.client.post(&path, &query, None::<&()>).await?;
+    session.console.line(&args.name)
+}
+
+/// What the release of a volume gives up. `claim` is absent if it has none, or the claims could not be read.
+fn warning(volume: &str, claim: Option<&VolumeClaim>) -> String {
+    let who = match claim.map_or(&[][..], |it| it.services.as_slice()) {
+        [] => "the next service that mounts it".into(),
+        [service] => format!("service {service}"),
+        services => format!("each of the services {}", services.join(", ")),
+    };
+    let (data, unless) = match claim {
+        Some(claim) => (
+            format!("on {}", claim.host),
+            "there or on another node with a copy",
+        ),
+        None => ("on its hosts".into(), "on a node with a copy"),
+    };
+    format!(
+        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore an archive in its place, stop the services that mount it, run 'starling volume import --force --node NODE {volume} FILE', and start them again."
+    )
+}
+
+pub(crate) async fn release(session: &mut Session, args: &ReleaseArgs) -> Result<()> {
+    let query = [WITH_CLAIMS, ("services", "1")];
+    // The release reports what keeps this from being read.
+    let listed: Result<VolumeList> = session.client.get("/volumes", &query).await;
+    let ours = listed.ok().and_then(|it| it.starling);
+    let asks = !args.force && session.console.terminal && std::io::stdin().is_terminal();
+    let release = async |session: &mut Session, name: &str| {
+        let path = object("/swarm/claims", name, "")?;
+        let mut claims = ours.iter().flat_map(|it| &it.claims);
+        let warning = warning(name, claims.find(|claim| claim.volume == name));
+        if asks && !confirmed(session, &warning)? {
+            return Err(Error::Failed(format!("volume {name} was not released")));
+        }
+        session.client.delete(&path, &[]).await?;
+        if !asks {
+            session.console.line_err(warning);
+        }
+        Ok(name.to_owned())
+    };
+    session.each(&args.names, release).await
+}

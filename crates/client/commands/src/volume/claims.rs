@@ -1,0 +1,243 @@
+//! Volume claims and copies, as `volume` and `node` show them.
+
+use super::moves::summary;
+use api_types::Timestamp;
+use api_types::starling::{StarlingVolumeList, VolumeClaim, VolumeCopy};
+use api_types::swarm::Node;
+use api_types::volume::{Volume, VolumeList};
+use client::{Error, Result};
+use console::listing::{Format, Layout, Row, natural_order, row};
+use console::session::{Session, object};
+use notation::units::{human_duration, human_size};
+use std::collections::BTreeMap;
+
+/// The query parameter with which a manager adds the claims to its volume list. Other daemons ignore it.
+pub(crate) const WITH_CLAIMS: (&str, &str) = ("claims", "1");
+
+const SIZE_DIGITS: usize = 3;
+
+const CLAIMS: Layout = Layout {
+    headings: &[
+        ("Name", "VOLUME NAME"),
+        ("Host", "HOST"),
+        ("Status", "STATUS"),
+        ("Service", "SERVICE"),
+        ("NodeID", "NODE ID"),
+        ("Phase", "PHASE"),
+        ("Move", "MOVE"),
+        ("Retired", "RETIRED"),
+    ],
+    table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}",
+};
+
+const BOTH: Layout = Layout {
+    headings: &[
+        ("Driver", "DRIVER"),
+        ("Name", "VOLUME NAME"),
+        ("Claim", "CLAIM"),
+        ("Size", "SIZE"),
+        ("Age", "AGE"),
+    ],
+    table: r"{{.Driver}}\t{{.Name}}\t{{.Claim}}\t{{.Size}}\t{{.Age}}",
+};
+
+/// `volume ls --cluster`.
+pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -> Result<()> {
+    let Some(ours) = answer.starling else {
+        return Err(Error::Failed(
+            "this host does not know the cluster's volume claims: run the command on a manager that has a leader"
+                .into(),
+        ));
+    };
+    let mut claims = ours.claims;
+    claims.sort_by(|a, b| natural_order(&a.volume, &b.volume));
+    let line = |claim: VolumeClaim| {
+        let retired = claim
+            .retired
+            .iter()
+            .map(|it| format!("{}:{}", it.host, it.volume));
+        let phase = claim.moved.as_ref().map(|it| it.phase.clone());
+        row([
+            ("Phase", phase.unwrap_or_default().into()),
+            ("Move", summary(&claim).unwrap_or_default().into()),
+            ("Retired", Vec::from_iter(retired).join(",").into()),
+            ("Name", claim.volume.into()),
+            ("Host", claim.host.into()),
+            ("Status", claim.status.into()),
+            ("Service", claim.service.into()),
+            ("NodeID", claim.node_id.into()),
+        ])
+    };
+    format.write(session, &CLAIMS, claims.into_iter().map(line).collect())
+}
+
+fn on(what: &str, host: &str, status: &str) -> String {
+    match status {
+        "ready" => format!("{what} on {host}"),
+        status => format!("{what} on {host} ({status})"),
+    }
+}
+
+fn size(copy: &VolumeCopy) -> Option<String> {
+    (copy.size >= 0).then(|| human_size(copy.size, SIZE_DIGITS))
+}
+
+/// The default table of `volume ls`: this host's volumes, and the claimed ones of all hosts with their other copies.
+pub(crate) fn table(
+    volumes: &[Volume],
+    ours: &StarlingVolumeList,
+    now: Timestamp,
+) -> Result<String> {
+    let mut copies =
+        BTreeMap::from_iter(ours.copies.iter().map(|it| ((&it.name, &it.node_id), it)));
+    let mut local = BTreeMap::from_iter(volumes.iter().map(|it| (&it.name, it)));
+    let mut lines: Vec<(&str, &str, String, Option<&VolumeCopy>)> = Vec::new();
+    for claim in &ours.claims {
+        let key = (&claim.volume, &claim.node_id);
+        let copy = copies.get(&key).copied().filter(|it| it.state == "claimed");
+        if copy.is_some() {
+            copies.remove(&key);
+        }
+        if claim.local {
+            local.remove(&claim.volume);
+        }
+        let moving = summary(claim).map(|it| format!(", {it}"));
+        let text = on(&claim.service, &claim.host, &claim.status) + &moving.unwrap_or_default();
+        lines.push(("local", &claim.volume, text, copy));
+        // Nodes of 0.3.0 report no copies.
+        for old in &claim.retired {
+            let mut named = ours.copies.iter().filter(|it| it.name == old.volume);
+            if !named.any(|it| it.host == old.host) {
+                local.remove(&old.volume);
+                lines.push((
+                    "local",
+                    &old.volume,
+                    on("retired", &old.host, "ready"),
+                    None,
+                ));
+            }
+        }
+    }
+    for copy in copies.into_values() {
+        if copy.local {
+            local.remove(&copy.name);
+        }
+        let text = on(&copy.state, &copy.host, &copy.status);
+        lines.push(("local", &copy.name, text, Some(copy)));
+    }
+    let plain = local.into_values();
+    let plain = plain.map(|it| (it.driver.as_str(), it.name.as_str(), String::new(), None));
+    let mut lines = Vec::from_iter(plain.chain(lines));
+    lines.sort_by(|a, b| natural_order(a.1, b.1));
+    let line = |(driver, name, claim, copy): (&str, &str, String, Option<&VolumeCopy>)| -> Row {
+        let written_at = copy.and_then(|it| it.written_at);
+        let age = written_at.map(|at| human_duration(now.since(at)));
+        row([
+            ("Driver", driver.into()),
+            ("Name", name.into()),
+            ("Claim", claim.into()),
+            ("Size", copy.and_then(size).unwrap_or_default().into()),
+            ("Age", age.unwrap_or_default().into()),
+        ])
+    };
+    Format::default().render(&BOTH, lines.into_iter().map(line).collect())
+}
+
+/// The warnings about the volumes that the swarm loses with a node. If they cannot be read, the removal fails too.
+pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<String> {
+    let read = async {
+        let volumes: VolumeList = session.client.get("/volumes", &[WITH_CLAIMS]).await?;
+        let Some(ours) = volumes
+            .starling
+            .filter(|it| *it != StarlingVolumeList::default())
+        else {
+            return Ok(Vec::new());
+        };
+        let node: Node = session
+            .client
+            .get(&object("/nodes", node, "")?, &[])
+            .await?;
+        let host = &node.description.hostname;
+        let claims = ours.claims.iter().filter(|it| it.node_id == node.id);
+        let claims = claims.map(|it| {
+            format!("volume {} of service {} is on {host}: its tasks wait until you import or release it", it.volume, it.service)
+        });
+        let copies = ours
+            .copies
+            .iter()
+            .filter(|it| it.node_id == node.id && it.state != "claimed");
+        let copies = copies.map(|it| {
+            format!("the {} copy {} is on {host}: the swarm forgets it with the node, and its data stays there", it.state, it.name)
+        });
+        Ok::<_, Error>(claims.chain(copies).collect())
+    };
+    read.await.unwrap_or_default()
+}
+
+/// Warns about tasks that cannot leave a node that was just drained. Errors are ignored, since the drain has succeeded.
+pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
+    let answer: Result<VolumeList> = session.client.get("/volumes", &[WITH_CLAIMS]).await;
+    let claims = answer.ok().and_then(|answer| answer.starling);
+    let claims = claims.into_iter().flat_map(|ours| ours.claims);
+    for claim in claims.filter(|claim| claim.node_id == node) {
+        session.console.line_err(format!(
+            "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again or 'starling volume move' has moved it",
+            claim.volume, claim.service, claim.host
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_here_is_not_the_claimed_one_of_another_host() {
+        let volume = |name: &str| Volume {
+            driver: "local".into(),
+            name: name.into(),
+            ..Volume::default()
+        };
+        let claim = |name: &str, host: &str, status: &str| VolumeClaim {
+            volume: name.into(),
+            node_id: host.into(),
+            host: host.into(),
+            status: status.into(),
+            service: "db".into(),
+            local: host == "m1",
+            ..VolumeClaim::default()
+        };
+        let now = Timestamp::new(1_000_000, 0);
+        let copy = |name: &str, host: &str, state: &str| VolumeCopy {
+            name: name.into(),
+            state: state.into(),
+            node_id: host.into(),
+            host: host.into(),
+            status: "ready".into(),
+            local: host == "m1",
+            size: 2_000_000,
+            written_at: Some(Timestamp::new(1_000_000 - 7200, 0)),
+            ..VolumeCopy::default()
+        };
+        let ours = StarlingVolumeList {
+            claims: vec![claim("data", "w1", "down"), claim("wal", "m1", "ready")],
+            copies: vec![
+                copy("wal", "m1", "claimed"),
+                copy("wal", "w2", "released"),
+                copy("wal.old", "m1", "retired"),
+            ],
+        };
+        let volumes = ["data", "wal", "wal.old"].map(volume);
+        let text = table(&volumes, &ours, now).unwrap();
+        let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
+        let expected = [
+            "DRIVER    VOLUME NAME   CLAIM             SIZE      AGE",
+            "local     data",
+            "local     data          db on w1 (down)",
+            "local     wal           db on m1          2MB       2 hours",
+            "local     wal           released on w2    2MB       2 hours",
+            "local     wal.old       retired on m1     2MB       2 hours",
+        ];
+        assert_eq!(lines, expected);
+    }
+}

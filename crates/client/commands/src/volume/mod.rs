@@ -1,0 +1,336 @@
+//! `volume`: manages this host's volumes and the swarm's volume claims.
+
+mod archive;
+mod claim;
+pub(crate) mod claims;
+pub mod moves;
+
+use crate::parse::lists::{key_value, label, map};
+use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
+use claim::{ClaimArgs, ReleaseArgs};
+use claims::WITH_CLAIMS;
+use clap::{Args, Subcommand};
+use client::{Error, Result};
+use console::confirm::confirmed;
+use console::inspect::{InspectFormat, inspect};
+use console::listing::{Format, Layout, Row, natural_order, row};
+use console::session::{Session, filter_query, filters, object};
+use moves::MoveArgs;
+use notation::units::human_size;
+
+const LAYOUT: Layout = Layout {
+    headings: &[
+        ("Driver", "DRIVER"),
+        ("Name", "VOLUME NAME"),
+        ("Scope", "SCOPE"),
+        ("Mountpoint", "MOUNTPOINT"),
+        ("Labels", "LABELS"),
+        ("Label", ""),
+        ("Links", "LINKS"),
+        ("Size", "SIZE"),
+        ("Availability", "AVAILABILITY"),
+        ("Group", "GROUP"),
+        ("Status", "STATUS"),
+    ],
+    table: r"{{.Driver}}\t{{.Name}}",
+};
+const SIZE_DIGITS: usize = 4;
+
+/// The subcommands for volumes.
+#[derive(Debug, Clone, Subcommand)]
+pub enum VolumeCommand {
+    /// Create a volume
+    #[command(
+        after_help = "Examples:\n  starling volume create data\n  starling volume create -o type=tmpfs -o device=tmpfs -o o=size=64m scratch"
+    )]
+    Create(CreateArgs),
+    /// List volumes
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Display detailed information on one or more volumes
+    Inspect(InspectArgs),
+    /// Remove one or more unused volumes
+    #[command(visible_alias = "remove")]
+    Rm(RmArgs),
+    /// Write the content of a volume to a tar archive
+    #[command(
+        after_help = "On a manager, a claimed volume is read from its node.\n\nExamples:\n  starling volume export data -o data.tar\n  starling volume export data | gzip >data.tar.gz"
+    )]
+    Export(archive::ExportArgs),
+    /// Create a volume, or replace its content, from a tar archive
+    #[command(
+        after_help = "On a manager, a claimed volume is restored on its node. Any other volume is\nclaimed where it is imported, so that its service starts there. With --force\nand --node, the archive takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume import data data.tar.gz\n  starling volume import --force --node w2 data <data.tar"
+    )]
+    Import(archive::ImportArgs),
+    /// Remove unused local volumes
+    Prune(PruneArgs),
+    /// Move a claimed volume and its tasks to another node
+    #[command(
+        after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
+    )]
+    Move(MoveArgs),
+    /// Give a volume's claim to its copy on a node, even if another copy is newer
+    #[command(
+        after_help = "Run this on a manager. 'volume ls' lists the copies. The others are kept.\n\nExample:\n  starling volume claim data w1"
+    )]
+    Claim(ClaimArgs),
+    /// Release volume claims; tasks may then start on another host with an empty volume
+    #[command(
+        after_help = "Run this on a manager. The volume stays on its host, and 'volume ls' lists it as released.\n\nExample:\n  starling volume release data"
+    )]
+    Release(ReleaseArgs),
+}
+
+/// Flags of `volume create`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct CreateArgs {
+    /// Name of the volume (default: a generated name)
+    #[arg(value_name = "VOLUME")]
+    pub name: Option<String>,
+    /// Volume driver name
+    #[arg(short, long, value_name = "DRIVER", default_value = "local")]
+    pub driver: String,
+    /// Set labels (NAME=VALUE)
+    #[arg(long, value_name = "LABEL", value_parser = label)]
+    pub label: Vec<(String, String)>,
+    /// Set driver-specific options (NAME=VALUE)
+    #[arg(short, long, value_name = "OPTION", value_parser = key_value)]
+    pub opt: Vec<(String, String)>,
+}
+
+/// Flags of `volume ls`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ListArgs {
+    /// Filter by name=, driver=, label=, scope= or dangling=
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    pub filter: Vec<String>,
+    /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Name}}'
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<String>,
+    /// Only display volume names
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service, NodeID, Phase, Move and
+    /// Retired
+    #[arg(long)]
+    pub cluster: bool,
+}
+
+/// Flags of `volume inspect`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct InspectArgs {
+    /// Volume names
+    #[arg(required = true, value_name = "VOLUME")]
+    pub names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) format: InspectFormat,
+}
+
+/// Flags of `volume rm`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct RmArgs {
+    /// Volume names
+    #[arg(required = true, value_name = "VOLUME")]
+    pub names: Vec<String>,
+    /// Do not fail if the volume does not exist, or if a service without tasks mounts it
+    #[arg(short, long)]
+    pub force: bool,
+    /// Remove the copy of a claimed volume on this node, from a manager
+    #[arg(long, value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub node: Option<String>,
+}
+
+/// Flags of `volume prune`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct PruneArgs {
+    /// Remove all unused volumes, not just anonymous ones
+    #[arg(short, long)]
+    pub all: bool,
+    /// Filter by label= or label!=
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub filter: Vec<String>,
+    /// Do not prompt for confirmation
+    #[arg(short, long)]
+    pub force: bool,
+}
+
+/// Runs the subcommand.
+pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
+    match command {
+        VolumeCommand::Create(args) => {
+            let request = VolumeCreateRequest {
+                driver: args.driver.clone(),
+                driver_opts: map(&args.opt),
+                labels: map(&args.label),
+                name: args.name.clone().unwrap_or_default(),
+            };
+            let created: Volume = session
+                .client
+                .post_json("/volumes/create", &[], Some(&request))
+                .await?;
+            session.console.line(&created.name)
+        }
+        VolumeCommand::Export(args) => archive::export(session, args).await,
+        VolumeCommand::Import(args) => archive::import(session, args).await,
+        VolumeCommand::Ls(args) => list(session, args).await,
+        VolumeCommand::Inspect(args) => {
+            inspect(session, &args.names, &args.format, inspect_one).await
+        }
+        VolumeCommand::Rm(args) => {
+            let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+            let volumes = match &args.node {
+                Some(node) => object("/nodes", node, "/engine/volumes")?,
+                None => "/volumes".into(),
+            };
+            session
+                .each(&args.names, async |session: &mut Session, name: &str| {
+                    let path = object(&volumes, name, "")?;
+                    session.client.delete(&path, query).await?;
+                    Ok(name.to_owned())
+                })
+                .await
+        }
+        VolumeCommand::Prune(args) => prune(session, args).await,
+        VolumeCommand::Move(args) => moves::run(session, args).await,
+        VolumeCommand::Claim(args) => claim::claim(session, args).await,
+        VolumeCommand::Release(args) => claim::release(session, args).await,
+    }
+}
+
+pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {
+    let path = object("/volumes", name, "")?;
+    session.client.get_bytes(&path, &[]).await
+}
+
+async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
+    let wanted = filter_query(&filters(&args.filter)?);
+    // Output for scripts lists only this host's volumes.
+    let with_claims = args.cluster || (!args.quiet && args.format.is_none());
+    let query: Vec<(&str, &str)> = wanted
+        .iter()
+        .map(|filters| ("filters", filters.as_str()))
+        .chain(with_claims.then_some(WITH_CLAIMS))
+        .collect();
+    let answer: VolumeList = session.client.get("/volumes", &query).await?;
+    for warning in answer.warnings.iter().flatten() {
+        session.console.line_err(warning);
+    }
+    // A volume has no ID, so its name is used.
+    let names_only = args.quiet
+        && args
+            .format
+            .as_deref()
+            .is_none_or(|format| format == "table");
+    let format = Format {
+        format: if names_only {
+            Some("{{.Name}}".to_owned())
+        } else {
+            args.format.clone()
+        },
+        quiet: false,
+    };
+    if args.cluster {
+        return claims::list(session, &format, answer);
+    }
+    let mut volumes = answer.volumes.unwrap_or_default();
+    if let Some(ours) = answer
+        .starling
+        .filter(|it| !it.claims.is_empty() || !it.copies.is_empty())
+    {
+        let table = claims::table(&volumes, &ours, api_types::Timestamp::now())?;
+        return session.console.write(table.as_bytes());
+    }
+    volumes.sort_by(|a, b| natural_order(&a.name, &b.name));
+    format.write(session, &LAYOUT, volumes.iter().map(volume_row).collect())
+}
+
+pub(crate) fn volume_row(volume: &Volume) -> Row {
+    let labels = volume.labels.clone().unwrap_or_default();
+    let pairs = labels.iter().map(|(name, value)| format!("{name}={value}"));
+    let (links, size) = match &volume.usage_data {
+        Some(usage) => (
+            usage.ref_count.to_string(),
+            human_size(usage.size, SIZE_DIGITS),
+        ),
+        None => ("N/A".to_owned(), "N/A".to_owned()),
+    };
+    row([
+        ("Driver", volume.driver.clone().into()),
+        ("Name", volume.name.clone().into()),
+        ("Scope", volume.scope.clone().into()),
+        ("Mountpoint", volume.mountpoint.clone().into()),
+        ("Labels", pairs.collect::<Vec<_>>().join(",").into()),
+        ("Label", serde_json::json!(labels)),
+        ("Links", links.into()),
+        ("Size", size.into()),
+        // These fields only apply to cluster volumes.
+        ("Availability", "N/A".into()),
+        ("Group", "N/A".into()),
+        ("Status", "N/A".into()),
+    ])
+}
+
+async fn prune(session: &mut Session, args: &PruneArgs) -> Result<()> {
+    let mut wanted = filters(&args.filter)?;
+    if args.all {
+        if wanted.contains("all") {
+            return Err(Error::usage(
+                "conflicting options: cannot specify both --all and --filter all=1",
+            ));
+        }
+        wanted.add("all", "true");
+    }
+    let which = if args.all { "all" } else { "anonymous" };
+    if !args.force
+        && !confirmed(
+            session,
+            &format!(
+                "WARNING! This will remove {which} local volumes not used by at least one container."
+            ),
+        )?
+    {
+        return Err(Error::Failed("volume prune has been cancelled".to_owned()));
+    }
+    let query = filter_query(&wanted);
+    let query: Vec<(&str, &str)> = query
+        .iter()
+        .map(|filters| ("filters", filters.as_str()))
+        .collect();
+    let answer: VolumePruneResponse = session
+        .client
+        .post_json("/volumes/prune", &query, None::<&()>)
+        .await?;
+    for warning in &answer.warnings {
+        session.console.line_err(warning);
+    }
+    let deleted = answer.volumes_deleted.unwrap_or_default();
+    if !deleted.is_empty() {
+        session
+            .console
+            .line(format!("Deleted Volumes:\n{}\n", deleted.join("\n")))?;
+    }
+    let bytes = i64::try_from(answer.space_reclaimed).unwrap_or(i64::MAX);
+    session.console.line(format!(
+        "Total reclaimed space: {}",
+        human_size(bytes, SIZE_DIGITS)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line() {
+        let volume = Volume {
+            driver: "local".into(),
+            name: "data".into(),
+            scope: "local".into(),
+            ..Volume::default()
+        };
+        let text = Format::default()
+            .render(&LAYOUT, vec![volume_row(&volume)])
+            .unwrap();
+        assert_eq!(text, "DRIVER    VOLUME NAME\nlocal     data\n");
+    }
+}

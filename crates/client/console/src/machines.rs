@@ -1,0 +1,13 @@
+//! What `machine` needs from the store of contexts.
+
+use client::{Host, Result};
+
+/// The contexts of machines. Each has the name of its machine.
+pub trait Contexts {
+    /// Fails if the name is invalid, or belongs to a context that was not made for a machine.
+    fn check(&self, name: &str) -> Result<()>;
+    /// Creates or replaces the context.
+    fn save(&self, name: &str, host: &Host) -> Result<()>;
+    /// Removes the context, if it was made for a machine.
+    fn remove(&self, name: &str) -> Result<()>;
+}
