@@ -48,10 +48,10 @@ impl Drop for RequestBody {
         let left = self.0.take().filter(|body| !body.is_end_stream());
         // If the runtime is gone, the connection closes anyway.
         if let (Some(body), Ok(runtime)) = (left, Handle::try_current()) {
-            runtime.spawn(async move {
+            runtime.spawn(isolation::plain::boxed(async move {
                 let mut chunks = Limited::new(body, MAX_JSON).into_data_stream();
                 while let Some(Ok(_)) = chunks.next().await {}
-            });
+            }));
         }
     }
 }
@@ -241,7 +241,7 @@ const WAITING_CHUNKS: usize = 16;
 /// a client that is still sending would see a broken pipe instead of the error response.
 pub(crate) fn incoming(body: RequestBody) -> impl Stream<Item = io::Result<Bytes>> + Send {
     let (sender, receiver) = mpsc::channel(WAITING_CHUNKS);
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         let mut chunks = body.take().into_data_stream();
         let mut is_wanted = true;
         while let Some(chunk) = chunks.next().await {

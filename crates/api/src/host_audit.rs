@@ -64,7 +64,7 @@ impl HostAudit {
             _done,
         };
         let is_first = {
-            let mut queue = self.queue.lock().unwrap_or_else(isolation::poisoned);
+            let mut queue = isolation::lock(&self.queue);
             if queue.len() >= MAX_QUEUED {
                 return lost(&"too many records wait for the disk", record);
             }
@@ -73,7 +73,7 @@ impl HostAudit {
         };
         if is_first {
             // In a task of its own, so that a record that is late is still written.
-            tokio::spawn(self.clone().write_queue());
+            isolation::plain::spawn(self.clone().write_queue());
         }
         drop(tokio::time::timeout(DISK_WAIT, done).await);
     }
@@ -84,7 +84,7 @@ impl HostAudit {
         tokio::task::yield_now().await;
         let queue = Arc::clone(&self.queue);
         let written = self.with_dir(move |dir| {
-            let mut all = mem::take(&mut *queue.lock().unwrap_or_else(isolation::poisoned));
+            let mut all = mem::take(&mut *isolation::lock(&queue));
             all.sort_by(|a, b| a.file.cmp(&b.file));
             for of_file in all.chunk_by(|a, b| a.file == b.file) {
                 let records = of_file.iter().map(|queued| &queued.record);
@@ -113,7 +113,7 @@ impl HostAudit {
             records.sort_by_key(|record| record.time.unix_nanos());
             records
         };
-        Ok(tokio::task::spawn_blocking(parse).await?)
+        Ok(isolation::plain::spawn_blocking(parse).await?)
     }
 
     async fn with_dir<T: Send + 'static>(
@@ -121,7 +121,7 @@ impl HostAudit {
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let dir = Arc::clone(&self.dir).lock_owned().await;
-        tokio::task::spawn_blocking(move || work(&dir)).await?
+        isolation::plain::spawn_blocking(move || work(&dir)).await?
     }
 }
 

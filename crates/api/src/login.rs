@@ -56,7 +56,7 @@ impl Login {
             _share: share,
         };
         let watched = Arc::clone(&login);
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let revoked = async {
                 stop.run_until_cancelled(watched.revoked(&api, changes))
                     .await;

@@ -24,7 +24,7 @@ pub struct Lookups(Arc<Mutex<BTreeMap<(String, Reference), Instant>>>);
 
 impl Lookups {
     fn recent(&self) -> MutexGuard<'_, BTreeMap<(String, Reference), Instant>> {
-        let mut all = self.0.lock().unwrap_or_else(isolation::poisoned);
+        let mut all = isolation::lock(&self.0);
         all.retain(|_, at| at.elapsed() < LOOKUP_LIFE);
         all
     }

@@ -165,7 +165,7 @@ async fn serve_peers<C>(
             .serve_connection_with_upgrades(stream, service)
             .into_owned();
         let connection = graceful.watch(connection);
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "an API connection ended");
             }

@@ -151,13 +151,13 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         )
         .ok();
     let collector = images.clone();
-    tokio::task::spawn_blocking(move || {
+    isolation::plain::spawn_blocking(move || {
         if let Err(error) = collector.gc() {
             tracing::warn!(%error, "unused layers could not be removed");
         }
     });
     let hub = EventHub::default();
-    tokio::spawn(events::of_engine(&engine, hub.clone()));
+    isolation::plain::spawn(events::of_engine(&engine, hub.clone()));
     let mut swarm_config = SwarmConfig::new(config.data_root.join("swarm"));
     swarm_config.standby_dir = Some(config.exec_root.join("standby"));
     swarm_config.unlock_key = config.unlock_key.clone();
@@ -168,7 +168,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let (monitors, of_monitors) = mpsc::channel(1);
     if let Some(socket) = monitor_socket {
         let relay = node::monitor::serve(socket, swarm.clone(), monitors.clone());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(relay));
+        isolation::plain::spawn(stop.clone().run_until_cancelled_owned(relay));
     }
     let tasks = executor::Tasks::new(engine.clone());
     let parts = Parts {
@@ -184,9 +184,9 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         monitors,
         standalone_containers: Arc::default(),
     };
-    tokio::spawn(Collector::of(&parts).alone(swarm.clone()));
-    tokio::spawn(crate::devices::follow(host.clone(), swarm.clone()));
-    let members = tokio::spawn(membership::follow(parts, stop.clone()));
+    isolation::plain::spawn(Collector::of(&parts).alone(swarm.clone()));
+    isolation::plain::spawn(crate::devices::follow(host.clone(), swarm.clone()));
+    let members = isolation::plain::spawn(membership::follow(parts, stop.clone()));
     if let Some(address) = config.metrics_addr.clone() {
         exporter::start(address, &host, engine.clone(), swarm.clone());
     }
@@ -198,7 +198,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         swarm: swarm.clone(),
         events: hub.clone(),
     };
-    tokio::spawn(reloader.run(reloads));
+    isolation::plain::spawn(reloader.run(reloads));
     let api = Api {
         lookups: Default::default(),
         actor: model::Actor::root().into(),
@@ -218,22 +218,22 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     let mut servers: Vec<_> = listeners
         .into_iter()
-        .map(|l| tokio::spawn(api::serve(api.clone(), l, stop.clone())))
+        .map(|l| isolation::plain::spawn(api::serve(api.clone(), l, stop.clone())))
         .collect();
     servers.extend(tcp.serve(&api, &stop));
     let users = crate::user_port::serve(api.clone(), swarm.clone(), stop.clone());
-    servers.push(tokio::spawn(users));
+    servers.push(isolation::plain::spawn(users));
     let manager = Peer::Manager {
         allows_privileged: config.allow_privileged_services,
     };
-    servers.push(tokio::spawn(api::serve_connections(
+    servers.push(isolation::plain::spawn(api::serve_connections(
         api.clone(),
         ReceiverStream::new(of_monitors).map(Ok),
         Peer::Monitor,
         stop.clone(),
     )));
     let of_managers = ReceiverStream::new(of_managers).map(Ok);
-    servers.push(tokio::spawn(api::serve_connections(
+    servers.push(isolation::plain::spawn(api::serve_connections(
         api,
         of_managers,
         manager,

@@ -25,8 +25,7 @@ impl Devices {
     }
 
     pub(crate) fn offer(&self) -> Offer {
-        let offer = self.offer.lock();
-        offer.unwrap_or_else(isolation::poisoned).clone()
+        isolation::lock(&self.offer).clone()
     }
 
     /// Reads the files, and returns whether the offer has changed.
@@ -35,7 +34,7 @@ impl Devices {
         let before = self.offer();
         let now = registry.offer(&self.settings.configured_kinds, &before);
         let has_changed = now != before;
-        *self.offer.lock().unwrap_or_else(isolation::poisoned) = now;
+        *isolation::lock(&self.offer) = now;
         has_changed
     }
 
@@ -74,7 +73,7 @@ async fn follow_until_error(host: Arc<Host>, swarm: Swarm) -> std::io::Result<()
     loop {
         let watch = Watch::new(&host.devices.settings.spec_dirs);
         let reader = Arc::clone(&host);
-        if tokio::task::spawn_blocking(move || reader.devices.refresh()).await? {
+        if isolation::plain::spawn_blocking(move || reader.devices.refresh()).await? {
             swarm.introduce_again();
         }
         watch?.changed().await?;

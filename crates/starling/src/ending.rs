@@ -43,7 +43,7 @@ pub(crate) async fn host_shuts_down(exec_root: &Path) -> bool {
     if exec_root.join(sandbox::SHUTDOWN_MARK).exists() {
         return true;
     }
-    let answer = tokio::task::spawn_blocking(sandbox::systemd::is_stopping).await;
+    let answer = isolation::plain::spawn_blocking(sandbox::systemd::is_stopping).await;
     let answer = answer.unwrap_or_else(|error| Err(error.into()));
     answer.unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot ask systemd whether the host is shutting down");

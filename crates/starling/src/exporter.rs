@@ -88,5 +88,5 @@ pub(crate) fn start(address: (String, u16), host: &Host, engine: Engine, swarm: 
         swarm.write_metrics(page);
         engine.write_metrics(page, &SHOWN_LABELS);
     };
-    tokio::spawn(async move { metrics::serve(listen(address).await, collect).await });
+    isolation::plain::spawn(async move { metrics::serve(listen(address).await, collect).await });
 }

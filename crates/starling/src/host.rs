@@ -43,12 +43,12 @@ impl Host {
 
     /// The current configuration.
     pub(crate) fn config(&self) -> Arc<Config> {
-        let config = self.config.read().unwrap_or_else(isolation::poisoned);
+        let config = isolation::read_lock(&self.config);
         Arc::clone(&config)
     }
 
     pub(crate) fn set_config(&self, config: Config) {
-        *self.config.write().unwrap_or_else(isolation::poisoned) = Arc::new(config);
+        *isolation::write_lock(&self.config) = Arc::new(config);
     }
 
     /// The engine's permanent ID.
@@ -79,8 +79,7 @@ impl node::Host for Host {
     }
 
     fn set_network_warnings(&self, warnings: Vec<String>) {
-        let known = self.network_warnings.write();
-        let mut known = known.unwrap_or_else(isolation::poisoned);
+        let mut known = isolation::write_lock(&self.network_warnings);
         for new in warnings.iter().filter(|new| !known.contains(new)) {
             tracing::warn!("{new}");
         }

@@ -62,13 +62,13 @@ impl TcpSockets {
             let plain = TcpListenerStream::new(listener).inspect_ok(set_socket_options);
             let (api, stop) = (api.clone(), stop.clone());
             match self.tls.clone() {
-                Some(tls) => tokio::spawn(serve_connections(
+                Some(tls) => isolation::plain::spawn(serve_connections(
                     api,
                     handshakes(plain, move |tcp| accept(tcp, tls.clone())),
                     Peer::Client,
                     stop,
                 )),
-                None => tokio::spawn(serve_connections(api, plain, Peer::Client, stop)),
+                None => isolation::plain::spawn(serve_connections(api, plain, Peer::Client, stop)),
             }
         };
         self.listeners.into_iter().map(serve).collect()

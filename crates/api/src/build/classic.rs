@@ -47,7 +47,7 @@ pub(crate) async fn build(call: Call) -> Result<Response<Body>, ApiError> {
         _ => Style::Text(Text::default()),
     };
     // A separate task is not blocked by a slow client. It is aborted when the client disconnects.
-    let task = AbortOnDropHandle::new(tokio::spawn({
+    let task = AbortOnDropHandle::new(isolation::plain::spawn({
         let feed = feed.clone();
         async move {
             let built = isolation::catch_async(run_build(builds, call, &feed)).await;

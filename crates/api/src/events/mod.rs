@@ -120,7 +120,7 @@ impl EventHub {
     pub fn publish(&self, event: Event) {
         metrics::RECORDED.events.inc();
         let event = Arc::new(event);
-        let mut kept = self.0.kept.lock().unwrap_or_else(isolation::poisoned);
+        let mut kept = isolation::lock(&self.0.kept);
         let retained = || Retained::Event(event.clone());
         match &event.starling {
             Some(of) if event.kind == TASK => kept.tasks.push(of.index, retained()),
@@ -143,7 +143,7 @@ impl EventHub {
 
     /// As [`EventHub::publish`], but the event is built only for a reader.
     pub fn publish_task(&self, change: TaskChange) {
-        let mut kept = self.0.kept.lock().unwrap_or_else(isolation::poisoned);
+        let mut kept = isolation::lock(&self.0.kept);
         if self.0.with_tasks.receiver_count() > 0 {
             drop(kept);
             return self.publish(change.event());
@@ -155,7 +155,7 @@ impl EventHub {
     /// Declares that all further cluster events have an index above `index`, and that earlier ones are unknown. Call
     /// this when the host becomes a manager, after it installs a snapshot, and when events were missed.
     pub fn begin_after(&self, index: u64) {
-        let mut kept = self.0.kept.lock().unwrap_or_else(isolation::poisoned);
+        let mut kept = isolation::lock(&self.0.kept);
         if kept.swarm.floor.is_some() {
             std::mem::take(&mut kept.gap).cancel();
         }
@@ -165,14 +165,14 @@ impl EventHub {
 
     /// Returns a token that is canceled when this manager next misses cluster events.
     pub(crate) fn next_gap(&self) -> CancellationToken {
-        let kept = self.0.kept.lock().unwrap_or_else(isolation::poisoned);
+        let kept = isolation::lock(&self.0.kept);
         kept.gap.clone()
     }
 
     /// Declares that no more indexed events follow, because this host is no longer a manager. Clients cannot resume by
     /// index here, but published events can still be found by time.
     pub fn end(&self) {
-        let mut kept = self.0.kept.lock().unwrap_or_else(isolation::poisoned);
+        let mut kept = isolation::lock(&self.0.kept);
         if kept.swarm.floor.take().is_some() {
             std::mem::take(&mut kept.gap).cancel();
         }
@@ -185,7 +185,7 @@ impl EventHub {
         past: Replay,
         tasks: bool,
     ) -> Result<Subscription, EventsExpired> {
-        let kept = self.0.kept.lock().unwrap_or_else(isolation::poisoned);
+        let kept = isolation::lock(&self.0.kept);
         let rings = [Some(&kept.swarm), tasks.then_some(&kept.tasks)];
         let rings: Vec<_> = rings.into_iter().flatten().collect();
         let mut events: Vec<Arc<Event>> = Vec::new();

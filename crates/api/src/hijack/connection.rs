@@ -24,7 +24,7 @@ impl Connection {
     }
 
     fn lock_stream(&self) -> MutexGuard<'_, Option<Box<dyn Duplex>>> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 
     fn with<T>(

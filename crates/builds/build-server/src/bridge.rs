@@ -96,7 +96,7 @@ async fn build(
         solved.config().to_vec().into(),
     )]
     .into();
-    let mut results = job.results.lock().unwrap_or_else(isolation::poisoned);
+    let mut results = isolation::lock(&job.results);
     let id = format!("{}/{}", job.solve_request.reference, results.len());
     results.push(solved);
     Ok(BridgeResult {
@@ -117,7 +117,7 @@ pub(crate) fn evaluate(connection: &Connection, request: &EvaluateRequest) -> Re
 pub(crate) fn result(connection: &Connection, id: &str) -> Result<Solved> {
     let found = id.rsplit_once('/').and_then(|(job, number)| {
         let job = connection.jobs.get(job)?;
-        let results = job.results.lock().unwrap_or_else(isolation::poisoned);
+        let results = isolation::lock(&job.results);
         results.get(number.parse::<usize>().ok()?).cloned()
     });
     found.ok_or_else(|| {

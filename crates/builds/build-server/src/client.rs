@@ -209,7 +209,7 @@ impl Session for Client {
 
     async fn upload(&self, name: &str) -> io::Result<Reader> {
         if name == BODY
-            && let Some(body) = self.body.lock().unwrap_or_else(isolation::poisoned).take()
+            && let Some(body) = isolation::lock(&self.body).take()
         {
             return Ok(body);
         }
@@ -227,7 +227,7 @@ impl Session for Client {
             self.open(names::FILE_SEND, names::EXPORTER_ID, &number.to_string())?;
         let (pipe, mut bytes) = tokio::io::duplex(PIPE);
         let (whole, is_whole) = oneshot::channel();
-        let sending = tokio::spawn(async move {
+        let sending = isolation::plain::spawn(async move {
             let sent = output.copy_from(&mut bytes).await;
             if sent.is_ok() && is_whole.await.is_ok() {
                 output.finish().await;

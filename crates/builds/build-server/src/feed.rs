@@ -46,7 +46,7 @@ impl Feed {
     }
 
     fn waiting(&self) -> MutexGuard<'_, EventQueue> {
-        self.0.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0.0)
     }
 
     fn push(&self, mut event: Event) {

@@ -45,10 +45,10 @@ impl Drop for JobGuard {
         // A fast build may finish before the client requests its progress, or another build requests its result.
         let (registration, closed) = (self.registration.take(), self.closed.clone());
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
+            runtime.spawn(isolation::plain::boxed(async move {
                 let _ = tokio::time::timeout(RENDEZVOUS_TIMEOUT, closed.cancelled()).await;
                 drop(registration);
-            });
+            }));
         }
     }
 }

@@ -83,7 +83,7 @@ impl Builder {
             })
         });
         let shared = open.await?;
-        tokio::spawn(shared.cache.clone().maintain());
+        isolation::plain::spawn(shared.cache.clone().maintain());
         Ok(Self(Arc::new(shared)))
     }
 
@@ -91,7 +91,7 @@ impl Builder {
     pub async fn close(&self) {
         let cache = self.0.cache.clone();
         // `save` logs its own errors.
-        let _ = tokio::task::spawn_blocking(move || cache.save()).await;
+        let _ = isolation::plain::spawn_blocking(move || cache.save()).await;
     }
 
     /// Runs a build.

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use images::{Digest, ImageId, Images};
+use isolation::lock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
@@ -167,10 +168,6 @@ pub(crate) struct Cache {
     record_stores: Vec<Box<dyn RecordStore>>,
     budget: Budget,
     wake: Notify,
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(isolation::poisoned)
 }
 
 impl Cache {

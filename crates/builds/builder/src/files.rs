@@ -189,7 +189,7 @@ impl Files {
         question: Option<String>,
         work: impl FnOnce(&dyn Listed, &Cancel) -> Result<Hashed> + Send + 'static,
     ) -> Result<Hashed> {
-        let hashes = || self.hashes.lock().unwrap_or_else(isolation::poisoned);
+        let hashes = || isolation::lock(&self.hashes);
         let (name, key) = match source {
             Source::Context(_) => ("context", None),
             Source::Snapshot(snapshot) => (

@@ -3,9 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use isolation::lock;
 use tokio::sync::Notify;
 
-use crate::cache::lock;
 use crate::progress::Vertex;
 
 /// The number of commands that may run concurrently even with fewer CPUs: many commands wait for the network.

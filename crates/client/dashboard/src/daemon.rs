@@ -8,8 +8,9 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use isolation::lock;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 /// The idle connections that are kept: as many as a browser uses at a time.
 const MAX_IDLE: usize = 6;
@@ -67,7 +68,7 @@ impl Daemon {
             stream.map_err(|err| Refusal::new(StatusCode::BAD_GATEWAY, err.to_string()))?;
         let connected = handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = connected.map_err(|err| self.lost(err))?;
-        tokio::spawn(connection.with_upgrades());
+        isolation::plain::spawn(connection.with_upgrades());
         let response = sender.send_request(request).await;
         self.keep(sender);
         response.map_err(|err| self.lost(err))
@@ -87,7 +88,7 @@ impl Daemon {
     /// Keeps the connection once its response has been read to the end.
     fn keep(&self, mut sender: Sender) {
         let idle = Arc::clone(&self.idle);
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             if sender.ready().await.is_ok() {
                 let mut idle = lock(&idle);
                 if idle.len() < MAX_IDLE {
@@ -96,8 +97,4 @@ impl Daemon {
             }
         });
     }
-}
-
-fn lock(idle: &Mutex<Vec<Sender>>) -> MutexGuard<'_, Vec<Sender>> {
-    idle.lock().unwrap_or_else(isolation::poisoned)
 }

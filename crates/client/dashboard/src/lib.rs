@@ -92,7 +92,7 @@ impl Dashboard {
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .serve_connection(TokioIo::new(stream), service);
-            tokio::spawn(connection.with_upgrades());
+            isolation::plain::spawn(connection.with_upgrades());
         }
     }
 }

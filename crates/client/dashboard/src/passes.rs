@@ -60,7 +60,7 @@ impl<T> Passes<T> {
     }
 
     fn valid(&self) -> MutexGuard<'_, VecDeque<Pass<T>>> {
-        let mut issued = self.issued.lock().unwrap_or_else(isolation::poisoned);
+        let mut issued = isolation::lock(&self.issued);
         issued.retain(|pass| pass.since.elapsed() < self.lifetime);
         issued
     }

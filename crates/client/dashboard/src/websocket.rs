@@ -61,7 +61,7 @@ pub(crate) fn open(
     let accept = BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &keyed));
 
     let upgrade = hyper::upgrade::on(&mut request);
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         let Ok(stream) = upgrade.await else { return };
         let socket = Socket::from_raw_socket(TokioIo::new(stream), Role::Server, None).await;
         let (mut output, mut input) = socket.split();

@@ -87,12 +87,12 @@ impl Container {
     }
 
     pub(crate) fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.pending)
     }
 
     /// The current record.
     pub(crate) fn record(&self) -> Arc<ContainerRecord> {
-        Arc::clone(&self.record.read().unwrap_or_else(isolation::poisoned))
+        Arc::clone(&isolation::read_lock(&self.record))
     }
 
     /// Updates the record. The change becomes visible only after it is on disk, and never if the write fails.
@@ -109,8 +109,7 @@ impl Container {
             let turn = container.file.turn();
             let line = file::line(&record, &container.state.borrow());
             turn.add(&line, true)?;
-            let guard = container.record.write();
-            *guard.unwrap_or_else(isolation::poisoned) = Arc::new(record);
+            *isolation::write_lock(&container.record) = Arc::new(record);
             Ok(())
         })
         .await
@@ -118,19 +117,18 @@ impl Container {
 
     /// Keeps its secrets and configs in memory until it starts.
     pub(crate) fn inject(&self, injected: Injected) {
-        let mut guard = self.injected.lock().unwrap_or_else(isolation::poisoned);
+        let mut guard = isolation::lock(&self.injected);
         *guard = Some(injected);
     }
 
     /// Its secrets and configs: kept here only until it runs.
     pub(crate) fn injected(&self) -> Option<Injected> {
-        let guard = self.injected.lock();
-        guard.unwrap_or_else(isolation::poisoned).clone()
+        isolation::lock(&self.injected).clone()
     }
 
     /// Drops the secrets and configs once the container is running or will never run.
     pub(crate) fn forget_injected(&self) {
-        let mut guard = self.injected.lock().unwrap_or_else(isolation::poisoned);
+        let mut guard = isolation::lock(&self.injected);
         *guard = None;
     }
 
@@ -168,7 +166,7 @@ impl Container {
     /// Persists in the background, for changes that can be recovered after a crash.
     pub(crate) fn write_later(self: &Arc<Self>) {
         let container = Arc::clone(self);
-        tokio::task::spawn_blocking(move || match container.add(false) {
+        isolation::plain::spawn_blocking(move || match container.add(false) {
             // It was removed meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
@@ -193,7 +191,7 @@ impl Container {
 pub(crate) async fn blocking(
     work: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> Result<(), String> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::plain::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
     done.map_err(|error| error.to_string())
 }

@@ -145,7 +145,7 @@ impl Engine {
         }
         let data_root = self.0.config.data_root.clone();
         let find = move || crate::propagation::data_root_binds(&binds, &data_root);
-        let found = tokio::task::spawn_blocking(find).await;
+        let found = isolation::plain::spawn_blocking(find).await;
         config.data_root_binds = found.map_err(|error| CreateError::Record(error.to_string()))?;
         for warning in config.propagation_warnings() {
             tracing::warn!(container = config.name, "{warning}");

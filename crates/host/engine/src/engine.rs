@@ -125,12 +125,11 @@ impl Drop for Reservation<'_> {
 
 impl Inner {
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.index)
     }
 
     pub(crate) fn supervisor(&self) -> Supervisor {
-        let supervisor = self.supervisor.read();
-        supervisor.unwrap_or_else(isolation::poisoned).clone()
+        isolation::read_lock(&self.supervisor).clone()
     }
 
     /// Reserves a name, or returns the ID of the container that has it.
@@ -278,9 +277,9 @@ impl Engine {
         engine.end_lost_runs().await?;
         engine.resume().await;
         let tidied = engine.clone();
-        tokio::task::spawn_blocking(move || tidied.0.volumes.tidy());
-        tokio::spawn(supervise::run(Arc::downgrade(&engine.0), at, reports));
-        tokio::spawn(crate::remove::empty_trash(
+        isolation::plain::spawn_blocking(move || tidied.0.volumes.tidy());
+        isolation::plain::spawn(supervise::run(Arc::downgrade(&engine.0), at, reports));
+        isolation::plain::spawn(crate::remove::empty_trash(
             Arc::downgrade(&engine.0),
             engine.0.paths.clone(),
             Arc::clone(&engine.0.trash),
@@ -332,10 +331,7 @@ impl Engine {
 
     /// Sets the defaults for containers created from now on.
     pub fn set_defaults(&self, defaults: ContainerDefaults) {
-        let mut guard = self.0.defaults.write();
-        *guard
-            .as_deref_mut()
-            .unwrap_or_else(|poisoned| poisoned.get_mut()) = defaults;
+        *isolation::write_lock(&self.0.defaults) = defaults;
     }
 
     /// The configuration that the engine was opened with.
@@ -352,8 +348,7 @@ impl Engine {
 
     /// The current defaults for new containers.
     pub fn defaults(&self) -> ContainerDefaults {
-        let defaults = self.0.defaults.read();
-        defaults.unwrap_or_else(isolation::poisoned).clone()
+        isolation::read_lock(&self.0.defaults).clone()
     }
 
     /// The image store that it uses.
@@ -402,11 +397,7 @@ impl Engine {
     /// Like [`Engine::events`], but the first caller also gets the events since the engine was opened: exits that no
     /// daemon observed, and the restarts that follow them.
     pub fn events_since_open(&self) -> broadcast::Receiver<ContainerEvent> {
-        let mut first = self
-            .0
-            .first_listener
-            .lock()
-            .unwrap_or_else(isolation::poisoned);
+        let mut first = isolation::lock(&self.0.first_listener);
         first.take().unwrap_or_else(|| self.events())
     }
 

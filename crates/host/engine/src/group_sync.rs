@@ -33,7 +33,7 @@ impl GroupSync {
 
     fn share(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let own = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-        let mut served = self.served.lock().unwrap_or_else(isolation::poisoned);
+        let mut served = isolation::lock(&self.served);
         if *served < own {
             let all = self.asked.load(Ordering::SeqCst);
             sync()?;

@@ -65,7 +65,7 @@ impl Engine {
             mounted = &mut mounting => return mounted,
             _ = interrupt.changed() => {}
         }
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             drop(mounting.await);
             let _busy = container.busy.lock().await;
             let ended = container.phase() != Phase::Running;

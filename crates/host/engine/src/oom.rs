@@ -26,7 +26,7 @@ pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
     }
     let parent = engine.cgroup_parent(&container.record().config).to_owned();
     let (engine, container) = (Arc::downgrade(&engine.0), Arc::clone(container));
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         let mut states = container.state.subscribe();
         tokio::select! {
             biased;

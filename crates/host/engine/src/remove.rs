@@ -170,7 +170,7 @@ impl Engine {
 pub(crate) async fn empty_trash(engine: Weak<Inner>, paths: Paths, full: Arc<Notify>) {
     while engine.strong_count() > 0 {
         let paths = paths.clone();
-        let deleted = tokio::task::spawn_blocking(move || paths.empty_trash()).await;
+        let deleted = isolation::plain::spawn_blocking(move || paths.empty_trash()).await;
         if let Err(error) = deleted {
             tracing::warn!(%error, "the trash could not be emptied");
         }

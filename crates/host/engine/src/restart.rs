@@ -83,7 +83,7 @@ impl Engine {
         let (engine, container) = (Arc::downgrade(&self.0), Arc::clone(container));
         container.pending().plan += 1;
         let plan = container.pending().plan;
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let mut states = container.state.subscribe();
             // Stop waiting on removal, so that this task does not keep the container's layers.
             let removed = states.wait_for(|state| state.phase == Phase::Removed);

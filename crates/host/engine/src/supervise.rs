@@ -44,7 +44,9 @@ pub(crate) async fn run(
         };
         let engine = Engine(inner);
         match report {
-            Some(Event::Exited { id, exit }) => drop(tokio::spawn(engine.reported(id, exit))),
+            Some(Event::Exited { id, exit }) => {
+                drop(isolation::plain::spawn(engine.reported(id, exit)))
+            }
             Some(Event::SupervisorLost) | None => {
                 tracing::error!("lost the container supervisor; starting a new one");
                 reports = engine.reconnect(&config).await;
@@ -108,7 +110,7 @@ async fn adopt_one(engine: &Engine, known: ContainerView, held: Option<&Containe
     let _busy = container.busy.lock().await;
     match held {
         Some(held) if held.status == Status::Starting => {
-            tokio::spawn(adopt_late(
+            isolation::plain::spawn(adopt_late(
                 Arc::downgrade(&engine.0),
                 Arc::clone(&container),
             ));
@@ -212,11 +214,7 @@ impl Engine {
                     if let Err(error) = self.hand_over_listeners(&supervisor).await {
                         tracing::error!(%error, "the new supervisor does not keep the API's sockets");
                     }
-                    *self
-                        .0
-                        .supervisor
-                        .write()
-                        .unwrap_or_else(isolation::poisoned) = supervisor;
+                    *isolation::write_lock(&self.0.supervisor) = supervisor;
                     match adopt(self).await {
                         Ok(()) => return reports,
                         Err(error) => tracing::error!(%error, "the new supervisor is lost, too"),
@@ -262,8 +260,7 @@ impl Engine {
     }
 
     fn held_presence(&self) -> MutexGuard<'_, Option<Arc<TcpListener>>> {
-        let held = self.0.presence.lock();
-        held.unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0.presence)
     }
 
     /// How long service containers keep running without a daemon. The leader that replaces them assumes Docker's

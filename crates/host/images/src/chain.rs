@@ -73,7 +73,7 @@ impl Drop for LayerLocation {
 
 impl Link {
     fn location(&self) -> MutexGuard<'_, LayerLocation> {
-        self.location.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.location)
     }
 }
 

@@ -57,7 +57,7 @@ impl Holds {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 }
 

@@ -92,7 +92,7 @@ impl Progress {
         let (progress, id) = (self.clone(), id.to_owned());
         let next = Mutex::new(Instant::now());
         move |current| {
-            let mut next = next.lock().unwrap_or_else(isolation::poisoned);
+            let mut next = isolation::lock(&next);
             let now = Instant::now();
             if now >= *next || current == total {
                 *next = now + INTERVAL;

@@ -62,7 +62,7 @@ impl Images {
             .holds
             .take(images.iter().flat_map(|image| inner.needs_of(&image.id)));
         let (sender, receiver) = mpsc::channel(CHANNEL_CHUNKS);
-        tokio::task::spawn_blocking(move || write(&inner, &images, hold, &sender));
+        isolation::plain::spawn_blocking(move || write(&inner, &images, hold, &sender));
         Ok(SaveStream {
             chunks: receiver,
             images: records,
@@ -79,7 +79,7 @@ impl Images {
         }];
         let inner = self.inner.clone();
         let (sender, chunks) = mpsc::channel(CHANNEL_CHUNKS);
-        tokio::task::spawn_blocking(move || write(&inner, &images, bundle.layers, &sender));
+        isolation::plain::spawn_blocking(move || write(&inner, &images, bundle.layers, &sender));
         SaveStream {
             chunks,
             images: Vec::new(),

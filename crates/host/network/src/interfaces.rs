@@ -41,7 +41,7 @@ pub enum NetlinkError {
 /// When netlink cannot be used.
 pub async fn interfaces() -> Result<Vec<Interface>, NetlinkError> {
     let (connection, handle, _) = rtnetlink::new_connection().map_err(NetlinkError::Socket)?;
-    let connection = tokio::spawn(connection);
+    let connection = isolation::plain::spawn(connection);
     let answers = async {
         let links: Vec<LinkMessage> = handle.link().get().execute().try_collect().await?;
         let addresses = handle.address().get().execute().try_collect().await?;

@@ -155,7 +155,7 @@ impl LocalNetworks {
     }
 
     fn shown(&self) -> MutexGuard<'_, Snapshot> {
-        self.0.shown.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0.shown)
     }
 
     fn emit(&self, event: NetworkEvent) {

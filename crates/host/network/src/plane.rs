@@ -244,7 +244,7 @@ impl DataPlane {
             return;
         };
         let (shared, task) = (Arc::clone(&self.0), task.clone());
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             shared.remove(&task, Some(&container)).await;
             let mut state = shared.state.lock().await;
             shared.follow_fewer_networks(&mut state, &container).await;

@@ -270,7 +270,7 @@ impl Secure {
         let driver = driver.tried(|| format!("use the device {NAME}"))?;
         let by = Implementation::Us(DriverHandle {
             peers: sender,
-            driver: tokio::spawn(driver.run()),
+            driver: isolation::plain::spawn(driver.run()),
         });
         *running = Some(Running { port, by });
         Ok(())

@@ -42,7 +42,7 @@ impl fmt::Display for Mirror {
 impl Registries {
     /// Replaces the mirrors for future operations.
     pub fn set_mirrors(&self, mirrors: Vec<Mirror>) {
-        *self.mirrors.write().unwrap_or_else(isolation::poisoned) = mirrors;
+        *isolation::write_lock(&self.mirrors) = mirrors;
     }
 
     /// The mirrors for the registry of `reference`. Only Docker Hub has mirrors: a mirror sees names without their
@@ -51,10 +51,7 @@ impl Registries {
         if reference.domain() != DEFAULT_DOMAIN {
             return Vec::new();
         }
-        self.mirrors
-            .read()
-            .unwrap_or_else(isolation::poisoned)
-            .clone()
+        isolation::read_lock(&self.mirrors).clone()
     }
 
     /// Opens the repository on a mirror. A mirror never receives the credentials for the origin.

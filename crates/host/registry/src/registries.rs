@@ -82,7 +82,7 @@ impl Registries {
     /// Fails, and keeps the old list, if an entry is invalid.
     pub fn set_insecure(&self, entries: &[String]) -> Result<(), SettingsError> {
         let new = Insecure::parse(entries)?;
-        *self.insecure.write().unwrap_or_else(isolation::poisoned) = new;
+        *isolation::write_lock(&self.insecure) = new;
         Ok(())
     }
 
@@ -99,11 +99,7 @@ impl Registries {
     }
 
     pub(crate) async fn is_insecure(&self, domain: &str) -> bool {
-        let insecure = self
-            .insecure
-            .read()
-            .unwrap_or_else(isolation::poisoned)
-            .clone();
+        let insecure = isolation::read_lock(&self.insecure).clone();
         insecure.allows(domain).await
     }
 

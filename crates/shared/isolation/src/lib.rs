@@ -3,12 +3,14 @@
 
 #![forbid(unsafe_code)]
 
+pub mod plain;
 mod shared;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
-pub use shared::{Critical, Mutex, MutexGuard, critical, poisoned};
+pub use plain::Blocking;
+pub use shared::{Critical, Mutex, MutexGuard, critical, lock, poisoned, read_lock, write_lock};
 pub use tasks::{inherit, run_limited, run_to_completion, spawn, spawn_blocking};
 
 use std::cell::Cell;

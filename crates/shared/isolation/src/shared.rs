@@ -3,7 +3,7 @@
 use crate::ISOLATED;
 use std::io::Write;
 use std::ops::{Deref, DerefMut};
-use std::sync::PoisonError;
+use std::sync::{self, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 fn abort() -> ! {
     // `eprintln!` would panic if the log is closed.
@@ -14,7 +14,22 @@ fn abort() -> ! {
     std::process::abort()
 }
 
-/// Aborts. Every lock of the standard library is taken with `.unwrap_or_else(isolation::poisoned)`.
+/// Locks a mutex of the standard library. Aborts if it is poisoned.
+pub fn lock<T>(mutex: &sync::Mutex<T>) -> sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(poisoned)
+}
+
+/// Like [`lock`], for reading.
+pub fn read_lock<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+    lock.read().unwrap_or_else(poisoned)
+}
+
+/// Like [`lock`], for writing.
+pub fn write_lock<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
+    lock.write().unwrap_or_else(poisoned)
+}
+
+/// Aborts. For the other calls that report a poisoned lock, such as the wait for a condition variable.
 pub fn poisoned<T>(_: PoisonError<T>) -> T {
     abort()
 }

@@ -32,6 +32,7 @@ async fn run(case: &str) {
         "task" => is_caught(run_to_completion(fail_later())).await,
         "blocking" => {
             is_caught(run_limited(&ONE_THREAD, fail)).await;
+            assert_eq!(run_limited(&ONE_THREAD, || "result").await, "result");
             assert_eq!(ONE_THREAD.available_permits(), 1);
         }
         "joined" => {
@@ -41,7 +42,7 @@ async fn run(case: &str) {
         "reader" => {
             let lock = std::sync::RwLock::new(());
             assert!(catch(|| lock.read().map(|_held| fail()).is_ok()).is_err());
-            drop(lock.write().unwrap_or_else(poisoned));
+            drop(write_lock(&lock));
         }
         "unlocked" => {
             let lock = Mutex::new(());
@@ -51,9 +52,10 @@ async fn run(case: &str) {
             })
             .await;
         }
-        "plain task" => drop(tokio::spawn(fail_later()).await),
+        "plain task" => drop(plain::spawn(fail_later()).await),
         "nothing to inherit" => drop(spawn(fail_later()).await),
-        "not inherited" => drop(catch(|| tokio::spawn(fail_later())).unwrap().await),
+        "not inherited" => drop(catch(|| plain::spawn(fail_later())).unwrap().await),
+        "thread not inherited" => drop(catch(|| plain::spawn_blocking(fail)).unwrap().await),
         "afterwards" => {
             is_caught(fail_later()).await;
             fail();
@@ -65,7 +67,7 @@ async fn run(case: &str) {
         "poisoned" => {
             let lock = std::sync::Mutex::new(());
             assert!(catch(|| lock.lock().map(|_held| fail()).is_ok()).is_err());
-            let _ = catch(|| drop(lock.lock().unwrap_or_else(poisoned)));
+            let _ = catch(|| drop(crate::lock(&lock)));
         }
         "locked" => {
             let lock = Mutex::new(());
@@ -115,6 +117,7 @@ async fn every_other_panic_aborts() {
         "plain task",
         "nothing to inherit",
         "not inherited",
+        "thread not inherited",
         "afterwards",
         "beside",
         "poisoned",

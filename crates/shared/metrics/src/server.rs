@@ -49,7 +49,10 @@ pub async fn serve(listener: TcpListener, collect: impl Fn(&mut Page) + Send + S
                 {
                     oldest.abort();
                 }
-                open.push_back(tokio::spawn(connection(stream, Arc::clone(&pages))));
+                open.push_back(isolation::plain::spawn(connection(
+                    stream,
+                    Arc::clone(&pages),
+                )));
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection for metrics");
@@ -112,7 +115,7 @@ struct Pages {
 
 impl Pages {
     fn current(&self) -> MutexGuard<'_, Option<Pending>> {
-        self.current.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.current)
     }
 
     async fn get(self: Arc<Self>) -> Option<Bytes> {
@@ -125,8 +128,8 @@ impl Pages {
     fn begin(self: &Arc<Self>) -> Pending {
         let (sender, pending) = watch::channel(None);
         let (pages, reader) = (Arc::clone(self), Arc::clone(self));
-        tokio::spawn(async move {
-            match tokio::task::spawn_blocking(move || reader.read()).await {
+        isolation::plain::spawn(async move {
+            match isolation::plain::spawn_blocking(move || reader.read()).await {
                 Ok(page) => drop(sender.send(Some(page))),
                 Err(error) => tracing::error!(%error, "cannot collect the metrics"),
             }

@@ -138,7 +138,7 @@ impl Actions {
             // The receiver is only dropped at shutdown.
             let _ = events.send(Event::Outcome(id, outcome)).await;
         };
-        busy.last = Some(tokio::spawn(work));
+        busy.last = Some(isolation::plain::spawn(work));
     }
 
     /// Watches a running container until it exits.
@@ -163,7 +163,7 @@ impl Actions {
                 .await;
         };
         let busy = self.tasks.entry(id.clone()).or_default();
-        busy.waiter = Some(tokio::spawn(work));
+        busy.waiter = Some(isolation::plain::spawn(work));
     }
 
     /// Watches the health of a running container, if it has a health check.
@@ -181,7 +181,7 @@ impl Actions {
             }
         };
         let busy = self.tasks.entry(id.clone()).or_default();
-        busy.health = Some(tokio::spawn(work));
+        busy.health = Some(isolation::plain::spawn(work));
     }
 
     /// Aborts all work in progress and waits for it to stop. Containers are left as they are.

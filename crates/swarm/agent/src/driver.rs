@@ -132,7 +132,7 @@ impl Drop for AgentHandle {
 /// When the journal cannot be read.
 pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
     let journal = Arc::clone(&config.journal);
-    let records = tokio::task::spawn_blocking(move || journal.load()).await;
+    let records = isolation::plain::spawn_blocking(move || journal.load()).await;
     let records = records
         .map_err(io::Error::other)
         .and_then(|loaded| loaded)
@@ -174,9 +174,9 @@ pub async fn run(config: AgentConfig) -> Result<AgentHandle, RunError> {
     };
     tracing::debug!(node = %config.node, "starting the agent");
     let found = config.executor.existing().await;
-    let driver = tokio::spawn(driver.run(found, inbox));
+    let driver = isolation::plain::spawn(driver.run(found, inbox));
     let ended = end.clone();
-    let link = tokio::spawn(async move {
+    let link = isolation::plain::spawn(async move {
         // Dropping a session closes it.
         ended.run_until_cancelled(link.run()).await;
     });
@@ -358,7 +358,7 @@ impl Driver {
             return false;
         }
         let (journal, writes) = (Arc::clone(&self.journal), pending.writes.list());
-        let written = tokio::task::spawn_blocking(move || journal.write(&writes)).await;
+        let written = isolation::plain::spawn_blocking(move || journal.write(&writes)).await;
         match written.map_err(io::Error::other).and_then(|result| result) {
             Ok(()) => true,
             Err(error) => {

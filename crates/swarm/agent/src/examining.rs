@@ -39,13 +39,13 @@ impl Examining {
             }
         };
         let (executor, outbound) = (Arc::clone(&self.executor), self.outbound.clone());
-        self.running.spawn(async move {
+        self.running.spawn(isolation::plain::boxed(async move {
             let number = examination.number;
             if let Some(symptoms) = executor.examine(examination).await {
                 let examined = wire::doctor::examined(number, symptoms);
                 // When the queue is full or closed the session ends anyway.
                 let _ = outbound.try_send(message(ToManager::Examined(examined)));
             }
-        });
+        }));
     }
 }

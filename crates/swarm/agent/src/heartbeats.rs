@@ -51,7 +51,7 @@ impl Heartbeats {
             if let Some(channel) = &self.older_leader
                 && unanswered == ASK_AFTER
             {
-                tokio::spawn(call(channel.clone(), self.heard.clone()));
+                isolation::plain::spawn(call(channel.clone(), self.heard.clone()));
             }
             self.pause(now).await;
         }

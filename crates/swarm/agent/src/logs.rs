@@ -73,7 +73,7 @@ impl Subscriptions {
             options,
             added,
         );
-        let work = tokio::spawn(work);
+        let work = isolation::plain::spawn(work);
         self.running
             .insert(start.subscription, Subscription { add, work });
     }

@@ -26,7 +26,7 @@ type Result<T> = std::result::Result<T, DestinationError>;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::plain::spawn_blocking(work).await;
     done.map_err(|error| DestinationError(error.to_string()))
 }
 

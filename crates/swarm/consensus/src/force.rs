@@ -35,7 +35,7 @@ pub async fn force_new_group(
 ) -> Result<Vec<Member>, StartError> {
     let directory = dir.to_owned();
     let open = move || open_existing(&directory, old, wrapping.as_ref());
-    let opened = tokio::task::spawn_blocking(open).await;
+    let opened = isolation::plain::spawn_blocking(open).await;
     let opened = opened.map_err(|error| StartError::Engine(error.to_string()))??;
     let result = hand_over(dir, &opened, old, &me).await;
     let Opened {

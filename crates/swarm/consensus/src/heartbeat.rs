@@ -110,7 +110,9 @@ async fn beat(inner: &Inner, ticker: &mut Ticker, vote: Vote, others: &[Member])
                 continue;
             }
             let timeout = inner.election_max();
-            tokio::spawn(async move { beat_one(&peer, &mut route, vote, timeout).await });
+            isolation::plain::spawn(
+                async move { beat_one(&peer, &mut route, vote, timeout).await },
+            );
         }
         // openraft's heartbeats carry the commit index and restart failed replication.
         blind += u32::from(is_blind);

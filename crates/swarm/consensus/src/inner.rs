@@ -93,7 +93,7 @@ impl Inner {
         &self,
         write: impl FnOnce() -> Result<(), crate::StartError>,
     ) -> std::io::Result<()> {
-        match &*self.lock.lock().expect("no panic while it is locked") {
+        match &*isolation::lock(&self.lock) {
             Some(_) => write().map_err(std::io::Error::other),
             None => Err(std::io::Error::other("this member has stopped")),
         }
@@ -132,7 +132,7 @@ impl Inner {
     /// slow gets more time.
     pub(crate) fn is_stalled(&self) -> bool {
         let latency = &self.wal.latency;
-        let mut progress = self.progress.lock().expect("no panic while it is locked");
+        let mut progress = isolation::lock(&self.progress);
         let probed = match *progress {
             Progress::Probed(at) => at,
             Progress::Made(at) => {
@@ -151,8 +151,7 @@ impl Inner {
 
     /// Records that openraft's loop has published its metrics.
     pub(crate) fn note_progress(&self) {
-        *self.progress.lock().expect("no panic while it is locked") =
-            Progress::Made(Instant::now());
+        *isolation::lock(&self.progress) = Progress::Made(Instant::now());
     }
 
     /// Records that the leader of `term` has stopped or is handing over.

@@ -58,7 +58,8 @@ pub(crate) async fn install(
     {
         let snapshots = Arc::clone(&inner.snapshots);
         // This fails only when the runtime shuts down.
-        let _ = tokio::task::spawn_blocking(move || snapshots.discard(&prepared.snapshot)).await;
+        let _ =
+            isolation::plain::spawn_blocking(move || snapshots.discard(&prepared.snapshot)).await;
     }
     Ok(reply.vote)
 }
@@ -78,7 +79,7 @@ async fn prepare(
             restored: Mutex::new(Some(restored)),
         }))
     };
-    let prepared = tokio::task::spawn_blocking(work).await;
+    let prepared = isolation::plain::spawn_blocking(work).await;
     match prepared.unwrap_or_else(|error| Err(Refused::Disk(io::Error::other(error)))) {
         Ok(prepared) => Ok(prepared),
         Err(Refused::Unreadable(error)) => {

@@ -70,7 +70,7 @@ pub(crate) async fn observe(inner: Arc<Inner>) {
             changed
         });
         if gained && joint {
-            tokio::spawn(crate::membership::finish_interrupted_change(Arc::clone(
+            isolation::plain::spawn(crate::membership::finish_interrupted_change(Arc::clone(
                 &inner,
             )));
         }

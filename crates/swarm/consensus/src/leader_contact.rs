@@ -123,10 +123,10 @@ impl LeaderContact {
     }
 
     fn state(&self) -> State {
-        *self.state.lock().expect("no panic while it is locked")
+        *isolation::lock(&self.state)
     }
 
     fn with(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state.lock().expect("no panic while it is locked"));
+        change(&mut isolation::lock(&self.state));
     }
 }

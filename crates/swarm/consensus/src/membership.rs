@@ -100,7 +100,7 @@ pub(crate) async fn remove(inner: Arc<Inner>, id: u64) -> Result<(), MembershipE
         other => other?,
     }
     if id != inner.me() {
-        tokio::spawn(notify_removed(Arc::clone(&inner), leaving.clone()));
+        isolation::plain::spawn(notify_removed(Arc::clone(&inner), leaving.clone()));
     }
     Ok(())
 }

@@ -52,7 +52,9 @@ impl Drop for Handle {
         self.inner.halt(Halt::ShutDown);
         let raft = self.inner.raft.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move { raft.shutdown().await });
+            runtime.spawn(isolation::plain::boxed(
+                async move { raft.shutdown().await },
+            ));
         }
     }
 }
@@ -116,7 +118,7 @@ impl Raft {
             inner.key_replaced.notify_one();
             Ok(())
         };
-        let wrapped = tokio::task::spawn_blocking(wrap).await;
+        let wrapped = isolation::plain::spawn_blocking(wrap).await;
         wrapped.map_err(std::io::Error::other)?
     }
 
@@ -370,21 +372,15 @@ impl Raft {
         }
         let snapshots = Arc::clone(&inner.snapshots);
         // This fails only when the runtime shuts down, which stops this member too.
-        let _ = tokio::task::spawn_blocking(move || snapshots.close()).await;
-        drop(
-            inner
-                .lock
-                .lock()
-                .expect("no panic while it is locked")
-                .take(),
-        );
+        let _ = isolation::plain::spawn_blocking(move || snapshots.close()).await;
+        drop(isolation::lock(&inner.lock).take());
     }
 
     async fn detached(
         &self,
         work: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
     ) -> Result<(), MembershipError> {
-        tokio::spawn(work)
+        isolation::plain::spawn(work)
             .await
             .unwrap_or_else(|_| Err(MembershipError::Stopped(self.handle.inner.stop_reason())))
     }

@@ -60,7 +60,7 @@ async fn retire(inner: &Arc<Inner>, key: u32, first_kept: u64) -> io::Result<()>
         }
         inner.with_directory(|| inner.wal.seal().retire_all_but(dir, key))
     };
-    let finished = tokio::task::spawn_blocking(finish).await;
+    let finished = isolation::plain::spawn_blocking(finish).await;
     finished.map_err(io::Error::other)?
 }
 

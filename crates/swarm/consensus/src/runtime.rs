@@ -36,7 +36,7 @@ impl AsyncRuntime for RareTicks {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        tokio::spawn(future)
+        isolation::plain::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -120,7 +120,7 @@ impl Seal {
         let keys = [&[key][..], &file.keys].concat();
         key_file::write(dir, &keys, wrapping)?;
         (file.keys, file.wrapping) = (keys, wrapping.cloned());
-        let mut keys = self.keys.write().expect("no panic while it is locked");
+        let mut keys = isolation::write_lock(&self.keys);
         keys.insert(0, Key::new(&key));
         Ok(())
     }
@@ -146,11 +146,11 @@ impl Seal {
     }
 
     fn newest(&self) -> Arc<Key> {
-        Arc::clone(&self.keys.read().expect("no panic while it is locked")[0])
+        Arc::clone(&isolation::read_lock(&self.keys)[0])
     }
 
     fn file(&self) -> MutexGuard<'_, KeyFile> {
-        self.file.lock().expect("no panic while it is locked")
+        isolation::lock(&self.file)
     }
 
     /// A fixed key.
@@ -234,7 +234,7 @@ impl Seal {
     }
 
     fn key(&self, found: u32) -> Result<Arc<Key>, OpenError> {
-        let keys = self.keys.read().expect("no panic while it is locked");
+        let keys = isolation::read_lock(&self.keys);
         let key = keys.iter().find(|key| key.id == found).cloned();
         let ours = keys[0].id;
         key.ok_or(OpenError::OtherKey { found, ours })

@@ -54,10 +54,7 @@ pub(crate) struct Prepared {
 
 impl Prepared {
     pub(crate) fn take(&self) -> Option<Restored> {
-        self.restored
-            .lock()
-            .expect("no panic while it is locked")
-            .take()
+        isolation::lock(&self.restored).take()
     }
 }
 
@@ -189,15 +186,12 @@ impl SnapshotStore {
     }
 
     pub(crate) fn current(&self) -> Option<Snapshot> {
-        self.current
-            .lock()
-            .expect("no panic while it is locked")
-            .clone()
+        isolation::lock(&self.current).clone()
     }
 
     /// The size of the current snapshot in bytes; 0 without one.
     pub(crate) fn size(&self) -> u64 {
-        let current = self.current.lock().expect("no panic while it is locked");
+        let current = isolation::lock(&self.current);
         match current.as_ref().map(|it| &*it.snapshot) {
             Some(SnapshotData::Stored(stored)) => stored.size,
             _ => 0,
@@ -274,11 +268,7 @@ impl SnapshotStore {
     }
 
     fn replace(&self, snapshot: &Snapshot) {
-        let old = self
-            .current
-            .lock()
-            .expect("no panic while it is locked")
-            .replace(snapshot.clone());
+        let old = isolation::lock(&self.current).replace(snapshot.clone());
         if let Some(SnapshotData::Stored(old)) = old.map(|old| *old.snapshot)
             && let SnapshotData::Stored(new) = &*snapshot.snapshot
             && old.path != new.path

@@ -41,7 +41,7 @@ pub(crate) async fn start(
     let ticker = Ticker::new(config.heartbeat)
         .map_err(|error| StartError::Engine(format!("cannot create a timer: {error}")))?;
     let opening = config.clone();
-    let opened = tokio::task::spawn_blocking(move || open::member(&opening, sync)).await;
+    let opened = isolation::plain::spawn_blocking(move || open::member(&opening, sync)).await;
     let opened = opened.map_err(|error| StartError::Engine(error.to_string()))??;
     let Opened {
         lock,
@@ -107,27 +107,22 @@ pub(crate) async fn start(
         lock: Mutex::new(Some(lock)),
     });
     let tasks = vec![
-        tokio::spawn(leader::observe(Arc::clone(&inner))),
-        tokio::spawn(crate::heartbeat::serve(Arc::clone(&inner), ticker)),
-        tokio::spawn(election::campaign(Arc::clone(&inner))),
-        tokio::spawn(election::watch_leader(Arc::clone(&inner))),
-        tokio::spawn(compaction::serve(Arc::clone(&inner))),
-        tokio::spawn(crate::rekey::serve(Arc::clone(&inner))),
-        tokio::spawn(barrier::serve(Arc::clone(&inner), waiting)),
-        tokio::spawn(receive_removals(Arc::clone(&inner), removals)),
+        isolation::plain::spawn(leader::observe(Arc::clone(&inner))),
+        isolation::plain::spawn(crate::heartbeat::serve(Arc::clone(&inner), ticker)),
+        isolation::plain::spawn(election::campaign(Arc::clone(&inner))),
+        isolation::plain::spawn(election::watch_leader(Arc::clone(&inner))),
+        isolation::plain::spawn(compaction::serve(Arc::clone(&inner))),
+        isolation::plain::spawn(crate::rekey::serve(Arc::clone(&inner))),
+        isolation::plain::spawn(barrier::serve(Arc::clone(&inner), waiting)),
+        isolation::plain::spawn(receive_removals(Arc::clone(&inner), removals)),
     ];
-    *inner.tasks.lock().expect("no panic while it is locked") = tasks;
+    *isolation::lock(&inner.tasks) = tasks;
     Ok(inner)
 }
 
 /// Aborts the tasks that [`start`] spawned.
 pub(crate) fn abort_tasks(inner: &Inner) {
-    for task in inner
-        .tasks
-        .lock()
-        .expect("no panic while it is locked")
-        .drain(..)
-    {
+    for task in isolation::lock(&inner.tasks).drain(..) {
         task.abort();
     }
 }

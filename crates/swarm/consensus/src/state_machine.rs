@@ -76,7 +76,7 @@ impl Machine {
                 SnapshotStorage::Snapshot => snapshots.save(meta_copy, &bytes).map(drop),
             }
         };
-        tokio::task::spawn_blocking(work)
+        isolation::plain::spawn_blocking(work)
             .await
             .map_err(io::Error::other)??;
         self.set_applied(meta.last_log_id);
@@ -208,7 +208,7 @@ impl Builder {
         let encoder = encoder.ok_or_else(|| io::Error::other("this snapshot was built already"))?;
         let (snapshots, meta) = (Arc::clone(&self.snapshots), self.meta.clone());
         let _timer = metrics::Timer::start(&metrics::RECORDED.raft_snapshots);
-        tokio::task::spawn_blocking(move || snapshots.save(meta, &encoder()?))
+        isolation::plain::spawn_blocking(move || snapshots.save(meta, &encoder()?))
             .await
             .map_err(io::Error::other)?
     }

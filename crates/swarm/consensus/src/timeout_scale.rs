@@ -100,7 +100,7 @@ impl TimeoutScale {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic while it is locked")
+        isolation::lock(&self.state)
     }
 }
 

@@ -110,7 +110,7 @@ struct LastPull {
 
 impl Pulls {
     fn pulled_within(&self, request: &ImageRequest<'_>, interval: Duration) -> bool {
-        let pulls = self.0.lock().unwrap_or_else(isolation::poisoned);
+        let pulls = isolation::lock(&self.0);
         let (_, spec) = request.requester;
         pulls
             .get(&request.key())
@@ -118,12 +118,12 @@ impl Pulls {
     }
 
     fn last_id(&self, request: &ImageRequest<'_>) -> Option<ImageId> {
-        let pulls = self.0.lock().unwrap_or_else(isolation::poisoned);
+        let pulls = isolation::lock(&self.0);
         pulls.get(&request.key())?.id.clone()
     }
 
     fn record_pull(&self, request: &ImageRequest<'_>, id: Option<&ImageId>) {
-        let mut pulls = self.0.lock().unwrap_or_else(isolation::poisoned);
+        let mut pulls = isolation::lock(&self.0);
         if pulls.len() >= REMEMBERED {
             pulls.retain(|_, last| last.at.elapsed() < PULL_INTERVAL);
         }

@@ -56,7 +56,7 @@ struct Locks(Mutex<BTreeMap<TaskId, Arc<tokio::sync::Mutex<()>>>>);
 impl Locks {
     async fn lock(&self, task: &TaskId) -> OwnedMutexGuard<()> {
         let lock = {
-            let mut locks = self.0.lock().unwrap_or_else(isolation::poisoned);
+            let mut locks = isolation::lock(&self.0);
             // Drop the locks that are neither held nor awaited.
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);
             Arc::clone(locks.entry(task.clone()).or_default())
@@ -67,7 +67,7 @@ impl Locks {
     /// Waits for the operations that are currently in progress to finish.
     async fn settle(&self) {
         let held: Vec<_> = {
-            let locks = self.0.lock().unwrap_or_else(isolation::poisoned);
+            let locks = isolation::lock(&self.0);
             locks.values().cloned().collect()
         };
         for lock in held {

@@ -199,18 +199,18 @@ impl Connector {
 
     /// Notes the address and the channel of the agent's session, or its end, for this connector and its clones.
     pub fn note_session(&self, session: Option<(String, Channel)>) {
-        *self.session.lock().unwrap_or_else(isolation::poisoned) = session;
+        *isolation::lock(&self.session) = session;
     }
 
     /// Notes this node's turn at the managers after one of them is lost.
     pub fn note_turn(&self, delay: Duration, window: Duration) {
-        *self.turn.lock().unwrap_or_else(isolation::poisoned) = (delay, window);
+        *isolation::lock(&self.turn) = (delay, window);
     }
 
     /// The time for which this node lets others go first, and the time in which all have their turn. Both are zero in a
     /// small swarm.
     pub fn turn(&self) -> (Duration, Duration) {
-        *self.turn.lock().unwrap_or_else(isolation::poisoned)
+        *isolation::lock(&self.turn)
     }
 
     /// For a connection that every node opens at about the same time.
@@ -226,9 +226,7 @@ impl Connector {
     /// The session's channel if it leads to `leader`, or else a new one. Each connection costs the leader a handshake
     /// after an election, memory, pings and a file descriptor.
     pub(crate) async fn leader_channel(&self, leader: &str) -> io::Result<Channel> {
-        let session = (self.session.lock())
-            .unwrap_or_else(isolation::poisoned)
-            .clone();
+        let session = isolation::lock(&self.session).clone();
         match session {
             Some((addr, channel)) if addr == leader => Ok(channel),
             _ => self.open(leader, MANAGER_UNIT, BESIDE_SESSION).await,

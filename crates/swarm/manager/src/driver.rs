@@ -110,7 +110,8 @@ impl Driver {
             refused: Vec::new(),
             refused_later,
         };
-        let task = tokio::spawn(driver.run(inbox, applied, failures, answering, refusals));
+        let task =
+            isolation::plain::spawn(driver.run(inbox, applied, failures, answering, refusals));
         (DriverHandle::new(commands, limits), task)
     }
 
@@ -312,7 +313,7 @@ impl Driver {
         }
         tracing::warn!(%refusal, "a proposal is postponed");
         let later = self.refused_later.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             tokio::time::sleep(REFUSED_PAUSE).await;
             // The driver may have stopped.
             let _ = later.send((token, refusal));
@@ -405,7 +406,7 @@ impl Driver {
         let batch = in_flight.batch;
         self.in_flight = Some(in_flight);
         let (raft, finished) = (self.raft.clone(), self.finished.clone());
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             if let Err(error) = raft.propose(entry).await {
                 // The driver may have stopped.
                 let _ = finished.send((batch, error)).await;

@@ -220,7 +220,7 @@ impl consensus::StateMachine for Machine {
         let trust = self.trust.clone();
         Ok(Box::new(move || {
             events.skip_to(new.index());
-            let mut store = store.write().unwrap_or_else(isolation::poisoned);
+            let mut store = isolation::write_lock(&store);
             let old = std::mem::replace(&mut *store, new);
             publish_trust(&trust, &store);
             drop(store);

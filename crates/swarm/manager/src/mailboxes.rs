@@ -22,7 +22,7 @@ impl<T> Default for Mailboxes<T> {
 
 impl<T> Mailboxes<T> {
     fn lock(&self) -> MutexGuard<'_, Open<T>> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 
     /// The mailbox is empty until the next round, because earlier orders may be from another term.

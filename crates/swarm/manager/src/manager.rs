@@ -168,9 +168,9 @@ impl Manager {
         let routes = manager.routes(&authorizer, board.clone());
         let server = NodeServer::start(listener, credentials, authorizer, routes);
         let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
-        let images = tokio::spawn(Arc::clone(&here.images).run());
-        let moves = tokio::spawn(board.run(Arc::clone(&here.machine)));
-        let roles = tokio::spawn(roles::reconcile(here, node));
+        let images = isolation::plain::spawn(Arc::clone(&here.images).run());
+        let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
+        let roles = isolation::plain::spawn(roles::reconcile(here, node));
         *manager.inner.running.lock().await = Some(Running {
             server,
             driver,

@@ -101,9 +101,13 @@ impl NodeServer {
             stop: stop.clone(),
         };
         let tasks = vec![
-            tokio::spawn(accept(listener, Arc::new(handshakes))),
-            tokio::spawn(serve(routes.clone(), for_others, stop.clone())),
-            consensus_runtime::handle().spawn(serve(routes, for_raft, stop.clone())),
+            isolation::plain::spawn(accept(listener, Arc::new(handshakes))),
+            isolation::plain::spawn(serve(routes.clone(), for_others, stop.clone())),
+            consensus_runtime::handle().spawn(isolation::plain::boxed(serve(
+                routes,
+                for_raft,
+                stop.clone(),
+            ))),
         ];
         NodeServer { stop, tasks }
     }
@@ -231,7 +235,7 @@ async fn accept(listener: TcpListener, handshakes: Arc<Handshakes>) {
             },
         };
         let handshakes = Arc::clone(&handshakes);
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             if let Err(error) = handshakes.admit(tcp, addr).await {
                 tracing::debug!(%addr, %error, "refused a connection");
             }

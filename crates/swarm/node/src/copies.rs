@@ -79,7 +79,7 @@ impl Copies {
             return;
         }
         let once = {
-            let mut awaited = self.awaited.lock().unwrap_or_else(isolation::poisoned);
+            let mut awaited = isolation::lock(&self.awaited);
             Arc::clone(awaited.entry(id.to_owned()).or_default())
         };
         let ask = || async {
@@ -188,8 +188,8 @@ impl Copies {
     async fn remember(&self, orders: &Orders) {
         let ids = orders.report.iter().filter_map(|it| it.parse().ok());
         let (images, ids) = (self.images.clone(), ids.collect());
-        drop(tokio::task::spawn_blocking(move || images.set_pinned(ids)).await);
-        let mut awaited = self.awaited.lock().unwrap_or_else(isolation::poisoned);
+        drop(isolation::plain::spawn_blocking(move || images.set_pinned(ids)).await);
+        let mut awaited = isolation::lock(&self.awaited);
         awaited.retain(|id, _| orders.report.contains(id));
     }
 }
@@ -219,7 +219,7 @@ impl Work {
             let (rest, rests) = (rest.unwrap_or(FIRST_REST), self.rests.clone());
             let (images, order) = (images.clone(), order.clone());
             let (fetcher, failed) = (self.fetcher.clone(), self.failed.clone());
-            let copy = tokio::spawn(async move {
+            let copy = isolation::plain::spawn(async move {
                 let Err(error) = copy(&images, &fetcher, &order).await else {
                     return;
                 };

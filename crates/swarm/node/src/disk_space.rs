@@ -82,7 +82,7 @@ impl DiskSpace {
         loop {
             tokio::time::sleep(PERIOD).await;
             let this = self.clone();
-            drop(tokio::task::spawn_blocking(move || this.problem()).await);
+            drop(isolation::plain::spawn_blocking(move || this.problem()).await);
         }
     }
 

@@ -95,7 +95,7 @@ impl Collector {
                 .images()
                 .collect(limit, &|id| needed.contains(id) || this.has_container(id))
         };
-        match tokio::task::spawn_blocking(work).await {
+        match isolation::plain::spawn_blocking(work).await {
             Ok(Ok(pruned)) => {
                 for removal in &pruned.images {
                     tracing::info!(image = %removal.id, limit, "an image was removed: see --unused-images-limit");

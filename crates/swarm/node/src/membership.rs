@@ -102,7 +102,7 @@ impl Connector for ManagerConnector {
     fn answer_tunnel(&self, addr: &str, ticket: u64) {
         let (connector, tunnels) = (self.connector.clone(), self.tunnels.clone());
         let addr = addr.to_owned();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             match connector.answer_tunnel(&addr, ticket).await {
                 // The receiver is gone if this daemon is stopping.
                 Ok(tunnel) => drop(tunnels.send(tunnel).await),
@@ -267,7 +267,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     )
     .await?;
     let facts_view = networks.facts_view();
-    let networks_closed = AbortOnDropHandle::new(tokio::spawn(networks.closed()));
+    let networks_closed = AbortOnDropHandle::new(isolation::plain::spawn(networks.closed()));
     let presence_port = presence::open(&parts.engine, &membership).await;
     let transfers = Transfers::start(parts, &membership.connector);
     let copies = Copies::new(
@@ -299,20 +299,24 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     })
     .await?;
     transfers.follow(agent.status());
-    let mut watchers = vec![tokio::spawn(watch_agent(
+    let mut watchers = vec![isolation::plain::spawn(watch_agent(
         parts.swarm.clone(),
         agent.status(),
     ))];
-    watchers.push(tokio::spawn(
+    watchers.push(isolation::plain::spawn(
         Collector::of(parts).in_swarm(managers, agent.status()),
     ));
-    watchers.push(tokio::spawn(parts.host.disk_space().clone().follow()));
+    watchers.push(isolation::plain::spawn(
+        parts.host.disk_space().clone().follow(),
+    ));
     let moves = transfers.moves(parts, copies.clone());
-    watchers.push(tokio::spawn(moves.follow(agent.status(), transfers.port())));
-    watchers.push(tokio::spawn(
+    watchers.push(isolation::plain::spawn(
+        moves.follow(agent.status(), transfers.port()),
+    ));
+    watchers.push(isolation::plain::spawn(
         copies.follow(agent.status(), transfers.port()),
     ));
-    watchers.push(tokio::spawn(announce::receive(
+    watchers.push(isolation::plain::spawn(announce::receive(
         membership.cluster.clone(),
         membership.node.clone(),
         agent.status(),
@@ -324,18 +328,21 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         status: agent.status(),
         facts_view,
     };
-    watchers.push(tokio::spawn(
+    watchers.push(isolation::plain::spawn(
         Arc::clone(&parts.standalone_containers).serve(link),
     ));
     if let Some(manager) = parts.swarm.manager() {
         let announcing = announce::send(manager.clone(), membership.cluster);
-        watchers.push(tokio::spawn(announcing));
+        watchers.push(isolation::plain::spawn(announcing));
         manager.serve_monitors(parts.monitors.clone());
-        watchers.push(tokio::spawn(watch_leader(
+        watchers.push(isolation::plain::spawn(watch_leader(
             manager.clone(),
             parts.events.clone(),
         )));
-        watchers.push(tokio::spawn(watch_cluster(manager, parts.events.clone())));
+        watchers.push(isolation::plain::spawn(watch_cluster(
+            manager,
+            parts.events.clone(),
+        )));
     }
     Ok(Running {
         agent,

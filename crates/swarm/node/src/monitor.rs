@@ -49,7 +49,7 @@ pub async fn serve(listener: UnixListener, swarm: Swarm, api: mpsc::Sender<Duple
         match listener.accept().await {
             Ok((task, _)) => {
                 let relay = Arc::clone(&relay);
-                tokio::spawn(async move {
+                isolation::plain::spawn(async move {
                     relay.carry(task).await;
                     drop(permit);
                 });

@@ -58,7 +58,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let engine = engine.clone();
-    tokio::task::spawn_blocking(move || work(&engine)).await?
+    isolation::plain::spawn_blocking(move || work(&engine)).await?
 }
 
 /// The key of an order that may have a job.
@@ -232,7 +232,7 @@ impl Moves {
 
     fn reporting(&self, key: &Key, news: News) -> Job {
         let (moves, key) = (self.clone(), key.clone());
-        let task = tokio::spawn(async move { moves.repeat(&key, news).await });
+        let task = isolation::plain::spawn(async move { moves.repeat(&key, news).await });
         let _task = AbortOnDropHandle::new(task);
         Job::Reporting { _task }
     }

@@ -14,6 +14,7 @@ use anyhow::Context;
 use api::events::EventHub;
 use engine::Engine;
 use futures_util::future::BoxFuture;
+use isolation::lock;
 use model::assignment::AssignedTask;
 use model::network::{Attachment, Facts, Port, Protocol, TunnelKey};
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TryRecvError};
 use tokio::sync::watch;
@@ -112,7 +113,7 @@ impl Networks {
         let plane = DataPlane::open(settings).await;
         let plane = plane.context("cannot set up this host's networks")?;
         plane.work_beside(engine.networks().clone());
-        tokio::spawn(events::repairs(plane.repairs(), hub.clone()));
+        isolation::plain::spawn(events::repairs(plane.repairs(), hub.clone()));
         let (news, incoming) = mpsc::unbounded_channel();
         let known = Arc::new(Mutex::new(KnownFacts::default()));
         let (done, done_by) = watch::channel(0);
@@ -125,7 +126,7 @@ impl Networks {
             done,
             follows,
         };
-        tokio::spawn(follower.run(incoming));
+        isolation::plain::spawn(follower.run(incoming));
         let networks = Networks {
             plane,
             data_path,
@@ -318,10 +319,6 @@ impl Networks {
         }
         self.plane.detach(task).await;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(isolation::poisoned)
 }
 
 /// This host's source address on the current route to the managers. Sends no packets.

@@ -83,7 +83,7 @@ fn no_leader() -> ControlError {
 
 impl StandaloneContainers {
     fn in_use(&self) -> MutexGuard<'_, BTreeSet<LeaseKey>> {
-        self.in_use.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.in_use)
     }
 
     fn link(&self) -> Option<Arc<Link>> {

@@ -176,7 +176,7 @@ impl backend::Swarm for SwarmBackend {
         let (swarm, tasks) = (self.swarm.clone(), self.tasks.clone());
         let host = Arc::clone(&self.host);
         let mut agent_runs = self.agent_runs.clone();
-        let left = tokio::spawn(async move {
+        let left = isolation::plain::spawn(async move {
             swarm.leave(force).await?;
             // The agent stops with the membership, which leaves its containers without an owner.
             if tokio::time::timeout(AGENT_END, agent_runs.wait_for(|runs| !runs))
@@ -251,7 +251,7 @@ impl backend::Swarm for SwarmBackend {
         let addresses = self.first_addresses(listen, request.advertise_addr, data_path);
         let (listen, advertise, data_path) = addresses.await?;
         let engine = self.tasks.engine().clone();
-        let copies = tokio::task::spawn_blocking(move || engine.volume_copies()).await;
+        let copies = isolation::plain::spawn_blocking(move || engine.volume_copies()).await;
         let copies = copies.map_err(std::io::Error::from).and_then(|it| it);
         let copies = copies.map_err(|error| {
             ControlError::FailedPrecondition(format!("cannot read this host's volumes: {error}"))

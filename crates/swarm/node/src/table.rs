@@ -8,11 +8,12 @@
 mod disk;
 
 use disk::Disk;
+use isolation::lock;
 use notation::error::with_causes;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -67,10 +68,6 @@ impl Sum {
 fn digest(key: &[u8], value: &[u8]) -> u64 {
     let key = crc32c::crc32c(key);
     u64::from(key) << 32 | u64::from(crc32c::crc32c_append(key, value))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(isolation::poisoned)
 }
 
 impl Table {

@@ -86,7 +86,7 @@ impl Transfers {
         let addr = parts.host.settings().peer_addr;
         let server = peers::channel::listen(addr).and_then(|listener| {
             let port = listener.local_addr()?.port();
-            let serving = tokio::spawn(peers.clone().serve(listener));
+            let serving = isolation::plain::spawn(peers.clone().serve(listener));
             Ok((port, AbortOnDropHandle::new(serving)))
         });
         let problem = server.as_ref().err().map(|error| {

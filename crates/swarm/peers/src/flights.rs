@@ -36,7 +36,7 @@ pub(crate) struct Flights(Mutex<BTreeMap<String, Flight>>);
 
 impl Flights {
     fn running(&self) -> MutexGuard<'_, BTreeMap<String, Flight>> {
-        let mut flights = self.0.lock().unwrap_or_else(isolation::poisoned);
+        let mut flights = isolation::lock(&self.0);
         flights.retain(|_, flight| flight.stage.has_changed().is_ok());
         flights
     }

@@ -44,14 +44,14 @@ impl Default for Uploads {
 
 impl Uploads {
     fn is_full(&self, id: &ImageId) -> bool {
-        let by_image = self.by_image.lock().unwrap_or_else(isolation::poisoned);
+        let by_image = isolation::lock(&self.by_image);
         by_image
             .get(id)
             .is_some_and(|it| it.available_permits() == 0)
     }
 
     fn admit(&self, id: &ImageId) -> Option<OwnedSemaphorePermit> {
-        let mut by_image = self.by_image.lock().unwrap_or_else(isolation::poisoned);
+        let mut by_image = isolation::lock(&self.by_image);
         by_image.retain(|_, receivers| Arc::strong_count(receivers) > 1);
         let receivers = by_image.entry(id.clone());
         let receivers = receivers.or_insert_with(|| Arc::new(Semaphore::new(RECEIVERS_PER_IMAGE)));
@@ -91,7 +91,7 @@ impl Peers {
                 }
             };
             let peers = self.clone();
-            connections.spawn(async move {
+            connections.spawn(isolation::plain::boxed(async move {
                 let served = async {
                     let stall = peers.limits.stall;
                     let connection = Connection::accept(&peers.credentials, tcp, stall).await?;
@@ -100,7 +100,7 @@ impl Peers {
                 if let Err(error) = served.await {
                     tracing::debug!(%addr, %error, "a connection from another node ended");
                 }
-            });
+            }));
         }
     }
 
@@ -148,7 +148,7 @@ impl Peers {
         let of_image = self.uploads.admit(&id).ok_or(Answer::Busy(Signal {}))?;
         self.flights.ended(&id).await;
         let images = self.images.clone();
-        let image = tokio::task::spawn_blocking(move || images.send(&id)).await;
+        let image = isolation::plain::spawn_blocking(move || images.send(&id)).await;
         let image = image.map_err(refused)?.map_err(refused)?;
         let image = image.ok_or_else(|| refused("it does not have the image"))?;
         let of_all = self.uploads.all.acquire().await.map_err(refused)?;

@@ -30,14 +30,14 @@ impl Credentials {
 
     /// Returns the newest identity.
     pub fn get(&self) -> Arc<Current> {
-        let current = self.current.read().unwrap_or_else(isolation::poisoned);
+        let current = isolation::read_lock(&self.current);
         Arc::clone(&current)
     }
 
     /// Uses a renewed identity for new connections.
     pub fn replace(&self, identity: Identity) -> Result<(), TlsError> {
         let new = Arc::new(Current::new(identity)?);
-        *self.current.write().unwrap_or_else(isolation::poisoned) = new;
+        *isolation::write_lock(&self.current) = new;
         Ok(())
     }
 }

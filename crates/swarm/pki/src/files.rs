@@ -31,7 +31,7 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> IdentityError + use<> {
 
 /// Reads the files in `dir`, if they have ever been complete.
 pub(crate) fn read(dir: &Path) -> Result<Option<Contents>, IdentityError> {
-    let _turn = TURN.lock().unwrap_or_else(isolation::poisoned);
+    let _turn = isolation::lock(&TURN);
     match read_from(&dir.join(STAGING))? {
         Some(staged) => Ok(Some(staged)),
         None => read_from(dir),
@@ -40,7 +40,7 @@ pub(crate) fn read(dir: &Path) -> Result<Option<Contents>, IdentityError> {
 
 /// Replaces the files in `dir`. After a crash, [`read`] returns all of the old contents or all of the new.
 pub(crate) fn write(dir: &Path, new: &Contents) -> Result<(), IdentityError> {
-    let _turn = TURN.lock().unwrap_or_else(isolation::poisoned);
+    let _turn = isolation::lock(&TURN);
     let staging = dir.join(STAGING);
     if let Some(staged) = read_from(&staging)? {
         commit(dir, &staged)?;

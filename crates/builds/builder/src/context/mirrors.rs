@@ -42,7 +42,7 @@ impl Mirror {
 
 impl Mirrors {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Mirror>> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 
     /// Returns the contexts received under `key`, newest first.
@@ -84,7 +84,7 @@ impl Mirrors {
             uses,
         });
         // Freeing a long listing takes milliseconds.
-        tokio::task::spawn_blocking(move || drop(gone));
+        isolation::plain::spawn_blocking(move || drop(gone));
     }
 }
 

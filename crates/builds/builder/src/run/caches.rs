@@ -132,7 +132,7 @@ impl Caches {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Cache>> {
-        self.all.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.all)
     }
 
     /// Returns a lease for each request. All are acquired atomically, so two steps cannot deadlock.
@@ -281,7 +281,7 @@ impl Lease {
 
     /// Creates the cache if it is new, and records its use. Blocks.
     fn prepare(&self, request: &CacheRequest) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(isolation::poisoned);
+        let _writing = isolation::lock(&self.writing);
         let data = self.path();
         let description = data.with_file_name(DESCRIPTION);
         if !description.exists() || !data.is_dir() {

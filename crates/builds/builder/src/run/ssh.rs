@@ -47,7 +47,7 @@ impl AgentSocket {
         let listener = File::open(directory)
             .and_then(|open| UnixListener::bind(rooted::proc_path(&open, name.as_bytes())));
         let agent = Self {
-            server: tokio::spawn(serve(
+            server: isolation::plain::spawn(serve(
                 listener.map_err(failed())?,
                 Arc::clone(session),
                 id.clone(),
@@ -71,11 +71,11 @@ async fn serve(listener: UnixListener, session: Arc<dyn Session>, id: String) {
     let mut connections = JoinSet::new();
     while let Ok((connection, _)) = listener.accept().await {
         let (session, id) = (Arc::clone(&session), id.clone());
-        connections.spawn(async move {
+        connections.spawn(isolation::plain::boxed(async move {
             if let Err(error) = session.forward_ssh(&id, connection).await {
                 tracing::debug!(%error, "a connection to a client's SSH agent broke");
             }
-        });
+        }));
         if connections.len() >= MAX_CONNECTIONS {
             connections.join_next().await;
         }

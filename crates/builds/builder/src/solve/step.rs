@@ -3,13 +3,14 @@
 use std::sync::atomic::Ordering;
 
 use dockerfile::{ImageRef, Op, Run};
+use isolation::lock;
 
 use super::StepResult;
 use super::bases::Base;
 use super::graph::{Graph, Hit};
 use super::keys::{StepInputs, mounted};
 use super::outlook::Prediction;
-use crate::cache::{Made, Offer, lock, now};
+use crate::cache::{Made, Offer, now};
 use crate::cancel::blocking;
 use crate::run::Job;
 use crate::snapshot::Snapshot;

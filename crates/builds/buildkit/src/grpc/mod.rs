@@ -69,7 +69,7 @@ pub fn serve(io: Box<dyn Io>, handler: Handler) -> BoxFuture<'static, ()> {
             input: Input::of_request(body),
             output: output.clone(),
         });
-        let task = tokio::spawn(async move { output.conclude(answer.await).await });
+        let task = isolation::plain::spawn(async move { output.conclude(answer.await).await });
         outgoing.task = Some(AbortOnDropHandle::new(task));
         std::future::ready(
             Response::builder()

@@ -62,7 +62,7 @@ impl Receiver {
             batch.push(&packet(PacketKind::Req, id, Bytes::new()));
         }
         let output = self.output.clone();
-        let task = tokio::spawn(async move { output.flush(&mut batch).await });
+        let task = isolation::plain::spawn(async move { output.flush(&mut batch).await });
         self.asking.push(AbortOnDropHandle::new(task));
     }
 

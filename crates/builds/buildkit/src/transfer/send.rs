@@ -48,7 +48,7 @@ pub async fn send(
         batch: Batch::default(),
         files: Vec::new(),
     };
-    let sending = tokio::task::spawn_blocking(move || sender.run(&source, &selection, &asked));
+    let sending = isolation::plain::spawn_blocking(move || sender.run(&source, &selection, &asked));
     let listening = async move {
         loop {
             let packet = expect(input).await?;

@@ -95,7 +95,7 @@ async fn serve(qemu: UnixStream, listener: UnixListener, own: &Path) -> io::Resu
 async fn accept(listener: UnixListener, inbox: Sender<Frame>) -> io::Result<()> {
     loop {
         let (mut peer, inbox) = (BufReader::new(listener.accept().await?.0), inbox.clone());
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             while let Ok(frame) = read_frame(&mut peer).await
                 && inbox.send(frame).await.is_ok()
             {}
@@ -133,7 +133,9 @@ fn destinations(frame: &[u8], own: &Path) -> Vec<PathBuf> {
 /// Returns the queue to another relay. It closes when the connection fails.
 fn connect(path: &Path) -> Sender<Frame> {
     let ((queue, frames), path) = (channel(QUEUE_FRAMES), path.to_owned());
-    tokio::spawn(async move { write_frames(frames, UnixStream::connect(path).await?).await });
+    isolation::plain::spawn(
+        async move { write_frames(frames, UnixStream::connect(path).await?).await },
+    );
     queue
 }
 

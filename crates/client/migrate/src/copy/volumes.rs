@@ -141,7 +141,7 @@ impl Run<'_> {
         };
         let read = async |reader: Reader| {
             let reader = SyncIoBridge::new(reader);
-            let contents = tokio::task::spawn_blocking(|| Contents::of(reader)).await;
+            let contents = isolation::plain::spawn_blocking(|| Contents::of(reader)).await;
             let contents = contents.unwrap_or_else(|error| Err(error.into()));
             contents.map_err(Error::file("cannot compare its files"))
         };

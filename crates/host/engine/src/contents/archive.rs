@@ -194,9 +194,9 @@ pub(super) fn stream(
     mut check: impl FnMut() -> io::Result<()> + Send + 'static,
 ) -> TarStream {
     let (pieces, queue) = mpsc::channel(1);
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         loop {
-            let made = tokio::task::spawn_blocking(move || {
+            let made = isolation::plain::spawn_blocking(move || {
                 let piece = isolation::catch(|| piece(&mut tar)).map_err(io::Error::other)?;
                 piece.map(|piece| (piece, tar))
             })
@@ -217,7 +217,7 @@ pub(super) fn stream(
             }
         }
         // Unmounting a view blocks.
-        tokio::task::spawn_blocking(move || drop((check, pieces)));
+        isolation::plain::spawn_blocking(move || drop((check, pieces)));
     });
     ReceiverStream::new(queue).boxed()
 }

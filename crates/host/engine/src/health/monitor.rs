@@ -30,7 +30,7 @@ pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
         && container.monitored.swap(state.run, Ordering::AcqRel) != state.run
     {
         let (engine, container) = (Arc::downgrade(&engine.0), Arc::clone(container));
-        tokio::spawn(async move { monitor(engine, &container, state.run, probe).await });
+        isolation::plain::spawn(async move { monitor(engine, &container, state.run, probe).await });
     }
 }
 

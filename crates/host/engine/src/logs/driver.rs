@@ -120,13 +120,15 @@ impl Engine {
         let work = async move {
             loop {
                 let log = Arc::clone(&log);
-                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || log.compress()).await {
+                if let Ok(Err(error)) =
+                    isolation::plain::spawn_blocking(move || log.compress()).await
+                {
                     tracing::warn!(container = id, %error, "a log file stays uncompressed until the next rotation");
                 }
                 rotations.next().await;
             }
         };
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             tokio::select! {
                 () = life.over() => {}
                 () = work => {}

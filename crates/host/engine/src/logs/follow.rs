@@ -72,7 +72,7 @@ pub(super) fn spawn(
         partial: Vec::new(),
         notices,
     };
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         let read = isolation::catch_async(reader.run(start, container)).await;
         if let Err(error) = read.unwrap_or_else(|panicked| Err(io::Error::other(panicked))) {
             tracing::warn!(%error, "a container's log could not be read to its end");

@@ -89,7 +89,7 @@ pub(super) fn spawn(
             room,
         },
     };
-    tokio::spawn(forwarder.run());
+    isolation::plain::spawn(forwarder.run());
     Ok(())
 }
 

@@ -217,7 +217,7 @@ async fn tls(target: &str) -> io::Result<TlsStream<TcpStream>> {
     let host = host.trim_matches(['[', ']']).to_owned();
     let name = ServerName::try_from(host).map_err(io::Error::other)?;
     let stream = tcp(target).await?;
-    let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
+    let found = isolation::plain::spawn_blocking(rustls_native_certs::load_native_certs).await?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     let provider = rustls::crypto::ring::default_provider();

@@ -1,11 +1,12 @@
 //! inotify events for log directories. All readers share one inotify instance, because a user gets only 128.
 
+use isolation::lock;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -68,7 +69,7 @@ impl DirWatcher {
             instance: Receiver::from_owned_fd_unchecked(instance)?,
             watches: Mutex::default(),
         });
-        let task = tokio::spawn(Arc::clone(&shared).run());
+        let task = isolation::plain::spawn(Arc::clone(&shared).run());
         *running = Some((Arc::clone(&shared), task.abort_handle()));
         Ok(shared)
     }
@@ -135,8 +136,4 @@ impl Drop for Subscription {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(isolation::poisoned)
 }

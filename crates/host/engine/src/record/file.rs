@@ -142,7 +142,7 @@ impl RecordFile {
     pub(crate) fn turn(&self) -> WriteGuard<'_> {
         WriteGuard {
             path: &self.path,
-            _held: self.writing.lock().unwrap_or_else(isolation::poisoned),
+            _held: isolation::lock(&self.writing),
         }
     }
 }

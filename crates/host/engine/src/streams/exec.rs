@@ -234,7 +234,7 @@ impl Engine {
 
     fn await_exec(&self, exec: Arc<Exec>, pid: i32) {
         let (engine, supervisor) = (Arc::downgrade(&self.0), self.0.supervisor());
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let ended = supervisor.await_session(&exec.container, &exec.id).await;
             if let Some(inner) = engine.upgrade() {
                 Engine(inner).exec_ended(&exec, pid, ended.unwrap_or(EXIT_UNKNOWN));

@@ -115,7 +115,7 @@ struct Table {
 
 impl Execs {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 
     /// Adds an exec. It stays open until it exits or the container's current run does.
@@ -140,7 +140,7 @@ impl Execs {
         table.open.insert(key.clone());
         let (execs, mut states) = (self.clone(), container.state.subscribe());
         let run = states.borrow().run;
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             tokio::select! {
                 _ = phases.wait_for(ExecPhase::has_ended) => {}
                 _ = states.wait_for(|state| !state.is_in(run)) => {}

@@ -13,12 +13,13 @@ use crate::error::VolumeError;
 use crate::files;
 use crate::paths::Paths;
 use crate::record::load::Loaded;
+use isolation::lock;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
+use std::sync::{Arc, Mutex, TryLockError};
 use tokio::sync::{broadcast, watch};
 
 /// The format version of `volume.json`. A volume with another version is left untouched.
@@ -80,10 +81,6 @@ pub(crate) struct Store {
 
 /// A volume that a container got; see [`Store::claim`].
 pub(crate) struct Claim(Arc<Entry>);
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(isolation::poisoned)
-}
 
 impl Store {
     /// Loads the volumes. `users` maps each volume to its containers. Anonymous volumes of removed containers are

@@ -14,7 +14,7 @@ const GRACE: Duration = Duration::from_secs(10 * 60);
 
 impl Inner {
     pub(super) fn uses(&self) -> MutexGuard<'_, BTreeMap<ImageId, Instant>> {
-        self.uses.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.uses)
     }
 
     pub(crate) fn note_use(&self, id: &ImageId) {

@@ -36,7 +36,7 @@ impl Images {
 
     /// Replaces the set of images that services are pinned to. Blocks to store a change.
     pub fn set_pinned(&self, ids: BTreeSet<ImageId>) {
-        let mut pinned = self.inner.pinned.lock().unwrap_or_else(isolation::poisoned);
+        let mut pinned = isolation::lock(&self.inner.pinned);
         if pinned.as_ref() == Some(&ids) {
             return;
         }
@@ -50,7 +50,7 @@ impl Images {
 
     /// Whether a service is, or may be, pinned to this image. Its copies have no name, but are in use.
     pub fn is_pinned(&self, id: &ImageId) -> bool {
-        let pinned = self.inner.pinned.lock().unwrap_or_else(isolation::poisoned);
+        let pinned = isolation::lock(&self.inner.pinned);
         pinned.as_ref().is_none_or(|ids| ids.contains(id))
     }
 

@@ -246,11 +246,11 @@ impl State {
 
 impl Inner {
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(isolation::poisoned)
+        isolation::read_lock(&self.state)
     }
 
     pub(super) fn lock_writes(&self) -> MutexGuard<'_, ()> {
-        self.write.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.write)
     }
 
     /// Makes a change durable and visible. An image that gains a name is written before the one that loses it, so a
@@ -277,7 +277,7 @@ impl Inner {
             self.store
                 .remove_durably(&Stored::record_path(&self.store, id))?;
         }
-        let mut state = self.state.write().unwrap_or_else(isolation::poisoned);
+        let mut state = isolation::write_lock(&self.state);
         for id in removals {
             state.remove(id);
             self.uses().remove(id);

@@ -34,7 +34,7 @@ pub(super) struct BlobLocks(Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>
 
 impl BlobLocks {
     fn of(&self, digest: &Digest) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(isolation::poisoned);
+        let mut locks = isolation::lock(&self.0);
         locks.retain(|_, lock| lock.strong_count() > 0);
         if let Some(lock) = locks.get(digest).and_then(Weak::upgrade) {
             return lock;

@@ -87,7 +87,7 @@ impl Flights {
     }
 
     fn flights(&self) -> MutexGuard<'_, HashMap<Request, Flight>> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 }
 
@@ -165,6 +165,6 @@ impl Subscribers {
     }
 
     fn state(&self) -> MutexGuard<'_, SubscribersState> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 }

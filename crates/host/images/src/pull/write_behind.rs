@@ -3,7 +3,7 @@
 //! The kernel would keep the data in memory until the final sync. The disk would be idle during the transfer, and the
 //! nodes that wait for this one would then wait for the disk.
 
-use tokio::task::JoinHandle;
+use isolation::Blocking;
 
 use crate::error::StoreError;
 use crate::store::Store;
@@ -15,17 +15,17 @@ const STEP: usize = 32 << 20;
 #[derive(Default)]
 pub(super) struct WriteBehind {
     unsynced: usize,
-    running: Option<JoinHandle<Result<(), StoreError>>>,
+    running: Option<Blocking<Result<(), StoreError>>>,
 }
 
 impl WriteBehind {
     /// Counts received bytes, and starts a sync if one is due. It never waits for the disk.
     pub(super) async fn note(&mut self, store: &Store, bytes: usize) -> Result<(), StoreError> {
         self.unsynced = self.unsynced.saturating_add(bytes);
-        if self.unsynced >= STEP && self.running.as_ref().is_none_or(JoinHandle::is_finished) {
+        if self.unsynced >= STEP && self.running.as_ref().is_none_or(Blocking::is_finished) {
             self.wait().await?;
             let store = store.clone();
-            self.running = Some(tokio::task::spawn_blocking(move || store.sync()));
+            self.running = Some(isolation::plain::spawn_blocking(move || store.sync()));
             self.unsynced = 0;
         }
         Ok(())

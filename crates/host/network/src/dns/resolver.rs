@@ -74,8 +74,11 @@ impl Resolver {
             count: AtomicU64::new(0),
         });
         let mut tasks = JoinSet::new();
-        tasks.spawn(serve_datagrams(udp, Arc::clone(&context)));
-        tasks.spawn(serve_connections(tcp, context));
+        tasks.spawn(isolation::plain::boxed(serve_datagrams(
+            udp,
+            Arc::clone(&context),
+        )));
+        tasks.spawn(isolation::plain::boxed(serve_connections(tcp, context)));
         Ok(Resolver { _tasks: tasks })
     }
 }
@@ -154,10 +157,10 @@ async fn serve_datagrams(socket: UdpSocket, context: Arc<ResolverContext>) {
                 }
                 let (socket, context) = (Arc::clone(&socket), Arc::clone(&context));
                 let message = message.to_vec();
-                forwarded.spawn(async move {
+                forwarded.spawn(isolation::plain::boxed(async move {
                     let reply = context.forward(&message, &question, Transport::Udp).await;
                     drop(socket.send_to(&reply, client).await);
-                });
+                }));
             }
         }
     }
@@ -179,7 +182,7 @@ async fn serve_connections(listener: TcpListener, context: Arc<ResolverContext>)
             connections.pop_front();
         }
         let context = Arc::clone(&context);
-        let connection = tokio::spawn(async move {
+        let connection = isolation::plain::spawn(async move {
             // This returns an error at the latest when the client disconnects.
             drop(serve_connection(stream, &context).await);
         });

@@ -99,7 +99,7 @@ impl Upstreams {
     }
 
     fn unanswered(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
-        self.unanswered.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.unanswered)
     }
 
     /// The servers in the order to try `now`: the configured order, with unresponsive servers last.
@@ -132,7 +132,7 @@ impl Upstreams {
 
 impl File {
     fn servers(&self) -> Vec<SocketAddr> {
-        let mut read = self.read.lock().unwrap_or_else(isolation::poisoned);
+        let mut read = isolation::lock(&self.read);
         // Get the version before reading, so that a change in between causes another read next time.
         let version = version(&self.path);
         if version.is_none() || read.version != version {

@@ -104,7 +104,7 @@ impl ReceivedProbes {
             return;
         };
         {
-            let mut heard = self.heard.lock().unwrap_or_else(isolation::poisoned);
+            let mut heard = isolation::lock(&self.heard);
             what(&mut heard[index]);
         }
         self.there
@@ -211,11 +211,11 @@ async fn answer(listener: &tokio::net::TcpListener, probes: &ReceivedProbes) {
                     sleep(PAUSE).await;
                     continue;
                 };
-                open.spawn(async move {
+                open.spawn(isolation::plain::boxed(async move {
                     let mut all = Vec::new();
                     let read = stream.read_to_end(&mut all).await;
                     (read.is_ok() && all.len() == STREAM).then_some(from.ip())
-                });
+                }));
             }
             Some(ended) = open.join_next() => {
                 if let Ok(Some(from)) = ended {

@@ -86,7 +86,7 @@ impl Links {
         Ok(Links {
             handle,
             namespace: namespace.clone(),
-            connection: tokio::spawn(connection),
+            connection: isolation::plain::spawn(connection),
             changes: AtomicU64::new(1),
             made: AtomicU64::new(0),
             seen: Mutex::default(),
@@ -127,14 +127,13 @@ impl Links {
     pub(crate) async fn look(&self) -> Result<Arc<BTreeMap<String, Link>>, KernelError> {
         let changes = self.changes.load(Ordering::Acquire);
         let all = Arc::new(self.all().await?);
-        *self.seen.lock().unwrap_or_else(isolation::poisoned) = (changes, Arc::clone(&all));
+        *isolation::lock(&self.seen) = (changes, Arc::clone(&all));
         Ok(all)
     }
 
     /// The cached device list, refreshed if this connection has changed a device since it was read.
     pub(crate) async fn known(&self) -> Result<Arc<BTreeMap<String, Link>>, KernelError> {
-        let seen = self.seen.lock();
-        let (changes, all) = seen.unwrap_or_else(isolation::poisoned).clone();
+        let (changes, all) = isolation::lock(&self.seen).clone();
         match changes == self.changes.load(Ordering::Acquire) {
             true => Ok(all),
             false => self.look().await,

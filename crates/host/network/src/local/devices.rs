@@ -80,7 +80,7 @@ impl LocalNetworks {
             let used = self.0.settings.run_dir.join(USED);
             std::fs::write(&used, "").tried(|| format!("write {}", used.display()))?;
             let changes = Changes::of(&self.0.host, LOCAL_TABLE).await?;
-            let guard = tokio::spawn(guard(changes, Arc::downgrade(&self.0)));
+            let guard = isolation::plain::spawn(guard(changes, Arc::downgrade(&self.0)));
             state.guard = Some(AbortOnDropHandle::new(guard));
         }
         // Write the rules first, so that the network is never unprotected.

@@ -57,9 +57,10 @@ impl LocalNetworks {
         // It may never have been written.
         let _ = fs::rename(file, &left);
         let networks = self.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let namespace = place.namespace.clone();
-            let _ = tokio::task::spawn_blocking(move || note(Namespace::remove(&namespace))).await;
+            let _ =
+                isolation::plain::spawn_blocking(move || note(Namespace::remove(&namespace))).await;
             tokio::time::sleep(LINGER).await;
             for endpoint in &place.endpoints {
                 if networks.device(&endpoint.veth_name()).await != Ok(None) {

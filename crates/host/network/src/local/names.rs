@@ -189,7 +189,7 @@ impl LocalNetworks {
     /// Periodically restores DNS and service rules that containers have flushed, until this instance is dropped.
     pub(super) fn start_patrol(&self) {
         let shared = Arc::downgrade(&self.0);
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             loop {
                 tokio::time::sleep_until(next_patrol()).await;
                 match shared.upgrade() {

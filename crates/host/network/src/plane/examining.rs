@@ -40,7 +40,7 @@ impl DataPlane {
         // Clean up in the background, so that the result does not wait for other work.
         let plane = self.clone();
         let number = examination.number;
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let mut state = plane.0.state.lock().await;
             if state
                 .examination

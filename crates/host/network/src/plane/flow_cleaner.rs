@@ -23,7 +23,7 @@ impl FlowCleaner {
     /// Starts the background task, which stops when the result is dropped.
     pub(crate) fn start() -> FlowCleaner {
         let (queue, mut waiting) = mpsc::unbounded_channel::<RemovedMembers>();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             while let Some(first) = waiting.recv().await {
                 tokio::time::sleep(PAUSE).await;
                 let mut all = vec![first];

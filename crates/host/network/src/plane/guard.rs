@@ -30,9 +30,9 @@ pub(crate) fn next_patrol() -> Instant {
 
 /// Starts the repair tasks, which run until the data plane is dropped.
 pub(super) async fn start(shared: &Arc<Shared>) -> Result<(), KernelError> {
-    tokio::spawn(patrol(Arc::downgrade(shared)));
+    isolation::plain::spawn(patrol(Arc::downgrade(shared)));
     let changes = shared.changes().await?;
-    tokio::spawn(watch(changes, Arc::downgrade(shared)));
+    isolation::plain::spawn(watch(changes, Arc::downgrade(shared)));
     Ok(())
 }
 

@@ -81,7 +81,7 @@ impl Failed {
 
 impl Problems {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Topic, Vec<Problem>>> {
-        self.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.0)
     }
 
     pub(super) fn set(&self, topic: Topic, problems: impl IntoIterator<Item = Problem>) {

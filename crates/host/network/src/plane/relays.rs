@@ -232,10 +232,10 @@ impl RelayListener {
         let host = host.clone();
         AbortOnDropHandle::new(match self {
             RelayListener::Streams(socket) => {
-                tokio::spawn(streams::serve(host, Arc::clone(socket), server))
+                isolation::plain::spawn(streams::serve(host, Arc::clone(socket), server))
             }
             RelayListener::Datagrams(socket) => {
-                tokio::spawn(datagrams::serve(host, Arc::clone(socket), server))
+                isolation::plain::spawn(datagrams::serve(host, Arc::clone(socket), server))
             }
         })
     }

@@ -23,7 +23,7 @@ pub(super) async fn listen(
             continue;
         };
         let questions = questions.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let mut packet = [0; 256];
             loop {
                 tokio::select! {

@@ -88,7 +88,7 @@ impl Supervisor {
         };
         // Use a task, so that the descriptor stays open and its number is not reused before the supervisor has copied
         // it, even if the caller cancels.
-        let asked = tokio::spawn(async move {
+        let asked = isolation::plain::spawn(async move {
             let descriptor = theirs.as_raw_fd();
             link.request(Request::Attach {
                 target,

@@ -131,8 +131,8 @@ impl Link {
         let execs: Execs = Arc::new(Mutex::new(Some(HashMap::new())));
         let (events, event_receiver) = mpsc::unbounded_channel();
         let (requests, request_receiver) = mpsc::channel(WRITE_QUEUE);
-        tokio::spawn(read_frames(reader, pending.clone(), execs.clone(), events));
-        tokio::spawn(write_frames(writer, request_receiver));
+        isolation::plain::spawn(read_frames(reader, pending.clone(), execs.clone(), events));
+        isolation::plain::spawn(write_frames(writer, request_receiver));
         let link = Link {
             requests,
             pending,
@@ -155,7 +155,9 @@ impl Link {
         // The queue is full, or the connection is closed.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let requests = self.requests.clone();
-            runtime.spawn(async move { requests.send(refused.into_inner()).await });
+            runtime.spawn(isolation::plain::boxed(async move {
+                requests.send(refused.into_inner()).await
+            }));
         }
     }
 
@@ -181,9 +183,7 @@ impl Drop for PendingEntry<'_> {
 }
 
 pub(super) fn lock<T>(waiting: &Waiting<T>) -> std::sync::MutexGuard<'_, Option<HashMap<u64, T>>> {
-    waiting
-        .lock()
-        .expect("no code panics while it holds this lock")
+    isolation::lock(waiting)
 }
 
 #[derive(Debug, Error)]

@@ -91,12 +91,12 @@ impl Supervisor {
         }
         let (merged, receiver) = mpsc::unbounded_channel();
         let never = Arc::new(AtomicBool::new(false));
-        tokio::spawn(forward(events, merged.clone(), never));
+        isolation::plain::spawn(forward(events, merged.clone(), never));
         let (mut older, mut holders) = (Vec::new(), HashMap::new());
         for ((link, events), held) in found.older {
             holders.extend(held.into_iter().map(|state| (state.id, older.len())));
             let retired = Arc::new(AtomicBool::new(false));
-            tokio::spawn(forward(events, merged.clone(), Arc::clone(&retired)));
+            isolation::plain::spawn(forward(events, merged.clone(), Arc::clone(&retired)));
             older.push(OlderSupervisor { link, retired });
         }
         Ok((Supervisor::of(current, older, holders), receiver))
@@ -264,7 +264,7 @@ impl Supervisor {
 
 impl Inner {
     fn holders(&self) -> MutexGuard<'_, HashMap<String, usize>> {
-        self.holders.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.holders)
     }
 
     fn older_supervisors(&self) -> impl Iterator<Item = &OlderSupervisor> {

@@ -116,7 +116,7 @@ impl RaftNetwork<TypeConfig> for Client {
             .filter(|sent| sent.answers(&vote, prev.as_ref(), last.as_ref()));
         let in_flight = self.in_flight.insert(reusable.unwrap_or_else(|| {
             let peer = Arc::clone(&self.peer);
-            let task = tokio::spawn(async move { append(&peer, Lane::Bulk, rpc).await });
+            let task = isolation::plain::spawn(async move { append(&peer, Lane::Bulk, rpc).await });
             InFlight {
                 vote,
                 prev,
@@ -282,7 +282,8 @@ async fn send_snapshot(
     let (sender, receiver) = mpsc::channel(CHUNK_QUEUE);
     peer.note_snapshot_progress(Some(CHUNK_TIMEOUT));
     let (feeder, to) = (Arc::clone(peer), Arc::clone(&stored));
-    let reader = tokio::spawn(async move { send_parts(&feeder, &sender, header, to).await });
+    let reader =
+        isolation::plain::spawn(async move { send_parts(&feeder, &sender, header, to).await });
     let call = client.snapshot(tokio_stream::wrappers::ReceiverStream::new(receiver));
     let sent = Instant::now();
     // Each chunk that is sent extends the deadline.
@@ -335,7 +336,7 @@ async fn send_parts(
     let mut at = 0;
     while at < stored.size {
         let source = Arc::clone(&stored);
-        let read = tokio::task::spawn_blocking(move || source.read_at(at, CHUNK_BYTES)).await;
+        let read = isolation::plain::spawn_blocking(move || source.read_at(at, CHUNK_BYTES)).await;
         let chunk = match read.map_err(std::io::Error::other).and_then(|chunk| chunk) {
             Ok(chunk) => chunk,
             Err(error) => {

@@ -64,7 +64,7 @@ impl Peers {
 
     /// The peer for `member`, created if the member is new or its address has changed.
     pub(crate) fn get(&self, member: &Member) -> Arc<Peer> {
-        let mut known = self.known.lock().expect("no panic while it is locked");
+        let mut known = isolation::lock(&self.known);
         if let Some(peer) = known.get(&member.raft_id)
             && peer.member.addr == member.addr
             && peer.member.node_id == member.node_id
@@ -92,17 +92,13 @@ impl Peers {
 
     /// Drops the peers that are no longer members.
     pub(crate) fn retain(&self, members: &[Member]) {
-        let mut known = self.known.lock().expect("no panic while it is locked");
+        let mut known = isolation::lock(&self.known);
         known.retain(|id, _| members.iter().any(|member| member.raft_id == *id));
     }
 
     /// When `raft_id` last received a message of `term` that it acknowledged.
     pub(crate) fn acked(&self, raft_id: u64, term: u64) -> Option<Instant> {
-        self.known
-            .lock()
-            .expect("no panic while it is locked")
-            .get(&raft_id)?
-            .acked(term)
+        isolation::lock(&self.known).get(&raft_id)?.acked(term)
     }
 }
 
@@ -160,12 +156,9 @@ impl Peer {
 
     /// Notes that a message of `term`, sent at `sent`, was acknowledged.
     pub(crate) fn note_ack(&self, term: u64, sent: Instant) {
-        let mut acked = self.acked.lock().expect("no panic while it is locked");
+        let mut acked = isolation::lock(&self.acked);
         *acked = (*acked).max(Some((term, sent)));
-        *self
-            .silent_since
-            .lock()
-            .expect("no panic while it is locked") = None;
+        *isolation::lock(&self.silent_since) = None;
         self.signals.contact.notify_one();
         if self.missed.swap(false, Ordering::AcqRel) {
             tracing::info!(node = self.member.node_id, "a manager is responding again");
@@ -174,10 +167,7 @@ impl Peer {
 
     /// Records an unanswered heartbeat. Returns whether it is time to reconnect.
     pub(crate) fn note_silence(&self) -> bool {
-        let mut since = self
-            .silent_since
-            .lock()
-            .expect("no panic while it is locked");
+        let mut since = isolation::lock(&self.silent_since);
         let now = Instant::now();
         let expired = since.get_or_insert(now).elapsed() >= RECONNECT_AFTER;
         if expired {
@@ -206,26 +196,25 @@ impl Peer {
 
     /// Records that this member is receiving a snapshot and must make progress within `patience`. `None` ends that.
     pub(crate) fn note_snapshot_progress(&self, patience: Option<Duration>) {
-        *self.taking.lock().expect("no panic while it is locked") =
-            patience.map(|patience| Instant::now() + patience);
+        *isolation::lock(&self.taking) = patience.map(|patience| Instant::now() + patience);
     }
 
     /// The time until which this member counts as receiving a snapshot.
     pub(crate) fn snapshot_deadline(&self) -> Option<Instant> {
-        *self.taking.lock().expect("no panic while it is locked")
+        *isolation::lock(&self.taking)
     }
 
     pub(crate) fn set_applied(&self, index: Option<u64>) {
-        *self.applied.lock().expect("no panic while it is locked") = index;
+        *isolation::lock(&self.applied) = index;
     }
 
     /// The last entry that this member has applied, if it reports that.
     pub(crate) fn applied(&self) -> Option<u64> {
-        *self.applied.lock().expect("no panic while it is locked")
+        *isolation::lock(&self.applied)
     }
 
     fn acked(&self, term: u64) -> Option<Instant> {
-        let acked = self.acked.lock().expect("no panic while it is locked");
+        let acked = isolation::lock(&self.acked);
         acked
             .filter(|(acked_term, _)| *acked_term == term)
             .map(|(_, sent)| sent)

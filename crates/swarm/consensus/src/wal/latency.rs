@@ -62,6 +62,6 @@ impl SyncLatency {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic while it is locked")
+        isolation::lock(&self.0)
     }
 }

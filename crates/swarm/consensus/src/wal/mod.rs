@@ -143,10 +143,7 @@ impl Wal {
 
     /// The error that made the log fail, if any.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.failure
-            .lock()
-            .expect("no panic while it is locked")
-            .clone()
+        isolation::lock(&self.failure).clone()
     }
 
     /// Appends entries that continue the log.
@@ -240,7 +237,7 @@ impl Wal {
             return Ok(found.into_iter().filter_map(cached).collect());
         }
         let (dir, seal) = (Arc::clone(&self.dir), Arc::clone(&self.seal));
-        tokio::task::spawn_blocking(move || read_entries(&dir, &seal, found))
+        isolation::plain::spawn_blocking(move || read_entries(&dir, &seal, found))
             .await
             .map_err(io::Error::other)?
     }
@@ -256,9 +253,7 @@ impl Wal {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory
-            .lock()
-            .expect("no panic while the log is locked")
+        isolation::lock(&self.memory)
     }
 
     fn send(&self, command: Command) {

@@ -262,10 +262,7 @@ impl Writer {
             .measure(|| (self.sync)(&self.current.file))
             .map_err(|error| self.explain("sync", &error))?;
         self.current.end += bytes.len() as u64;
-        let mut memory = self
-            .memory
-            .lock()
-            .expect("no panic while the log is locked");
+        let mut memory = isolation::lock(&self.memory);
         let base = at + frame::HEADER as u64;
         for (record, start, len) in &batch.records {
             self.state.note(record, |since| memory.id_before(since));
@@ -296,10 +293,7 @@ impl Writer {
     /// Removes the segments whose entries are all purged. The purge itself is durable by now.
     fn remove_purged(&mut self) {
         let oldest = {
-            let memory = self
-                .memory
-                .lock()
-                .expect("no panic while the log is locked");
+            let memory = isolation::lock(&self.memory);
             if memory.purged != self.state.purged {
                 return;
             }
@@ -316,19 +310,14 @@ impl Writer {
     }
 
     fn failed(&self) -> io::Result<()> {
-        match self
-            .failure
-            .lock()
-            .expect("no panic while it is locked")
-            .as_ref()
-        {
+        match isolation::lock(&self.failure).as_ref() {
             Some(text) => Err(io::Error::other(text.clone())),
             None => Ok(()),
         }
     }
 
     fn fail(&self, error: &io::Error) {
-        let mut failure = self.failure.lock().expect("no panic while it is locked");
+        let mut failure = isolation::lock(&self.failure);
         if failure.is_none() {
             tracing::error!(%error, "the Raft log cannot be written; this member stops");
             *failure = Some(error.to_string());

@@ -36,12 +36,12 @@ impl Outbox {
         let (reply, answer) = oneshot::channel();
         let is_first = {
             let write = pb::WriteRequest::from(write);
-            let mut waiting = self.0.lock().unwrap_or_else(isolation::poisoned);
+            let mut waiting = isolation::lock(&self.0);
             waiting.writes.push((write, reply));
             waiting.leader.replace(leader).is_none()
         };
         if is_first {
-            tokio::spawn(send_waiting(Arc::clone(&self.0)));
+            isolation::plain::spawn(send_waiting(Arc::clone(&self.0)));
         }
         match answer.await {
             Ok(answer) => answer.map_err(|status| classify_status(&status)),
@@ -53,11 +53,11 @@ impl Outbox {
 async fn send_waiting(waiting: Arc<Mutex<Waiting>>) {
     // The requests that can run now join this call. No write waits for a timer or for another write's answer.
     tokio::task::yield_now().await;
-    let waiting = std::mem::take(&mut *waiting.lock().unwrap_or_else(isolation::poisoned));
+    let waiting = std::mem::take(&mut *isolation::lock(&waiting));
     let Some(leader) = waiting.leader else { return };
     for writes in calls(waiting.writes) {
         let call = call(leader.clone(), writes);
-        tokio::spawn(tokio::time::timeout(ATTEMPT_TIMEOUT, call));
+        isolation::plain::spawn(tokio::time::timeout(ATTEMPT_TIMEOUT, call));
     }
 }
 

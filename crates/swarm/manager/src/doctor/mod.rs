@@ -65,7 +65,7 @@ impl Doctor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.inner)
     }
 
     /// Examines the paths between all nodes that have a session. Returns `None` if this manager stops meanwhile.
@@ -77,10 +77,10 @@ impl Doctor {
                 Some(running) => running.clone(),
                 None => {
                     // Use a separate task, because the first caller may be canceled.
-                    let work = tokio::spawn(Arc::clone(self).run());
+                    let work = isolation::plain::spawn(Arc::clone(self).run());
                     let new = work.map(Result::ok).boxed().shared();
                     // `peek` sees only a result that was awaited. A later caller would get one that nobody waited for.
-                    tokio::spawn(new.clone());
+                    isolation::plain::spawn(new.clone());
                     inner.running = Some(new.clone());
                     new
                 }

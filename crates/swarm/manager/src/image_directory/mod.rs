@@ -55,7 +55,7 @@ impl ImageDirectory {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.state)
     }
 
     /// Runs `ask` on the directory, the replicated state and the latest orders.

@@ -104,7 +104,7 @@ impl pb::image_directory_server::ImageDirectory for ImageDirectoryService {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let node = self.caller(&request)?;
         let (outbound, receiver) = mpsc::channel(1);
-        tokio::spawn(self.clone().serve(node, request.into_inner(), outbound));
+        isolation::plain::spawn(self.clone().serve(node, request.into_inner(), outbound));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 

@@ -68,7 +68,7 @@ impl LogBroker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.inner)
     }
 
     /// Streams the logs of the selected tasks until all logs end or the stream is dropped.
@@ -76,7 +76,7 @@ impl LogBroker {
         let (lines, receiver) = mpsc::channel(LINE_BUFFER);
         let (reader, inbox) = mpsc::channel(BACKLOG);
         let reader = Reader::new(Arc::clone(self), selector, options, reader, lines);
-        tokio::spawn(reader.run(inbox));
+        isolation::plain::spawn(reader.run(inbox));
         Box::pin(ReceiverStream::new(receiver))
     }
 

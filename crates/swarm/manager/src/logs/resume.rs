@@ -45,7 +45,7 @@ impl LogSource {
     ) -> Result<LogStream, ControlError> {
         let first = self.open(&selector, &options).await?;
         let (lines, receiver) = mpsc::channel(LINE_BUFFER);
-        tokio::spawn(self.pump(first, selector, options, lines));
+        isolation::plain::spawn(self.pump(first, selector, options, lines));
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 

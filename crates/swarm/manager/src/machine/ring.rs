@@ -56,7 +56,7 @@ impl Default for Ring {
 
 impl Ring {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.inner)
     }
 
     /// Adds the events of an entry. The newest batch is always retained, regardless of its size.

@@ -82,7 +82,7 @@ impl StandaloneContainerService {
                 "this node has {MAX_STANDALONE_CONTAINERS_PER_NODE} containers on overlay networks: stop some"
             )));
         }
-        let mut memory = self.memory.lock().unwrap_or_else(isolation::poisoned);
+        let mut memory = isolation::lock(&self.memory);
         let addresses = allocator::standalone_container_addresses(
             &view,
             &mut memory,

@@ -62,7 +62,7 @@ impl TunnelBroker {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(isolation::poisoned);
+        let mut waiting = isolation::lock(&self.waiting);
         waiting.retain(|_, asker| !asker.is_closed());
         waiting
     }
@@ -165,6 +165,6 @@ async fn first(incoming: &mut Streaming<Chunk>) -> Result<Chunk, Status> {
 
 fn carry(local: DuplexStream, incoming: Streaming<Chunk>) -> Response<Chunks> {
     let (outgoing, chunks) = mpsc::channel(pump::QUEUE);
-    tokio::spawn(pump::pump(local, incoming, outgoing));
+    isolation::plain::spawn(pump::pump(local, incoming, outgoing));
     Response::new(ReceiverStream::new(chunks).map(Ok).boxed())
 }

@@ -86,7 +86,7 @@ pub async fn call(channel: Channel, side: Side<'_>) -> Result<DuplexStream, Stat
         Side::Monitor => client.monitor(after(None)).await?,
     };
     let (near, far) = pump::ends();
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         pump::pump(far, answer.into_inner(), outgoing).await;
         // Keep the client until now, because its pings detect a dead leader.
         drop(client);

@@ -67,7 +67,7 @@ impl TunnelBroker {
         api.send(near).await.map_err(|_| not_serving())?;
         let (outgoing, chunks) = mpsc::channel(pump::QUEUE);
         let here = self.here.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             tokio::select! {
                 () = pump::pump(far, incoming, outgoing) => {}
                 () = ended(&here, &node) => {}

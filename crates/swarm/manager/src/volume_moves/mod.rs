@@ -140,7 +140,7 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
         let node = self.caller(&request)?;
         let port = u16::try_from(request.into_inner().port).unwrap_or(0);
         let (outbound, receiver) = mpsc::channel(1);
-        tokio::spawn(self.clone().serve(node, port, outbound));
+        isolation::plain::spawn(self.clone().serve(node, port, outbound));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 

@@ -89,7 +89,7 @@ impl Moves {
         let (ordered, order) = watch::channel((source, pass));
         let transfer = Arc::<Transfer>::default();
         let (moves, key, shared) = (self.clone(), key.clone(), Arc::clone(&transfer));
-        let task = tokio::spawn(async move {
+        let task = isolation::plain::spawn(async move {
             let news = match moves.receive(&key, order, &images, &shared).await {
                 Ok(()) => copied(Pass::Last, &shared),
                 Err(error) => {
@@ -128,7 +128,7 @@ impl Moves {
         fetched.map_err(io::Error::other)?;
         let connection = unless_last(&order, self.connect(key, &order)).await??;
         let (socket, relayed) = socket_pair()?;
-        let mut relay = AbortOnDropHandle::new(tokio::spawn(connection.relay(relayed)));
+        let mut relay = AbortOnDropHandle::new(isolation::plain::spawn(connection.relay(relayed)));
         let ((id, volume), shared) = (key.clone(), Arc::clone(transfer));
         let begin = move |engine: &Engine| {
             let incoming = engine.receive_volume(id.as_str(), &volume, socket, shared)?;

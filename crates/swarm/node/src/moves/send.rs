@@ -115,7 +115,7 @@ impl VolumeSource for Grants {
         let (socket, relayed) = socket_pair().map_err(|error| error.to_string())?;
         let (engine, socket, node) = (self.engine.clone(), Arc::new(socket), node.clone());
         let (used, allowed, runtime) = (Arc::clone(&socket), pass.clone(), Handle::current());
-        let sending = tokio::task::spawn_blocking(move || {
+        let sending = isolation::plain::spawn_blocking(move || {
             let _turn = turn;
             let await_last = || {
                 let mut allowed = allowed.clone();
@@ -127,7 +127,7 @@ impl VolumeSource for Grants {
                 tracing::warn!(volume = key.1, %node, %error, "stopped sending a volume");
             }
         });
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let revoked = async { while pass.changed().await.is_ok() {} };
             tokio::select! {
                 _ = sending => {}

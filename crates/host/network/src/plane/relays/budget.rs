@@ -29,7 +29,7 @@ struct Budget {
 pub(super) struct Permit(Ipv6Addr);
 
 fn lock() -> MutexGuard<'static, Budget> {
-    BUDGET.lock().unwrap_or_else(isolation::poisoned)
+    isolation::lock(&BUDGET)
 }
 
 fn prefix(client: Ipv6Addr, length: u32) -> (u128, u32) {

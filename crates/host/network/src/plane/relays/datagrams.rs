@@ -121,7 +121,7 @@ pub(super) async fn serve(host: Namespace, socket: Arc<RelaySocket>, to: SocketA
                 let flow = Flow {
                     server: Arc::downgrade(&server),
                     used: Arc::clone(&used),
-                    _answers: AbortOnDropHandle::new(tokio::spawn(answer(
+                    _answers: AbortOnDropHandle::new(isolation::plain::spawn(answer(
                         Arc::clone(&socket),
                         client,
                         Arc::clone(&server),
@@ -152,11 +152,11 @@ fn make_room(flows: &mut HashMap<Client, Flow>) {
 }
 
 fn touch(used: &Mutex<Instant>) {
-    *used.lock().unwrap_or_else(isolation::poisoned) = Instant::now();
+    *isolation::lock(used) = Instant::now();
 }
 
 fn last(used: &Mutex<Instant>) -> Instant {
-    *used.lock().unwrap_or_else(isolation::poisoned)
+    *isolation::lock(used)
 }
 
 async fn connect(host: &Namespace, to: SocketAddr) -> io::Result<UdpSocket> {

@@ -28,7 +28,7 @@ pub(super) async fn serve(host: Namespace, listener: Arc<TcpListener>, to: Socke
                     continue;
                 };
                 let host = host.clone();
-                tokio::spawn(async move {
+                isolation::plain::spawn(async move {
                     // An error closes the connection, which the client notices.
                     let _ = pass_on(&host, client, to).await;
                     drop(permit);
