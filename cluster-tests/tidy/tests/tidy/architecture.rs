@@ -155,7 +155,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("migrate", &["notation", "api-types", "client", "console"]),
     ("dashboard", &["client", "console"]),
     ("disk", &[]),
-    (FOR_ALL, &[]),
+    ("backoff", &[]),
+    ("isolation", &[]),
     (
         "leader",
         &[
@@ -168,7 +169,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "access",
         ],
     ),
-    ("pki", &["disk", "model"]),
+    ("pki", &["notation", "disk", "model"]),
     ("peers", &["model", "wire", "pki", "images"]),
     ("backup", &["disk", "notation"]),
     (
@@ -202,8 +203,8 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// The directories in `crates`, from the bottom up. `api` and the binary are above them all.
 const GROUPS: [&str; 5] = ["shared", "host", "builds", "swarm", "client"];
 
-/// The crate that needs no arrow: every crate that is not pure may use it.
-const FOR_ALL: &str = "isolation";
+/// The crates that need no arrow: every crate that is not pure may use them.
+const FOR_ALL: [&str; 2] = ["backoff", "isolation"];
 
 /// The binary and the packages of tests may use every crate.
 const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
@@ -281,7 +282,7 @@ fn arrows_go_down_only() {
         };
         let used: BTreeSet<&str> = normal_dependencies(package)
             .into_iter()
-            .filter(|used| ours.contains(used) && *used != FOR_ALL)
+            .filter(|used| ours.contains(used) && !FOR_ALL.contains(used))
             .collect();
         let allowed: BTreeSet<&str> = allowed.iter().copied().collect();
         wrong.extend(
@@ -481,7 +482,7 @@ fn no_code_continues_with_a_poisoned_lock() {
         };
         if inner
             .iter()
-            .any(|it| it == FOR_ALL || it == "tests" || it == "tests.rs")
+            .any(|it| it == "isolation" || it == "tests" || it == "tests.rs")
         {
             continue;
         }
@@ -490,7 +491,7 @@ fn no_code_continues_with_a_poisoned_lock() {
             .filter(|(_, line)| line.contains("PoisonError"));
         wrong.extend(uses.map(|(number, _)| format!("{}:{number}", inner.display())));
     }
-    assert!(wrong.is_empty(), "use isolation::poisoned: {wrong:#?}");
+    assert!(wrong.is_empty(), "use isolation::lock: {wrong:#?}");
 }
 
 #[test]

@@ -256,6 +256,6 @@ fn shown(user: &User) -> out::User {
         name: user.name.clone(),
         spec: spec(&user.grant),
         expires_at: time(user.certificate.expires_at),
-        fingerprint: digest.map(|byte| format!("{byte:02x}")).concat(),
+        fingerprint: notation::text::hex(&digest),
     }
 }

@@ -35,9 +35,6 @@ impl Step {
         let parent = if linked { ANY_PARENT } else { parent };
         let all = (KEY_FORMAT, parent, &self.op, contents);
         let bytes = serde_json::to_vec(&all).expect("a step holds only strings and numbers");
-        Sha256::digest(bytes)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
+        notation::text::hex(&Sha256::digest(bytes))
     }
 }

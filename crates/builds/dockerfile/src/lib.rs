@@ -11,7 +11,6 @@ mod expand;
 mod graph;
 mod key;
 mod options;
-pub mod path;
 mod pattern;
 mod plan;
 mod redact;
@@ -21,6 +20,8 @@ mod substitute;
 mod syntax;
 mod text;
 mod values;
+
+use notation::path;
 
 pub use chmod::Chmod;
 pub use graph::*;

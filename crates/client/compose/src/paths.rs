@@ -1,18 +1,6 @@
 //! Lexical path operations. Symlinks are never followed.
 
-/// Resolves `path` against the absolute `directory`, removing `.` and `..`.
-pub(crate) fn join(directory: &str, path: &str) -> String {
-    let start = if path.starts_with('/') { "" } else { directory };
-    let mut parts = Vec::new();
-    for part in start.split('/').chain(path.split('/')) {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            _ => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
-}
+pub(crate) use notation::path::absolute as join;
 
 /// The directory that holds an absolute path.
 pub(crate) fn parent(path: &str) -> String {

@@ -15,7 +15,6 @@ use crate::record::{ContainerRecord, State, file};
 use crate::spec;
 use crate::volumes;
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -230,12 +229,7 @@ fn persist(paths: &Paths, record: &ContainerRecord) -> io::Result<()> {
 pub(crate) fn new_id() -> io::Result<String> {
     let mut bytes = [0; ID_BYTES];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    let mut id = String::with_capacity(2 * ID_BYTES);
-    for byte in bytes {
-        // Writing to a String cannot fail.
-        let _ = write!(id, "{byte:02x}");
-    }
-    Ok(id)
+    Ok(notation::text::hex(&bytes))
 }
 
 /// Normalizes mount targets as Docker does: `/a/../b` is `/b`.

@@ -65,17 +65,7 @@ pub(crate) fn cleaned(path: &str) -> String {
     if !path.starts_with('/') {
         return path.to_owned();
     }
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
+    notation::path::clean(path)
 }
 
 /// Setting an entrypoint also discards the image's command. A single empty string clears the image's entrypoint.

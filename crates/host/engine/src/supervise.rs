@@ -203,7 +203,7 @@ impl Engine {
     }
 
     async fn reconnect(&self, config: &SupervisorConfig) -> mpsc::UnboundedReceiver<Event> {
-        let mut pause = RECONNECT_MIN;
+        let mut pauses = backoff::Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
         loop {
             match Supervisor::connect_or_start(config).await {
                 Ok((supervisor, reports)) => {
@@ -224,8 +224,7 @@ impl Engine {
                     tracing::error!(%error, "cannot connect to or start the container supervisor")
                 }
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RECONNECT_MAX);
+            tokio::time::sleep(pauses.next_pause()).await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! Content digests: `sha256:<64 hex digits>`.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -133,11 +133,8 @@ impl Hasher {
 
     /// Returns the digest of all added content.
     pub fn finish(self) -> Digest {
-        let mut text = String::from("sha256:");
-        for byte in self.0.finalize() {
-            write!(text, "{byte:02x}").expect("writing to a String does not fail");
-        }
-        Digest(text)
+        let hex = notation::text::hex(&self.0.finalize());
+        Digest(format!("sha256:{hex}"))
     }
 }
 

@@ -1,7 +1,5 @@
 //! The retry policy: which errors are retried, how often, and with what delay.
 
-use std::collections::hash_map::RandomState;
-use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,8 +69,7 @@ impl Attempts {
 
 /// Adds up to 25% of random jitter, so that hosts that made a request at the same time do not retry together.
 fn with_jitter(wait: Duration) -> Duration {
-    let chance = RandomState::new().build_hasher().finish() % 256;
-    wait + wait * u32::try_from(chance).unwrap_or(0) / 1024
+    wait + backoff::jitter(wait / 4)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub mod address;
 pub mod cdi;
 pub mod error;
 pub mod keys;
+pub mod path;
 pub mod reference;
 pub mod template;
 pub mod text;

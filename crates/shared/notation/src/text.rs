@@ -17,6 +17,11 @@ pub fn printable_lines(text: &str) -> String {
     text.char_indices().map(shown).collect()
 }
 
+/// Two lowercase hexadecimal digits for each byte.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Decodes UTF-8 with or without a byte-order mark, and UTF-16 with one. The error for other input gives the location.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
@@ -76,6 +81,11 @@ mod tests {
             assert_eq!(decode(&bytes).unwrap(), "A=ü\r\n");
         }
         assert_eq!(decode(b"").unwrap(), "");
+    }
+
+    #[test]
+    fn hex_keeps_leading_zeros() {
+        assert_eq!(hex(&[0, 0x0a, 0xff]), "000aff");
     }
 
     #[test]

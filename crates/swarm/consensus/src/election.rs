@@ -5,7 +5,6 @@
 //! lost the leader too, it requests their votes ([`ballot`]). When the leader's process is known to be gone, the wait
 //! is only the lease, which every voter honors, plus a delay by rank so that candidates do not collide.
 
-use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -65,7 +64,7 @@ pub(crate) async fn campaign(inner: Arc<Inner>) {
             continue;
         }
         if !alone && !is_missed_by_quorum(&inner, &metrics).await {
-            tokio::time::sleep(RETRY_DELAY + jitter(RETRY_DELAY)).await;
+            tokio::time::sleep(RETRY_DELAY + backoff::jitter(RETRY_DELAY)).await;
             continue;
         }
         // During the pre-vote, a leader may have been elected or another candidate may have requested our vote.
@@ -256,11 +255,4 @@ async fn is_refused(addr: &str) -> bool {
         Ok(Err(error)) => error.kind() == std::io::ErrorKind::ConnectionRefused,
         Ok(Ok(_)) | Err(_) => false,
     }
-}
-
-/// A random time below `limit`.
-pub(crate) fn jitter(limit: Duration) -> Duration {
-    // Each RandomState has its own keys, initially seeded by the kernel.
-    let random = std::hash::RandomState::new().build_hasher().finish();
-    limit.mul_f64((random >> 11) as f64 / (1_u64 << 53) as f64)
 }

@@ -13,7 +13,6 @@ use wire::raft as pb;
 
 use crate::barrier::Waiter;
 use crate::codec;
-use crate::election::jitter;
 use crate::leader_contact::LeaderContact;
 use crate::lock::DirLock;
 use crate::snapshot::SnapshotStore;
@@ -119,7 +118,8 @@ impl Inner {
     }
 
     pub(crate) fn draw_election_timeout(&self) -> Duration {
-        self.config.election_min + jitter(self.config.election_max - self.config.election_min)
+        self.config.election_min
+            + backoff::jitter(self.config.election_max - self.config.election_min)
     }
 
     /// The time that syncs add to an election: the voters' votes, the candidate's own, and the new leader's first entry

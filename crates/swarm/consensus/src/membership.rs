@@ -350,7 +350,7 @@ async fn notify_removed(inner: Arc<Inner>, member: Member) {
 
 /// Keeps notifying a removed member that may come back at any time. Returns whether it was notified or has rejoined.
 pub(crate) async fn dismiss(inner: &Inner, peers: &Peers, member: &Member) -> bool {
-    let mut pause = REMOVAL_NOTICE_DELAY;
+    let mut pauses = backoff::Backoff::new(REMOVAL_NOTICE_DELAY, DISMISS_PAUSE);
     loop {
         if inner.halted().is_some() {
             return false;
@@ -361,8 +361,7 @@ pub(crate) async fn dismiss(inner: &Inner, peers: &Peers, member: &Member) -> bo
         {
             return true;
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(DISMISS_PAUSE);
+        tokio::time::sleep(pauses.next_pause()).await;
     }
 }
 

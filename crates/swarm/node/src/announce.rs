@@ -41,14 +41,13 @@ fn announced(datagram: &[u8], prefix: &str) -> Option<SocketAddr> {
 pub(crate) async fn send(manager: Manager, cluster: ClusterId) {
     let mut leadership = manager.leadership();
     while leadership.wait_for(|now| now.is_leader).await.is_ok() {
-        let mut pause = FIRST_PAUSE;
+        let mut pauses = backoff::Backoff::new(FIRST_PAUSE, MAX_PAUSE);
         loop {
             tokio::select! {
                 _ = leadership.wait_for(|now| !now.is_leader) => break,
-                () = sleep(pause) => {}
+                () = sleep(pauses.next_pause()) => {}
             }
             send_once(&manager, &cluster).await;
-            pause = (pause * 2).min(MAX_PAUSE);
         }
     }
 }

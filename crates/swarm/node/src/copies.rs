@@ -9,7 +9,6 @@ use executor::OtherNodes;
 use images::{Auth, Images};
 use manager::Connector;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
@@ -56,8 +55,7 @@ struct Work {
 
 /// Sleeps for a random part of `pause`, at least half, and doubles it. All nodes lose a busy leader at once.
 pub(crate) async fn back_off(pause: &mut Duration) {
-    let percent = 50 + RandomState::new().hash_one(0_u8) % 51;
-    sleep(*pause * u32::try_from(percent).unwrap_or(100) / 100).await;
+    sleep(*pause / 2 + backoff::jitter(*pause / 2)).await;
     *pause = LONGEST_PAUSE.min(*pause * 2);
 }
 

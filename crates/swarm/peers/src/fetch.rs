@@ -6,7 +6,6 @@ use crate::flights::Stage;
 use crate::serve::RECEIVERS_PER_IMAGE;
 use images::{ImageId, Incoming, LayerSize, ReceiveError};
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -176,7 +175,8 @@ impl Fetch {
                     self.idle_since = Instant::now();
                 }
             }
-            tokio::time::sleep(with_jitter(pause)).await;
+            // Nodes that began together must not ask together.
+            tokio::time::sleep(pause + backoff::jitter(pause)).await;
             pause = LONGEST_PAUSE.min(2 * pause);
         }
     }
@@ -368,12 +368,6 @@ impl Fetch {
         }
         texts.join("; ")
     }
-}
-
-/// Up to twice `pause`, so that nodes that began together do not ask together.
-fn with_jitter(pause: Duration) -> Duration {
-    let random = RandomState::new().hash_one(());
-    pause.mul_f64(1.0 + random as f64 / u64::MAX as f64)
 }
 
 fn unexpected() -> Setback {

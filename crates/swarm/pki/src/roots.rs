@@ -18,7 +18,7 @@ pub fn each(roots_pem: &str) -> impl Iterator<Item = &str> {
 
 /// The SHA-256 digest in hexadecimal, by which records name roots and keys.
 pub fn digest(bytes: impl AsRef<[u8]>) -> String {
-    crate::token::hex(ring::digest::digest(&SHA256, bytes.as_ref()).as_ref())
+    notation::text::hex(ring::digest::digest(&SHA256, bytes.as_ref()).as_ref())
 }
 
 /// The first of `roots` that signed `certificate`.

@@ -69,8 +69,8 @@ impl JoinToken {
         }
         Err(format!(
             "remote CA does not match fingerprint. Expected: {}, got {}",
-            hex(&self.digest),
-            hex(&found)
+            notation::text::hex(&self.digest),
+            notation::text::hex(&found)
         ))
     }
 
@@ -87,10 +87,6 @@ impl std::fmt::Display for JoinToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{PREFIX}{}-{}", to_base36(self.digest), self.secret.0)
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Encodes as 50 base-36 digits, padded with leading zeros.

@@ -45,8 +45,7 @@ impl WrappingKey {
     /// Identifies the key without revealing it: the start of the SHA-256 digest of its text.
     pub fn fingerprint(&self) -> String {
         let digest = digest(&SHA256, self.unlock_key().0.as_bytes());
-        let start = digest.as_ref().iter().take(FINGERPRINT_BYTES);
-        start.map(|byte| format!("{byte:02x}")).collect()
+        notation::text::hex(&digest.as_ref()[..FINGERPRINT_BYTES])
     }
 
     /// Encrypts `plain` into one line.

@@ -192,9 +192,7 @@ async fn verify(fetched: &Fetched, wanted: &str) -> Result<()> {
             )));
         }
     };
-    let got = sum.iter().fold(format!("{algorithm}:"), |text, byte| {
-        text + &format!("{byte:02x}")
-    });
+    let got = format!("{algorithm}:{}", notation::text::hex(&sum));
     if !got.eq_ignore_ascii_case(wanted) {
         return Err(Error::failed(format!(
             "digest mismatch {got}: {wanted} was expected for {}",

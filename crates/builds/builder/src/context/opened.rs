@@ -129,7 +129,7 @@ impl OpenContext {
             filename
         }
         .to_owned();
-        let path = dockerfile::path::absolute("/", &filename);
+        let path = notation::path::absolute("/", &filename);
         let lower = path
             .strip_suffix("/Dockerfile")
             .map(|directory| format!("{directory}/dockerfile"));

@@ -7,6 +7,7 @@ use buildkit::proto::{BytesMessage, CredentialsResponse, Empty, HealthResponse, 
 use buildkit::transfer::{self, Selection, Source};
 use buildkit::{Status, names};
 use bytes::Bytes;
+use notation::text::hex;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -44,10 +45,6 @@ pub(super) struct Offer {
     pub(super) destinations: BTreeMap<String, Destination>,
     /// The directory that holds the credentials.
     pub(super) config: Option<PathBuf>,
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn named<'a, T>(all: &'a BTreeMap<String, T>, what: &str, name: &str) -> Result<&'a T, Status> {

@@ -1,7 +1,7 @@
 //! Converts build options into the request to the daemon and the files it may fetch. Invalid options are rejected
 //! before the daemon is called.
 
-use super::offer::{Offer, hex};
+use super::offer::Offer;
 use super::ssh::Agent;
 use super::{Options, Secret};
 use buildkit::proto::SolveRequest;
@@ -27,7 +27,7 @@ pub(super) fn random_id() -> Result<String> {
     let mut bytes = [0; 12];
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.map_err(|_| Error::Failed("cannot generate random numbers".to_owned()))?;
-    Ok(hex(&bytes))
+    Ok(notation::text::hex(&bytes))
 }
 
 pub(super) fn read_at_most(reader: impl Read, limit: u64) -> io::Result<Vec<u8>> {

@@ -135,11 +135,7 @@ impl Store<'_> {
 
     fn directory(&self, kind: &str, name: &str) -> PathBuf {
         let hash = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-        let hash: String = hash
-            .as_ref()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let hash = notation::text::hex(hash.as_ref());
         self.config.join("contexts").join(kind).join(hash)
     }
 

@@ -40,10 +40,7 @@ pub fn hash(project: &Project, name: &str) -> String {
 }
 
 fn hex(text: &str) -> String {
-    Sha256::digest(text)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    notation::text::hex(&Sha256::digest(text))
 }
 
 pub(super) fn label(project: &Project, service: &Service) -> String {

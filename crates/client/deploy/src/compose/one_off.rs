@@ -156,11 +156,7 @@ async fn create(ctx: &ProjectContext, name: &str, args: &RunArgs) -> Result<(Pee
 
     let random = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new());
     let random = random.map_err(|_| Error::Failed("cannot generate random numbers".to_owned()))?;
-    let slug: String = random
-        .expose()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let slug = notation::text::hex(&random.expose());
     let mut request = template
         .one_off(&slug, args.use_aliases, &peers)
         .map_err(invalid)?;

@@ -13,7 +13,6 @@ use crate::store::Machine;
 use clap::Args;
 use client::{Error, Result};
 use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -88,12 +87,7 @@ impl Binary {
             let length = chunk.len();
             file.consume(length);
         }
-        Ok(hash
-            .finish()
-            .as_ref()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect())
+        Ok(notation::text::hex(hash.finish().as_ref()))
     }
 
     /// Uploads the binary unless the host has it, and returns its path there if it did.
@@ -116,7 +110,7 @@ impl Binary {
             "Uploading Starling ({})...",
             notation::units::human_size(bytes.cast_signed(), 3)
         ))?;
-        let upload = format!("{UPLOAD}.{:x}", RandomState::new().hash_one(()));
+        let upload = format!("{UPLOAD}.{:x}", backoff::random());
         // An interrupted upload looks like the end of the file.
         let receive = format!(
             "f={upload}; umask 022; cat >$f && [ $(wc -c <$f) = {bytes} ] && chmod 755 $f && echo version=$($f --version) || {{ rm -f $f; exit 1; }}"

@@ -98,7 +98,7 @@ fn copy(from: impl Read, mut to: impl Write, algorithm: &'static Algorithm) -> i
         from.consume(length);
     }
     let hash = hash.finish();
-    Ok(hash.as_ref().iter().map(|it| format!("{it:02x}")).collect())
+    Ok(notation::text::hex(hash.as_ref()))
 }
 
 fn curl(url: &str, shows_progress: bool) -> Command {

@@ -266,10 +266,8 @@ fn binds(swarms: &Swarms, migrant: &Migrant) -> Vec<String> {
 /// Records the spec's hash in it.
 pub(crate) fn stamp(spec: &mut ServiceSpec) {
     let hash = digest(&SHA256, &serde_json::to_vec(spec).unwrap_or_default());
-    let hex = hash.as_ref()[..HASH_BYTES]
-        .iter()
-        .map(|byte| format!("{byte:02x}"));
-    spec.labels.insert(SPEC_LABEL.into(), hex.collect());
+    let hex = notation::text::hex(&hash.as_ref()[..HASH_BYTES]);
+    spec.labels.insert(SPEC_LABEL.into(), hex);
 }
 
 /// Whether both specs were copied from the same spec of Docker.

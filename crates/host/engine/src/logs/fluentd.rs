@@ -3,7 +3,7 @@
 
 use super::LogLine;
 use super::link::Message;
-use super::message::{NANOS, unique};
+use super::message::NANOS;
 use crate::record::ContainerRecord;
 use model::logs::LogStream;
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl Encoder<'_> {
         bytes.extend(entries);
         let ack = self
             .ack
-            .then(|| format!("{:016x}{:016x}", unique(), unique()));
+            .then(|| format!("{:016x}{:016x}", backoff::random(), backoff::random()));
         bytes.push(FIXMAP + u8::from(self.ack));
         if let Some(chunk) = &ack {
             string(&mut bytes, b"chunk");
@@ -90,7 +90,9 @@ impl Encoder<'_> {
         let (mut time, mut partial) = (line.time.0, Vec::new());
         if !is_last || long.is_some() {
             let whole = long.get_or_insert_with(|| LongLine {
-                id: (0..4).map(|_| format!("{:016x}", unique())).collect(),
+                id: (0..4)
+                    .map(|_| format!("{:016x}", backoff::random()))
+                    .collect(),
                 parts: 0,
                 time,
             });

@@ -1,6 +1,6 @@
 //! GELF 1.1, with Docker's fields.
 
-use super::message::{NANOS, unique};
+use super::message::NANOS;
 use crate::record::ContainerRecord;
 use flate2::Compression;
 use flate2::read::{GzEncoder, ZlibEncoder};
@@ -65,7 +65,7 @@ pub(super) fn packets(
     if bytes.len() <= MAX_DATAGRAM {
         return Ok(vec![bytes]);
     }
-    let (chunks, id) = (bytes.chunks(MAX_DATAGRAM - CHUNK_HEADER), unique());
+    let (chunks, id) = (bytes.chunks(MAX_DATAGRAM - CHUNK_HEADER), backoff::random());
     let Ok(count @ ..=MAX_CHUNKS) = u8::try_from(chunks.len()) else {
         return Err(io::Error::other(
             "it is too long for UDP with its tag, labels and variables",

@@ -7,7 +7,6 @@ use crate::record::ContainerRecord;
 use crate::{clock, host};
 use model::logs::LogStream;
 use model::validate::{LogFormat, SyslogFormat};
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// Severities of standard output and error.
@@ -146,11 +145,6 @@ impl Sender {
         }
         entry
     }
-}
-
-/// A number for IDs that no other host or call is likely to choose. It need not be secret.
-pub(super) fn unique() -> u64 {
-    RandomState::new().hash_one(())
 }
 
 fn fixed(time: i64) -> String {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::path::Path;
 
 use crate::compression::{self, Unsupported};
 use crate::digest::Digest;
@@ -139,15 +138,7 @@ impl Spool {
 }
 
 fn clean(path: &str) -> Option<String> {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in Path::new(path).components() {
-        match part {
-            std::path::Component::Normal(part) => parts.push(part.to_str()?),
-            std::path::Component::ParentDir => drop(parts.pop()?),
-            _ => {}
-        }
-    }
-    Some(parts.join("/"))
+    String::from_utf8(rooted::clean(path.as_bytes())?).ok()
 }
 
 fn corrupt(error: io::Error) -> LoadError {

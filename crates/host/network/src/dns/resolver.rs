@@ -6,10 +6,8 @@ use super::message::{Code, LONGEST_QUESTION, Question, code_of_reply};
 use super::sockets::{SocketError, Sockets, read_message, write_message};
 use super::upstreams::Upstreams;
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, watch};
@@ -70,8 +68,6 @@ impl Resolver {
             upstreams,
             turns: Semaphore::new(limits.sockets),
             limits,
-            chance: RandomState::new(),
-            count: AtomicU64::new(0),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(isolation::plain::boxed(serve_datagrams(
@@ -89,16 +85,12 @@ struct ResolverContext {
     upstreams: Upstreams,
     turns: Semaphore,
     limits: Limits,
-    /// Has random keys, so hashing a counter yields random numbers.
-    chance: RandomState,
-    count: AtomicU64,
 }
 
 impl ResolverContext {
     fn answer(&self, message: &[u8], transport: Transport) -> Answer {
         let zone = Arc::clone(&self.zone.borrow());
-        let count = self.count.fetch_add(1, Ordering::Relaxed);
-        answer(message, &zone, transport, self.chance.hash_one(count))
+        answer(message, &zone, transport, backoff::random())
     }
 
     /// Queries the servers in turn until one answers. "No such name" counts as an answer.

@@ -260,7 +260,7 @@ impl LocalNetworks {
             taken.extend(self.subnets());
             taken.extend(network.pools.iter().map(|pool| *pool.subnet));
             let size = Some(asked.subnet.prefix_len()).filter(|size| *size > 0);
-            let (pools, random) = (self.address_pools(), store::random_u64());
+            let (pools, random) = (self.address_pools(), backoff::random());
             let subnet = choose(pools, asked.is_v4(), size, &taken, random).ok_or_else(|| {
                 NetworkError::Invalid(format!(
                     "no address pool has a free subnet of the size of {}: ask for a smaller one, or name a subnet",
@@ -288,7 +288,7 @@ impl LocalNetworks {
             let subnet = preferred.find(|subnet| !taken.iter().any(|other| overlap(subnet, other)));
             let pools = &self.0.settings.defaults.pools;
             let Some(subnet) =
-                subnet.or_else(|| choose(pools, v4, None, &taken, store::random_u64()))
+                subnet.or_else(|| choose(pools, v4, None, &taken, backoff::random()))
             else {
                 return Err(NetworkError::Invalid("all predefined address pools have been fully subnetted: remove a network, specify a subnet, or set the daemon's default-address-pools".into()));
             };

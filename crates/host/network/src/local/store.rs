@@ -4,7 +4,6 @@ use crate::kernel::{KernelContext, KernelError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File};
-use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -21,14 +20,11 @@ struct Stored<T> {
     content: T,
 }
 
-/// A random number. It is not cryptographically secure.
-pub(super) fn random_u64() -> u64 {
-    RandomState::new().hash_one(())
-}
-
 /// 64 hexadecimal digits.
 pub(super) fn new_id() -> String {
-    [(); 4].map(|()| format!("{:016x}", random_u64())).concat()
+    [(); 4]
+        .map(|()| format!("{:016x}", backoff::random()))
+        .concat()
 }
 
 pub(super) fn file(dir: &Path, id: &str) -> PathBuf {

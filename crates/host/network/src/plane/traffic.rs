@@ -59,10 +59,9 @@ impl DataPlane {
             return Ok(());
         };
         let tcp = Tcp::of(&namespace).await?;
-        let mut pause = FIRST_PAUSE;
+        let mut pauses = backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         while !is_so(&tcp)? {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            tokio::time::sleep(pauses.next_pause()).await;
         }
         Ok(())
     }

@@ -25,3 +25,17 @@ pub fn absolute(directory: &str, path: &str) -> String {
     let directory = if path.starts_with('/') { "" } else { directory };
     clean(&format!("/{directory}/{path}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_relative_path_keeps_leading_parents() {
+        assert_eq!(clean(""), ".");
+        assert_eq!(clean("a/../../../b//./c/"), "../../b/c");
+        assert_eq!(clean("/../a/.."), "/");
+        assert_eq!(absolute("/a/b", "../c"), "/a/c");
+        assert_eq!(absolute("/a/b", "/../c"), "/c");
+    }
+}
