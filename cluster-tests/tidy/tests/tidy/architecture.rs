@@ -473,25 +473,41 @@ fn every_profile_unwinds_and_the_binary_aborts_by_default() {
     assert!(main.contains("fn main() -> ExitCode {\n    isolation::abort_by_default();"));
 }
 
-#[test]
-fn no_code_continues_with_a_poisoned_lock() {
-    let mut wrong = Vec::new();
+/// The places in the product's code, outside of the crate `owner`, that have one of `words`.
+fn uses_outside(owner: &str, words: &[&str]) -> Vec<String> {
+    let exempt = [owner, "test-support", "examples", "tests", "tests.rs"];
+    let mut places = Vec::new();
     for (path, content) in sources() {
         let Ok(inner) = path.strip_prefix(root().join("crates")) else {
             continue;
         };
-        if inner
-            .iter()
-            .any(|it| it == "isolation" || it == "tests" || it == "tests.rs")
-        {
+        if exempt.iter().any(|name| inner.iter().any(|it| it == *name)) {
             continue;
         }
         let uses = code_lines(&content)
             .into_iter()
-            .filter(|(_, line)| line.contains("PoisonError"));
-        wrong.extend(uses.map(|(number, _)| format!("{}:{number}", inner.display())));
+            .filter(|(_, line)| words.iter().any(|word| line.contains(*word)));
+        places.extend(uses.map(|(number, _)| format!("{}:{number}", inner.display())));
     }
+    places
+}
+
+#[test]
+fn no_code_continues_with_a_poisoned_lock() {
+    let wrong = uses_outside("isolation", &["PoisonError", "|poisoned|"]);
     assert!(wrong.is_empty(), "use isolation::lock: {wrong:#?}");
+}
+
+#[test]
+fn tasks_are_started_with_boxed_work() {
+    let wrong = uses_outside("isolation", &["tokio::spawn(", "task::spawn_blocking("]);
+    assert!(wrong.is_empty(), "use isolation::plain: {wrong:#?}");
+}
+
+#[test]
+fn random_numbers_have_one_source() {
+    let wrong = uses_outside("backoff", &["RandomState"]);
+    assert!(wrong.is_empty(), "use backoff::random: {wrong:#?}");
 }
 
 #[test]

@@ -380,7 +380,7 @@ impl Client {
         let stream = self.host.connect().await?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(transport)?;
         // The task exits with the connection. Its errors are also returned by the requests.
-        tokio::spawn(connection.with_upgrades());
+        isolation::plain::spawn(connection.with_upgrades());
         Ok(sender)
     }
 

@@ -29,7 +29,7 @@ impl Drop for Hidden {
 /// Prompts and reads a line.
 pub async fn line(session: &mut Session, question: &str) -> Result<String> {
     session.console.write_err(question.as_bytes())?;
-    let typed = tokio::task::spawn_blocking(|| {
+    let typed = isolation::plain::spawn_blocking(|| {
         let mut line = String::new();
         io::stdin().read_line(&mut line).map(|_| line)
     });

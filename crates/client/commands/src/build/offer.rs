@@ -106,7 +106,7 @@ impl Offer {
             names::CREDENTIALS => {
                 let IdRequest { id } = call.input.only().await?;
                 // A credential helper may prompt the user.
-                let found = tokio::task::spawn_blocking(move || {
+                let found = isolation::plain::spawn_blocking(move || {
                     console::registry::for_build(self.config.as_deref(), &id)
                 });
                 let found = found.await.map_err(io::Error::from)?;

@@ -56,7 +56,10 @@ pub(super) async fn connect(client: &Client) -> Result<(Channel, impl Sized + us
     let connected = grpc::connect(Box::new(io)).await;
     let (channel, connection) =
         connected.map_err(|status| Error::Transport(status.message().to_owned()))?;
-    Ok((channel, AbortOnDropHandle::new(tokio::spawn(connection))))
+    Ok((
+        channel,
+        AbortOnDropHandle::new(isolation::plain::spawn(connection)),
+    ))
 }
 
 /// Starts each build as soon as the images it needs are built.
@@ -109,7 +112,7 @@ async fn one(
     headers.extend(super::offer::METHODS.map(|method| (names::SESSION_METHOD, method)));
     let io = client.http2("/session", &headers).await?;
     let serving = grpc::serve(Box::new(io), Arc::clone(&offer).handler());
-    let _session = AbortOnDropHandle::new(tokio::spawn(serving));
+    let _session = AbortOnDropHandle::new(isolation::plain::spawn(serving));
 
     let mut answer = channel.ask(names::SOLVE, &solve).await;
     let mut answer = std::pin::pin!(answer.only::<SolveResponse>());

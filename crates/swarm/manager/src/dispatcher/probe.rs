@@ -20,7 +20,7 @@ pub(crate) fn probe_host(
     target: ProbeTarget,
     answers: mpsc::Sender<Input>,
 ) {
-    tokio::spawn(async move {
+    isolation::plain::spawn(async move {
         let there = match timeout(PROBE_TIMEOUT, TcpStream::connect(addr)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => {

@@ -151,7 +151,7 @@ impl Dispatcher for DispatcherService {
                 held,
             })
             .await;
-        tokio::spawn(self.clone().serve(node, id, incoming, closed));
+        isolation::plain::spawn(self.clone().serve(node, id, incoming, closed));
         Ok(Response::new(ReceiverStream::new(outbound)))
     }
 

@@ -92,7 +92,7 @@ pub(crate) fn message(message: Message) -> ToAgent {
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.inner)
     }
 
     /// Opens a session; `welcome` is its first message.

@@ -88,7 +88,7 @@ async fn archive(manager: &Manager, stale: bool) -> Result<Vec<u8>, ControlError
         true => manager.local(|view| view.snapshot()),
         false => manager.current_snapshot().await?,
     };
-    let encoded = tokio::task::spawn_blocking(move || encode(&snapshot, stale)).await;
+    let encoded = isolation::plain::spawn_blocking(move || encode(&snapshot, stale)).await;
     let encoded = encoded.map_err(|error| ControlError::Unavailable(text(error)))?;
     let empty = "this manager has not received the state of the swarm yet: use another one";
     encoded.ok_or_else(|| ControlError::FailedPrecondition(empty.into()))

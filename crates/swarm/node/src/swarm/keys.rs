@@ -39,7 +39,7 @@ impl Paths {
     }
 
     fn opened(&self) -> MutexGuard<'_, Option<Opened>> {
-        self.keys.0.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.keys.0)
     }
 
     /// The fingerprint of the unlock key that this running manager will need, if any.

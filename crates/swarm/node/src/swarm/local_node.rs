@@ -115,7 +115,7 @@ impl LocalNode {
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => {}
@@ -169,7 +169,7 @@ impl LocalNode {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(isolation::poisoned)
+        isolation::lock(&self.state)
     }
 
     /// The known managers other than this one. The leader comes first, because one that was demoted as well takes

@@ -111,7 +111,7 @@ impl Swarm {
         if let Some(credentials) = &standby {
             self.publish(credentials, &state);
         }
-        tokio::spawn(self.clone().while_locked(standby, state));
+        isolation::plain::spawn(self.clone().while_locked(standby, state));
         Ok(true)
     }
 
@@ -189,7 +189,7 @@ impl Swarm {
             });
         }
         if is_news {
-            tokio::spawn(self.clone().store_while_locked());
+            isolation::plain::spawn(self.clone().store_while_locked());
         }
     }
 

@@ -209,7 +209,7 @@ impl Swarm {
         let state = local_node.state().clone();
         self.publish(local_node.credentials(), &state);
         let swarm = self.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let mut phase = swarm.inner.phase.subscribe();
             let moved_on =
                 |now: &Phase| !matches!(now, Phase::Inside(p) if Arc::ptr_eq(p, &local_node));
@@ -280,7 +280,7 @@ impl Swarm {
     async fn uninterrupted<T: Send + 'static>(
         work: impl Future<Output = Result<T, SwarmError>> + Send + 'static,
     ) -> Result<T, SwarmError> {
-        let done = tokio::spawn(work).await;
+        let done = isolation::plain::spawn(work).await;
         done.unwrap_or_else(|error| Err(SwarmError::refused(error)))
     }
 
@@ -316,13 +316,11 @@ impl Swarm {
 
     /// Records why this node cannot listen for other nodes, or that nothing prevents it.
     pub(crate) fn note_peer_port(&self, problem: Option<Problem>) {
-        let noted = self.inner.peer_port_problem.lock();
-        *noted.unwrap_or_else(isolation::poisoned) = problem;
+        *isolation::lock(&self.inner.peer_port_problem) = problem;
     }
 
     pub(crate) fn peer_port_problem(&self) -> Option<Problem> {
-        let noted = self.inner.peer_port_problem.lock();
-        noted.unwrap_or_else(isolation::poisoned).clone()
+        isolation::lock(&self.inner.peer_port_problem).clone()
     }
 
     pub(crate) fn hint(&self) -> Hint {
@@ -371,7 +369,7 @@ impl Swarm {
         if let Some(local_node) = self.local_node() {
             self.fail(reason.into(), Some(Arc::clone(&local_node)), None);
             self.inner.membership.send_replace(None);
-            tokio::spawn(async move { local_node.stop().await });
+            isolation::plain::spawn(async move { local_node.stop().await });
         } else if self.is_locked() {
             self.fail(reason.into(), None, None);
             self.inner.membership.send_replace(None);

@@ -92,7 +92,7 @@ impl Swarm {
                 pause: Lock::new(RETRY),
             }),
         };
-        tokio::spawn(swarm.clone().follow_role());
+        isolation::plain::spawn(swarm.clone().follow_role());
         {
             let _turn = swarm.inner.changing.lock().await;
             let mut found = None;
@@ -115,18 +115,18 @@ impl Swarm {
     ) {
         let attempt = random::number();
         self.fail(error, left.clone(), Some(attempt));
-        tokio::spawn(self.clone().start_later(attempt, left, found));
+        isolation::plain::spawn(self.clone().start_later(attempt, left, found));
     }
 
     /// Resets the retry delay to its initial value.
     pub(super) fn reset_pause(&self) {
         let pause = &self.inner.pause;
-        *pause.lock().unwrap_or_else(isolation::poisoned) = RETRY;
+        *isolation::lock(pause) = RETRY;
     }
 
     fn next_pause(&self) -> Duration {
         let pause = &self.inner.pause;
-        let mut pause = pause.lock().unwrap_or_else(isolation::poisoned);
+        let mut pause = isolation::lock(pause);
         let next = (2 * *pause).min(RETRY_MAX);
         std::mem::replace(&mut pause, next)
     }

@@ -198,7 +198,7 @@ pub(super) fn connector_as(manager: &Manager, node: &NodeId) -> Option<Connector
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SwarmError> + Send + 'static,
 ) -> Result<T, SwarmError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::plain::spawn_blocking(work).await;
     done.map_err(SwarmError::refused)?
 }
 

@@ -60,7 +60,7 @@ impl Swarm {
     fn note_held_back(&self, error: Option<SwarmError>) {
         let why = error.map(|error| format!("this node has not changed its role yet: {error}"));
         let held_back = &self.inner.held_back;
-        let mut known = held_back.lock().unwrap_or_else(isolation::poisoned);
+        let mut known = isolation::lock(held_back);
         if *known != why {
             if let Some(why) = &why {
                 tracing::warn!("{why}");
@@ -72,7 +72,7 @@ impl Swarm {
     /// The reason the node has not taken its assigned role, or an empty string.
     pub(super) fn held_back(&self) -> String {
         let held_back = &self.inner.held_back;
-        let known = held_back.lock().unwrap_or_else(isolation::poisoned);
+        let known = isolation::lock(held_back);
         known.clone().unwrap_or_default()
     }
 

@@ -50,7 +50,7 @@ impl Swarm {
     pub fn watch_user_port(&self) -> watch::Receiver<Option<UserPort>> {
         let (sender, receiver) = watch::channel(None);
         let swarm = self.clone();
-        tokio::spawn(async move {
+        isolation::plain::spawn(async move {
             let mut phase = swarm.inner.phase.subscribe();
             loop {
                 let events = swarm.manager().map(|manager| manager.all_events());
@@ -84,14 +84,12 @@ impl Swarm {
 
     /// Records why this manager cannot listen for users, or that it can.
     pub fn note_user_port(&self, error: Option<String>) {
-        let noted = self.inner.user_port_error.lock();
-        *noted.unwrap_or_else(isolation::poisoned) = error;
+        *isolation::lock(&self.inner.user_port_error) = error;
     }
 
     /// The reason why this manager does not listen for users.
     pub(crate) fn user_port_problem(&self) -> Option<Problem> {
-        let noted = self.inner.user_port_error.lock();
-        let error = noted.unwrap_or_else(isolation::poisoned).clone()?;
+        let error = isolation::lock(&self.inner.user_port_error).clone()?;
         let remedy = "free the port, or choose another with 'starling swarm update --api-port'";
         Some(Problem::severe("users", error, remedy))
     }

@@ -337,7 +337,7 @@ async fn forward(mut download: Download, mut to: DuplexStream) -> Result<u64> {
 fn spawn_file_work<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
-    let task = tokio::task::spawn_blocking(work);
+    let task = isolation::plain::spawn_blocking(work);
     async { task.await? }
 }
 

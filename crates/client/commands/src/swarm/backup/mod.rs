@@ -94,7 +94,7 @@ async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 
 /// Runs `work` on another thread, because deriving a key from a passphrase takes a second.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = isolation::plain::spawn_blocking(work).await;
     done.map_err(|why| Error::Failed(why.to_string()))
 }
 
