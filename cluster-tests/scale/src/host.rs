@@ -127,10 +127,7 @@ impl agent::Executor for Host {
             resources: RESOURCES,
             engine_version: env!("CARGO_PKG_VERSION").into(),
             engine_labels: [zone].into_iter().collect(),
-            confines_volumes: true,
-            has_networks: true,
-            has_monitor_socket: true,
-            has_claims: true,
+            features: model::feature::Release::V0_3.features(),
             ..NodeDescription::default()
         }
     }

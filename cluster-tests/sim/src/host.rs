@@ -132,9 +132,7 @@ impl Host {
                     devices: vec!["a".into()],
                 }],
                 engine_version: "1".into(),
-                has_networks: true,
-                has_monitor_socket: true,
-                has_claims: true,
+                features: model::feature::Release::V0_3.features(),
                 ..Default::default()
             },
             started: BTreeSet::new(),

@@ -156,7 +156,7 @@ impl World {
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: model::claim::FORMAT_WITH_CLAIMS,
+                format: model::Feature::Claims.format(),
             },
         ];
         for host in 0..FIRST_HOSTS {

@@ -97,12 +97,8 @@ impl node::Host for Host {
             generic: [config.generic_resources.clone(), offer.resources].concat(),
             device_aliases: offer.aliases,
             allows_privileged: config.allow_privileged_services,
-            confines_volumes: true,
-            has_networks: true,
-            has_monitor_socket: true,
-            has_claims: true,
+            features: model::feature::Release::CURRENT.features(),
             disk_nearly_full: self.disk_space.is_nearly_full(),
-            reports_copies: true,
             // These depend on the node's cluster, if any.
             unlock_fingerprint: String::new(),
             is_locked: false,

@@ -43,9 +43,7 @@ impl Host {
             node: "".into(),
             description: NodeDescription {
                 hostname: format!("host{number}"),
-                has_networks: true,
-                has_claims: true,
-                reports_copies: true,
+                features: model::feature::Release::CURRENT.features(),
                 ..NodeDescription::default()
             },
             is_up: true,

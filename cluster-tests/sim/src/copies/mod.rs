@@ -14,7 +14,6 @@ use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
 use model::control::{Write, WriteRequest};
-use model::copies::FORMAT_WITH_COPIES;
 use model::snapshot::Snapshot;
 use model::{Actor, Change, Cluster, ClusterSpec, Meta, NodeId, Proposal, Timestamp};
 use std::collections::BTreeMap;
@@ -82,7 +81,7 @@ impl World {
             manager_token: JoinSecret("manager".into()),
             tokens: Vec::new(),
         };
-        let format = FORMAT_WITH_COPIES;
+        let format = model::Feature::Copies.format();
         let first = Change::CreateCluster(Box::new(cluster));
         world.write(vec![first, Change::RaiseFormat { format }]);
         world.step(Input::BecameLeader);

@@ -9,7 +9,7 @@ use http::{Response, StatusCode};
 use model::control::{Found, FoundNode, Query, Write};
 use model::copies::{Doubt, VolumeCopy};
 use model::doctor::Finding;
-use model::{Claim, Node, TaskId};
+use model::{Claim, Feature, Node, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
         // A claim that stays needs no new mark, so its tasks may keep running.
         (Some(claim), Some(copy)) if claim.task.as_str() == copy.mark => claim.task.clone(),
         (Some(claim), _) if claim.state == model::ClaimState::Adopted => claim.task.clone(),
-        (Some(claim), None) if !node.reports_copies() => claim.task.clone(),
+        (Some(claim), None) if !node.has(Feature::Copies) => claim.task.clone(),
         (_, Some(_)) => new_mark(&call.api),
         (_, None) => {
             return Err(ApiError::not_found(format!(

@@ -12,8 +12,8 @@ use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use model::NodeId;
 use model::control::ControlError;
+use model::{Feature, NodeId};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
 use tokio::time::timeout;
@@ -55,7 +55,7 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     crate::router::audit::forwarded(api, &node.id, &call.method, &target.uri).await?;
     let mut request = Request::new(body);
     *request.method_mut() = call.method;
-    *request.uri_mut() = match node.has_claims() {
+    *request.uri_mut() = match node.has(Feature::NewerApi) {
         true => target.uri,
         // The client negotiated its version with this manager, which is newer than the node.
         false => version::for_0_2(target.uri),

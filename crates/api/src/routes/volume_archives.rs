@@ -10,7 +10,7 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use model::control::{Found, Query, Selector, Write};
 use model::copies::{VolumeCopy, chain, chain_after, import_command};
-use model::{Claim, Node, NodeState};
+use model::{Claim, Feature, Node, NodeState};
 use std::sync::Arc;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
@@ -252,7 +252,7 @@ async fn objection_to_claim(api: &Api, name: &str) -> Result<Option<String>, Api
 /// Sends the request to the same route of a node.
 async fn forward(call: Call, node: &Node) -> Result<Response<Body>, ApiError> {
     let host = node.hostname();
-    if !node.has_claims() {
+    if !node.has(Feature::VolumeArchives) {
         return Err(conflict(format!(
             "node {host} runs a version of starling that cannot export or import volumes: upgrade it first"
         )));

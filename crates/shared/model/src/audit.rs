@@ -4,14 +4,10 @@ use crate::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The first log format with audit records.
-pub const FORMAT_WITH_AUDIT: u32 = 4;
 /// The number of records that the cluster keeps: months of a team's deployments, in about 1 MiB of each snapshot.
 pub const MAX_RECORDS: usize = 10_000;
 /// The maximum length of a record's object in bytes. It fits any valid name, and bounds what a client can have stored.
 pub const MAX_OBJECT_BYTES: usize = 256;
-/// Why there is no replicated audit log yet.
-pub const OLDER_MANAGERS: &str = "a manager runs a version of starling that does not know the audit log: upgrade all managers first";
 
 /// One thing that a user did. It names objects, and never has their contents. Written by the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]

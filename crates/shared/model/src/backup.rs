@@ -5,10 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-/// The first log format with backups.
-pub const FORMAT_WITH_BACKUPS: u32 = 4;
-/// The first log format with [`Backups::predates_root`].
-pub const FORMAT_WITH_OUTDATED_BACKUPS: u32 = 5;
 /// The longest delay before a failed backup is tried again. A destination that was briefly away then costs no day.
 pub const RETRY_DELAY: Duration = Duration::from_secs(300);
 

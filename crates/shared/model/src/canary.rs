@@ -3,9 +3,6 @@
 use crate::service::{RevisionCause, Service, ServiceSpec, UpdateState};
 use std::sync::Arc;
 
-/// The first log format with canaries.
-pub const FORMAT_WITH_CANARIES: u32 = 4;
-
 /// The end of the update status of a service that depends on one whose canaries await promotion.
 pub const BEHIND_PROMOTION: &str = "an update awaits promotion";
 

@@ -10,8 +10,6 @@ use std::collections::BTreeMap;
 
 /// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
 pub const CLAIM_LABEL: &str = "starling.claim";
-/// The first log format with claims and with [`Task::predecessor`].
-pub const FORMAT_WITH_CLAIMS: u32 = 4;
 
 /// A claim in the replicated state. It outlives its service and its node; only an operator releases it.
 #[derive(Clone, Debug, PartialEq, Eq)]

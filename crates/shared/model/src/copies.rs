@@ -12,8 +12,6 @@ use crate::{Claim, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The first log format with copies.
-pub const FORMAT_WITH_COPIES: u32 = 5;
 /// The copies that are known of one node. Its report then stays well below the largest log entry.
 pub const MAX_COPIES: usize = 1_000;
 /// The marks that a copy remembers. One that is further behind counts as unrelated, which leaves it to an operator.

@@ -3,8 +3,6 @@
 use crate::task::Platform;
 use crate::{NodeId, Service, ServiceSpec, TaskSpec, Timestamp};
 
-/// The first log format with pins.
-pub const FORMAT_WITH_PINS: u32 = 4;
 /// With the value `false`, each node gets the image of this service by its name, and never from another node.
 pub const SHARE_LABEL: &str = "starling.image.share";
 

@@ -3,12 +3,9 @@
 use crate::network::TunnelKey;
 use crate::task::{GenericResource, Platform, Resources};
 use crate::trust::CertificateRecord;
-use crate::{Labels, Meta, NodeId, Timestamp};
+use crate::{Feature, Features, Labels, Meta, NodeId, Timestamp};
 use std::net::IpAddr;
 use std::time::Duration;
-
-/// The first log format with [`NodeDescription::disk_nearly_full`].
-pub const FORMAT_WITH_FULL_DISKS: u32 = 5;
 
 /// A node in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +38,15 @@ impl Node {
             .unwrap_or(self.id.as_str())
     }
 
-    /// See [`NodeDescription::has_claims`].
-    pub fn has_claims(&self) -> bool {
-        self.description.as_ref().is_some_and(|d| d.has_claims)
+    /// The features that it announced; none until it has reported a description.
+    pub fn features(&self) -> Features {
+        let description = self.description.as_ref();
+        description.map(|d| d.features).unwrap_or_default()
+    }
+
+    /// Whether it announced `feature`.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features().has(feature)
     }
 
     /// See [`NodeDescription::disk_nearly_full`].
@@ -51,11 +54,6 @@ impl Node {
         self.description
             .as_ref()
             .is_some_and(|d| d.disk_nearly_full)
-    }
-
-    /// See [`NodeDescription::reports_copies`].
-    pub fn reports_copies(&self) -> bool {
-        self.description.as_ref().is_some_and(|d| d.reports_copies)
     }
 }
 
@@ -145,28 +143,20 @@ pub struct NodeDescription {
     pub device_aliases: Vec<crate::device::DeviceAlias>,
     /// Whether the daemon allows services to request devices and privileged mode.
     pub allows_privileged: bool,
-    /// Whether it enforces [`crate::TaskSpec::volumes_of`]. Nodes up to 0.2.0 mount any volume.
-    pub confines_volumes: bool,
     /// The fingerprint of the unlock key that this manager needs when it starts; empty if it needs none.
     pub unlock_fingerprint: String,
     /// Whether it is a manager that waits for its unlock key, and meanwhile only runs tasks.
     pub is_locked: bool,
-    /// Whether it can attach tasks to networks. Nodes up to 0.1.0 cannot.
-    pub has_networks: bool,
-    /// Whether it can give tasks a monitor socket. Nodes up to 0.2.0 cannot.
-    pub has_monitor_socket: bool,
     /// The node's public key; `None` if it cannot join encrypted networks.
     pub tunnel_key: Option<TunnelKey>,
     /// The address at which it receives overlay traffic, if that differs from its session's source address.
     pub data_path: Option<IpAddr>,
     /// Whether its kernel lacks IPv6, so that its tasks are unreachable over IPv6.
     pub lacks_ipv6: bool,
-    /// Whether it checks claimed volumes. Nodes up to 0.2.0 create any missing volume.
-    pub has_claims: bool,
     /// Whether its data root has so little space that it gets no new tasks. Only this field changes during a session.
     pub disk_nearly_full: bool,
-    /// Whether it reports its copies of claimed volumes. Nodes up to 0.3.0 do not.
-    pub reports_copies: bool,
+    /// What its version can do.
+    pub features: Features,
 }
 
 /// Liveness of a node.

@@ -230,35 +230,6 @@ impl TaskSpec {
         let targets = self.networks.iter().map(|network| network.target.as_str());
         targets.filter(|target| predefined_network(target).is_none())
     }
-    /// Names a setting that 0.1.0 nodes would decode, because they have the field, but would ignore.
-    pub fn newer_than_0_1(&self) -> Option<&'static str> {
-        let is_new = |log: &Driver| {
-            !matches!(log.name.as_str(), "" | "json-file")
-                || log
-                    .options
-                    .keys()
-                    .any(|key| key != "max-size" && key != "max-file")
-        };
-        let to_gateway = |line: &String| line.trim_start().starts_with("host-gateway");
-        if self.networks.iter().any(|n| !is_host_network(&n.target)) {
-            Some("networks")
-        } else if self.container.hosts.iter().any(to_gateway) {
-            Some("host-gateway")
-        } else {
-            self.log_driver
-                .iter()
-                .any(is_new)
-                .then_some("this log driver or its options")
-        }
-    }
-    /// Names the log driver, if nodes up to 0.2.0 lack it or the options that it is given.
-    pub fn log_newer_than_0_2(&self) -> Option<String> {
-        let log = self.log_driver.as_ref()?;
-        let is_used =
-            |name: &&str| log.name == *name || log.options.keys().any(|key| key.starts_with(*name));
-        let name = ["fluentd", "gelf"].into_iter().find(is_used)?;
-        Some(format!("the log driver {name}"))
-    }
     /// The restart policy with defaults filled in.
     pub fn restart_policy(&self) -> RestartPolicy {
         self.restart.clone().unwrap_or_default()

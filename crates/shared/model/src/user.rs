@@ -4,8 +4,6 @@ use crate::Timestamp;
 use crate::actor::{Grant, UserRole};
 use crate::cluster::RootCa;
 
-/// The first log format with users.
-pub const FORMAT_WITH_USERS: u32 = 4;
 /// The maximum number of users. Every change writes the whole list, and every request of a user reads it.
 pub const MAX_USERS: usize = 500;
 

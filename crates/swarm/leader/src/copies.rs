@@ -5,8 +5,8 @@
 //! left to an operator.
 
 use crate::recovery::{dismiss, freeze_mounters, is_unconfirmed};
-use model::copies::{Copies, FORMAT_WITH_COPIES, MAX_COPIES, VolumeCopy, bounded};
-use model::{Change, Claim, ClaimState, Node, NodeId, NodeState, Role, Task, TaskState};
+use model::copies::{Copies, MAX_COPIES, VolumeCopy, bounded};
+use model::{Change, Claim, ClaimState, Feature, Node, NodeId, NodeState, Role, Task, TaskState};
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -25,7 +25,7 @@ pub fn report(view: &Store, id: &NodeId, copies: &Copies) -> Option<Change> {
     };
     let is_news = view.copies_after(node, &copies) != node.copies;
     let id = id.clone();
-    (is_news && view.format() >= FORMAT_WITH_COPIES).then_some(Change::SetNodeCopies { id, copies })
+    (is_news && view.has(Feature::Copies)).then_some(Change::SetNodeCopies { id, copies })
 }
 
 fn settle<'a>(volume: &str, copies: impl IntoIterator<Item = Held<'a>>) -> Option<Change> {
@@ -129,7 +129,7 @@ fn follow(view: &Store, claim: &Claim, held: Held<'_>, is_recovering: bool) -> V
 
 fn claim_copy(service: &str, (node, copy): Held<'_>) -> Vec<Change> {
     // A copy that is known only from a task may lack its mark.
-    let state = match node.reports_copies() && node.copies.is_reported {
+    let state = match node.has(Feature::Copies) && node.copies.is_reported {
         true => ClaimState::Marked,
         false => ClaimState::Adopted,
     };

@@ -1,14 +1,13 @@
 //! Records which nodes have a nearly full disk. A session has the node's last word, and the log follows it.
 
 use super::{Leader, SessionId, Step};
-use model::node::FORMAT_WITH_FULL_DISKS;
-use model::{Change, NodeDescription, NodeId};
+use model::{Change, Feature, NodeDescription, NodeId};
 use std::collections::BTreeSet;
 use store::{Changed, Event, Store};
 
 /// The description without what older managers would drop.
 pub(super) fn recordable(view: &Store, mut description: NodeDescription) -> NodeDescription {
-    description.disk_nearly_full &= view.format() >= FORMAT_WITH_FULL_DISKS;
+    description.disk_nearly_full &= view.has(Feature::FullDisks);
     description
 }
 
@@ -37,7 +36,7 @@ impl Leader {
             _ => None,
         });
         let mut nodes: BTreeSet<&NodeId> = touched.collect();
-        if !self.records_disks && step.view.format() >= FORMAT_WITH_FULL_DISKS {
+        if !self.records_disks && step.view.has(Feature::FullDisks) {
             self.records_disks = true;
             nodes.extend(self.sessions.keys());
         }
@@ -49,7 +48,7 @@ impl Leader {
     fn unrecorded_disk(&self, view: &Store, node: &NodeId) -> Option<Change> {
         let said = &self.sessions.get(node)?.description;
         let differs = view.node(node)?.disk_nearly_full() != said.disk_nearly_full;
-        (differs && view.format() >= FORMAT_WITH_FULL_DISKS).then(|| Change::SetNodeDescription {
+        (differs && view.has(Feature::FullDisks)).then(|| Change::SetNodeDescription {
             id: node.clone(),
             description: Box::new(said.clone()),
         })

@@ -8,12 +8,12 @@
 use super::{Leader, Step};
 use model::assignment::{AssignedTask, Inventory};
 use model::backup::RecoveryChange;
-use model::copies::{Copies, FORMAT_WITH_COPIES, VolumeCopy};
+use model::copies::{Copies, VolumeCopy};
 use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
 use model::{
-    Change, Claim, ClaimState, DesiredState, Meta, Mode, Node, NodeId, NodeSpec, NodeState,
-    Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
+    Change, Claim, ClaimState, DesiredState, Feature, Meta, Mode, Node, NodeId, NodeSpec,
+    NodeState, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Leader {
         let is_back = |id: &NodeId| {
             view.node(id).is_none_or(|node| {
                 let is_heard = !recovery.unheard.contains(id) && self.sessions.contains_key(id);
-                let has_reported = node.copies.is_reported || view.format() < FORMAT_WITH_COPIES;
+                let has_reported = node.copies.is_reported || !view.has(Feature::Copies);
                 node.status.state == NodeState::Ready && is_heard && has_reported
             })
         };

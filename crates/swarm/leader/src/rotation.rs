@@ -7,7 +7,7 @@ use model::backup::BackupChange;
 use model::cluster::{CLUSTER_NAME, LabelledToken};
 use model::control::{ControlError, Written};
 use model::trust::{CaChange, JoinSecrets, MAX_ENDORSEMENTS, Phase, Rotation, Trust};
-use model::{Change, Cluster, IdSource, Node};
+use model::{Change, Cluster, Feature, IdSource, Node};
 use store::Store;
 
 /// The cluster's trust with the next serial number, which the store requires of a change.
@@ -130,7 +130,7 @@ fn new_secrets(cluster: &Cluster, ids: &mut dyn IdSource) -> Box<JoinSecrets> {
 fn all_take_part(view: &Store) -> Result<(), Rejected> {
     let unknown = || view.nodes().filter(|node| node.certificate.is_none());
     // No key is recorded while a manager is too old, so the other nodes are not to blame then.
-    let is_old = |node: &Node| node.description.is_some() && !node.has_claims();
+    let is_old = |node: &Node| node.description.is_some() && !node.has(Feature::CaRotation);
     let old = unknown().filter(|node| is_old(node));
     let old: Vec<&str> = old.map(|node| node.hostname()).collect();
     if !old.is_empty() {

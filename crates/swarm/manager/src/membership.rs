@@ -92,10 +92,9 @@ impl MembershipService {
     }
 
     fn check_log_format(&self, request: &pb::JoinRequest) -> Result<(), Failed> {
-        let (format, reads) = (
-            self.machine.view().format(),
-            request.reads.max(formats::OLDEST),
-        );
+        let oldest = model::feature::Release::OLDEST_IN_SWARM.format();
+        let format = self.machine.view().format().max(oldest);
+        let reads = request.reads.max(formats::OLDEST);
         if reads >= format {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Claims for tasks that are already placed. The scheduler creates the claims of a first placement.
 
 use crate::plan::{PlacementState, ServicePlan};
-use model::{Change, Claim, ClaimState, Service, Task, TaskState, Timestamp};
+use model::{Change, Claim, ClaimState, Feature, Service, Task, TaskState, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
@@ -29,7 +29,9 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
             }
         }
         if member.is_wanted() && member.is_running() && member.placement == PlacementState::Held {
-            let knows = plan.node(member).is_some_and(|node| node.has_claims());
+            let knows = plan
+                .node(member)
+                .is_some_and(|node| node.has(Feature::Claims));
             let claims = adopted(view, plan.service, task).into_iter();
             let new = claims.filter(|claim| knows && decided.insert(claim.volume.clone()));
             changes.extend(new.map(|claim| Change::CreateClaim(Box::new(claim))));

@@ -4,6 +4,7 @@ use crate::labels::{LabelKey, push_part};
 use model::task::Platform;
 use model::{Node, Role};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
 
 /// A host's number in the index. It implies no order.
 pub(crate) type HostNo = u32;
@@ -51,6 +52,8 @@ fn kinds(node: &Node) -> Vec<&str> {
 pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
     let description = node.description.as_ref();
     let platform = |part: fn(&Platform) -> &String| description.map_or("", |d| part(&d.platform));
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{:x};", node.features().0);
     let mut add = |part: &str| push_part(text, part);
     add(match node.role {
         Role::Manager => "m",
@@ -60,18 +63,6 @@ pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
     add(platform(|p| &p.architecture));
     add(match description.is_some_and(|d| d.allows_privileged) {
         true => "p",
-        false => "",
-    });
-    add(match description.is_some_and(|d| d.confines_volumes) {
-        true => "v",
-        false => "",
-    });
-    add(match description.is_some_and(|d| d.has_networks) {
-        true => "n",
-        false => "",
-    });
-    add(match description.is_some_and(|d| d.has_monitor_socket) {
-        true => "s",
         false => "",
     });
     for key in keys {

@@ -2,11 +2,12 @@
 
 use crate::labels::LabelKey;
 use crate::ports::{self, HostPort};
-use model::Node;
 use model::constraint::{self, Constraint};
+use model::feature::NeededBy;
 use model::node::{Availability, NodeState};
 use model::service::EndpointSpec;
 use model::task::{GenericResource, Platform, Resources, TaskSpec};
+use model::{Feature, Features, Node};
 use std::sync::Arc;
 use store::GenericUse;
 
@@ -47,14 +48,8 @@ pub(crate) struct Demand<'a> {
     platforms: &'a [Platform],
     /// Whether it needs devices or privileged mode, which a node must allow.
     needs_privileges: bool,
-    /// Whether it cannot run on 0.1.0 nodes.
-    pub(crate) needs_newer_node: bool,
-    /// Whether it sets a swap limit or swappiness, which nodes have known since they have had monitor sockets.
-    sets_swap: bool,
-    /// Whether its node must check which stack its volumes belong to.
-    confines_volumes: bool,
-    /// Whether it has a monitor socket, which nodes up to 0.2.0 would omit.
-    needs_monitor_socket: bool,
+    /// What the version of its node must have.
+    features: Features,
     /// The host-mode ports, which it needs exclusively on its node. Sorted.
     pub(crate) ports: Vec<HostPort>,
     /// 0 means no limit.
@@ -155,10 +150,7 @@ impl<'a> Demand<'a> {
             rules,
             platforms: spec.platforms(),
             needs_privileges: needs_privileges(spec),
-            needs_newer_node: needs_newer_node(spec, endpoint),
-            sets_swap: spec.swap() != model::task::Swap::default(),
-            confines_volumes: spec.volumes_of.is_some(),
-            needs_monitor_socket: spec.container.monitor_socket.is_some(),
+            features: needed_features(spec, endpoint),
             ports,
             max_replicas: placement.map_or(0, |p| p.max_replicas),
         }
@@ -351,14 +343,8 @@ impl<'a> Demand<'a> {
         self.platforms.is_empty() || self.platforms.iter().any(suits)
     }
 
-    /// Nodes running 0.1.0 do not support networks, and those up to 0.2.0 neither check a deployer's volumes nor
-    /// have a monitor socket.
     fn is_new_enough(&self, node: &Node) -> bool {
-        let description = node.description.as_ref();
-        (!self.needs_newer_node || description.is_some_and(|d| d.has_networks))
-            && (!self.sets_swap || description.is_some_and(|d| d.has_monitor_socket))
-            && (!self.confines_volumes || description.is_some_and(|d| d.confines_volumes))
-            && (!self.needs_monitor_socket || description.is_some_and(|d| d.has_monitor_socket))
+        node.features().has_all(self.features)
     }
 
     fn is_allowed_on(&self, node: &Node) -> bool {
@@ -400,10 +386,11 @@ pub(crate) fn needs_privileges(spec: &TaskSpec) -> bool {
     spec.container.privileged || !spec.container.devices.is_empty()
 }
 
-/// Whether a spec uses features that 0.1.0 nodes lack.
-pub(crate) fn needs_newer_node(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> bool {
+/// The features that a task needs on its own node.
+pub(crate) fn needed_features(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> Features {
     let publishes = endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty());
-    publishes || spec.newer_than_0_1().is_some()
+    let used = spec.features().with(Feature::PublishedPorts, publishes);
+    used.needed_by(NeededBy::OwnNode).collect()
 }
 
 fn is_nothing(asked: &GenericResource) -> bool {

@@ -234,17 +234,11 @@ fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String)
         let is_asked = !matches!(resource.value, GenericValue::Discrete(n) if n <= 0);
         add(if is_asked { 'g' } else { 'n' }, &[&resource.kind]);
     }
-    if spec.volumes_of.is_some() {
-        add('v', &[]);
-    }
     if filter::needs_privileges(spec) {
         add('a', &[]);
     }
-    if filter::needs_newer_node(spec, endpoint) {
-        add('w', &[]);
-    }
-    if spec.container.monitor_socket.is_some() {
-        add('s', &[]);
+    for feature in filter::needed_features(spec, endpoint).iter() {
+        add('f', &[feature.name()]);
     }
 }
 

@@ -84,6 +84,11 @@ impl Store {
         self.format
     }
 
+    /// Whether all managers have `feature`.
+    pub fn has(&self, feature: model::Feature) -> bool {
+        feature.is_in(self.format)
+    }
+
     /// The audit log, oldest first.
     pub fn audit_records(&self) -> Vec<Arc<AuditRecord>> {
         self.audit.records()

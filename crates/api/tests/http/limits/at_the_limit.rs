@@ -153,13 +153,13 @@ fn state(fake: &crate::Fake) -> Store {
     let mut cluster = Cluster::clone(fake.cluster.as_ref().expect("a cluster"));
     cluster.spec.volume_claims = true;
     apply(&mut store, Change::CreateCluster(cluster.into()));
-    let format = model::claim::FORMAT_WITH_CLAIMS;
+    let format = model::Feature::Claims.format();
     apply(&mut store, Change::RaiseFormat { format });
     for found in &fake.nodes {
         let mut node = Node::clone(&found.node);
         let can = node.description.as_mut().expect("a description");
-        (can.has_networks, can.has_claims) = (true, true);
-        (can.confines_volumes, can.allows_privileged) = (true, true);
+        can.features = model::feature::Release::V0_3.features();
+        can.allows_privileged = true;
         apply(&mut store, Change::CreateNode(node.into()));
     }
     for kind in [SecretOrConfigKind::Secret, SecretOrConfigKind::Config] {

@@ -454,7 +454,7 @@ fn credentials_of_a_held_update_that_is_superseded() {
         let service = world.0.service_by_name("shop_web").unwrap();
         service.previous_spec.as_ref()?.registry_auth.clone()
     };
-    let world = superseded(model::user::FORMAT_WITH_USERS);
+    let world = superseded(model::Feature::Users.format());
     assert_eq!(previous(&world), Some(RegistryAuth("mine".into())));
     refused(
         world.update(from("mine.example/app", "admin's")),

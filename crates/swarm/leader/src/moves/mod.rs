@@ -12,8 +12,8 @@ use model::moves::{Move, MoveChange, Phase};
 use model::node::Away;
 use model::service::UpdateState;
 use model::{
-    Availability, Change, Claim, DesiredState, MoveId, Node, NodeId, NodeState, Task, TaskState,
-    Timestamp,
+    Availability, Change, Claim, DesiredState, Feature, MoveId, Node, NodeId, NodeState, Task,
+    TaskState, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -102,7 +102,7 @@ pub(crate) fn absence(node: &Node) -> Option<String> {
     let why = match (node.status.state, node.status.away) {
         (NodeState::Down, _) => "is down",
         (_, Away::Host) => "is shutting down",
-        _ if !node.has_claims() => {
+        _ if !node.has(Feature::Moves) => {
             "runs a version of starling that cannot move volumes: upgrade it"
         }
         _ => return None,

@@ -3,8 +3,8 @@
 use super::{Planned, Rejected, not_found, precondition};
 use crate::copies::settle_all;
 use model::control::Written;
-use model::copies::{FORMAT_WITH_COPIES, VolumeCopy, chain, import_command};
-use model::{Change, Claim, ClaimState, NodeId, Task, TaskId};
+use model::copies::{VolumeCopy, chain, import_command};
+use model::{Change, Claim, ClaimState, Feature, NodeId, Task, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -18,7 +18,10 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
             service,
             ..
         } = &claim;
-        if !view.node(&claim.node).is_some_and(|node| node.has_claims()) {
+        if !view
+            .node(&claim.node)
+            .is_some_and(|node| node.has(Feature::Claims))
+        {
             return precondition(format!(
                 "node {host} has the volume {volume} of service {service}, and runs a version of starling that does not know volume claims: upgrade it first"
             ));
@@ -76,7 +79,7 @@ pub(super) fn create(
             return precondition(why);
         }
         new.service.clone_from(&old.service);
-        if view.format() >= FORMAT_WITH_COPIES {
+        if view.has(Feature::Copies) {
             new.follows = chain(new.task.as_str(), VolumeCopy::of(old).marks());
         }
         changes.push(Change::RemoveClaim { volume });

@@ -3,7 +3,7 @@
 use super::{Planned, RequestContext, claims, in_sequence, not_found};
 use model::cluster::{CLUSTER_NAME, JoinSecret};
 use model::control::Written;
-use model::{Change, ClusterSpec, IdSource, id, validate};
+use model::{Change, ClusterSpec, Feature, IdSource, id, validate};
 
 /// The secret part of a new join token.
 pub(crate) fn new_secret(ids: &mut dyn IdSource) -> JoinSecret {
@@ -23,8 +23,7 @@ pub(super) fn update(
     validate::cluster(&spec)?;
     super::users::check_port(context.view, cluster.spec.api_port, spec.api_port)?;
     if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
-        let what = "a default log driver of the swarm";
-        super::networks::ensure_all_nodes(context, what, |node| node.has_claims)?;
+        super::networks::ensure_all_nodes_have(context, Feature::DefaultLogDriver)?;
     }
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {

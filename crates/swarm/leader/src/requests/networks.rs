@@ -4,10 +4,11 @@ use super::{FOREIGN_SERVICE, Planned, Rejected, RequestContext, invalid, not_fou
 use allocator::NetworkError;
 use model::actor::UserRole;
 use model::control::{ControlError, Written};
+use model::feature::{NeededBy, Outdated};
 use model::network::{Port, Protocol, PublishMode};
 use model::{
-    Change, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec,
-    validate,
+    Change, Feature, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec,
+    TaskSpec, validate,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -137,12 +138,10 @@ pub(super) fn connect(
     service: Option<&ServiceId>,
     spec: Arc<ServiceSpec>,
 ) -> Result<(Vec<Change>, Arc<ServiceSpec>), Rejected> {
-    let ports = publishes(&spec).then_some("published ports");
-    if let Some(what) = ports.or(spec.task.newer_than_0_1()) {
-        ensure_all_nodes_support(context, what)?;
-    }
-    if let Some(what) = spec.task.log_newer_than_0_2() {
-        ensure_all_nodes(context, &what, |node| node.has_claims)?;
+    let used = spec.task.features();
+    let used = used.with(Feature::PublishedPorts, publishes(&spec));
+    for feature in used.needed_by(NeededBy::AllNodes) {
+        ensure_all_nodes_have(context, feature)?;
     }
     ports_are_free(context, service, &spec)?;
     let mut before = Vec::new();
@@ -201,28 +200,15 @@ fn all_can_encrypt(context: &RequestContext<'_>) -> Result<(), Rejected> {
     }
 }
 
-/// Checks that no node runs 0.1.0, the version without networks, where a task would fail or run without `what`.
-fn ensure_all_nodes_support(context: &RequestContext<'_>, what: &str) -> Result<(), Rejected> {
-    ensure_all_nodes(context, what, |node| node.has_networks)
-}
-
-pub(super) fn ensure_all_nodes(
+/// Checks that no node lacks `feature`. A task there would fail, or run without it.
+pub(super) fn ensure_all_nodes_have(
     context: &RequestContext<'_>,
-    what: &str,
-    knows: fn(&model::node::NodeDescription) -> bool,
+    feature: Feature,
 ) -> Result<(), Rejected> {
-    let described = context
-        .view
-        .nodes()
-        .filter_map(|node| node.description.as_ref());
-    match described
-        .into_iter()
-        .find(|description| !knows(description))
-    {
-        Some(old) => precondition(format!(
-            "node {} runs a version of starling that does not know {what}: upgrade it first",
-            old.hostname
-        )),
+    let nodes = context.view.nodes();
+    let mut described = nodes.filter_map(|node| node.description.as_ref());
+    match described.find(|description| !description.features.has(feature)) {
+        Some(old) => precondition(Outdated::Node(&old.hostname).refusal(feature.name())),
         None => Ok(()),
     }
 }

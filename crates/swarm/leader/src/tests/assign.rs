@@ -204,7 +204,7 @@ fn the_swarms_log_driver_goes_to_new_tasks_that_name_none() {
     assert_eq!(given, [("earlier", None), ("later", local), ("own", None)]);
 
     let description = Box::new(NodeDescription {
-        has_claims: false,
+        features: model::feature::Release::V0_2.features(),
         ..description("a")
     });
     let id = "a".into();

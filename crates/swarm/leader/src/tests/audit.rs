@@ -74,7 +74,7 @@ fn a_retried_request_is_recorded_once() {
 fn writes_work_without_a_record_while_older_managers_remain() {
     let mut harness = Harness::new(&["a"]);
     let mut snapshot = harness.store.snapshot();
-    snapshot.format = model::audit::FORMAT_WITH_AUDIT - 1;
+    snapshot.format = model::Feature::Audit.format() - 1;
     harness.store = Store::restore(snapshot);
     let web = harness.create(replicated("web", 1));
     assert_eq!(harness.service(&web).history[0].user, "");

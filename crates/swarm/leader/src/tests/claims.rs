@@ -295,7 +295,7 @@ fn enabling_claims_adopts_current_placements_unless_they_are_ambiguous() {
     harness.execute(Write::RemoveService(twin)).unwrap();
 
     let old = NodeDescription {
-        has_claims: false,
+        features: model::feature::Release::V0_2.features(),
         ..description("b")
     };
     harness.write(vec![Change::SetNodeDescription {

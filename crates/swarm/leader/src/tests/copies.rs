@@ -2,7 +2,7 @@
 
 use super::claims::{db, harness_with_db, mounting};
 use super::*;
-use model::copies::{Copies, FORMAT_WITH_COPIES, VolumeCopy};
+use model::copies::{Copies, VolumeCopy};
 use model::{Availability, Claim};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -19,7 +19,7 @@ fn copy(mark: &str, follows: &[&str]) -> VolumeCopy {
 
 impl Harness {
     fn enable_copies(&mut self) {
-        let format = FORMAT_WITH_COPIES;
+        let format = model::Feature::Copies.format();
         self.write(vec![Change::RaiseFormat { format }]);
     }
 

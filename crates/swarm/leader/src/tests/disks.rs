@@ -2,13 +2,13 @@
 
 use super::claims::{db, harness_with_db, on};
 use super::*;
-use model::node::{Availability, FORMAT_WITH_FULL_DISKS};
+use model::node::Availability;
 
 const LONG: Duration = Duration::from_secs(20);
 
 impl Harness {
     fn upgrade_for_disks(&mut self) {
-        let format = FORMAT_WITH_FULL_DISKS;
+        let format = model::Feature::FullDisks.format();
         self.write(vec![Change::RaiseFormat { format }]);
         self.settle();
     }

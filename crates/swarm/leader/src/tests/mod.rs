@@ -223,9 +223,7 @@ fn description(id: &str) -> NodeDescription {
             nano_cpus: 64_000_000_000,
             memory_bytes: 1 << 40,
         },
-        has_networks: true,
-        has_monitor_socket: true,
-        has_claims: true,
+        features: model::feature::Release::V0_3.features(),
         ..NodeDescription::default()
     }
 }
@@ -326,7 +324,7 @@ impl Harness {
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster())),
             Change::RaiseFormat {
-                format: model::claim::FORMAT_WITH_CLAIMS,
+                format: model::Feature::Claims.format(),
             },
         ];
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();

@@ -367,7 +367,7 @@ fn an_unsuitable_target_is_refused_before_anything_changes() {
     h.set_availability("c", Availability::Drain);
     refuses(&mut h, "data", Some("c"), "node host-c is drained");
     let description = Box::new(NodeDescription {
-        has_claims: false,
+        features: model::feature::Release::V0_2.features(),
         ..description("c")
     });
     h.write(vec![Change::SetNodeDescription {

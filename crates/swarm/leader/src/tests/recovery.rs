@@ -40,7 +40,7 @@ impl Harness {
         self.step(Input::LostLeadership);
         let nodes: BTreeSet<NodeId> = backup.nodes.iter().map(|it| it.id.clone()).collect();
         backup.index = EPOCH;
-        backup.format = model::copies::FORMAT_WITH_COPIES;
+        backup.format = model::Feature::Copies.format();
         for node in backup.nodes.iter_mut().map(Arc::make_mut) {
             node.copies.is_reported = false;
         }

@@ -446,7 +446,7 @@ fn a_new_log_driver_names_the_node_that_lacks_it() {
     };
     let id = harness.create(logging("gelf", "tag"));
     let description = Box::new(NodeDescription {
-        has_claims: false,
+        features: model::feature::Release::V0_2.features(),
         ..description("b")
     });
     harness.write(vec![Change::SetNodeDescription {

@@ -1,7 +1,7 @@
 //! Rotations of the CA.
 
 use super::*;
-use model::backup::{BackupChange, FORMAT_WITH_OUTDATED_BACKUPS, Schedule};
+use model::backup::{BackupChange, Schedule};
 use model::trust::{CaChange, CertificateRecord, Endorsement, MAX_ENDORSEMENTS, Phase};
 
 const NODES: [&str; 2] = ["a", "b"];
@@ -104,7 +104,7 @@ fn each_phase_waits_for_all_nodes() {
 
 #[test]
 fn a_new_root_outdates_the_last_backup_and_makes_the_next_one_due() {
-    let newest = FORMAT_WITH_OUTDATED_BACKUPS;
+    let newest = model::Feature::OutdatedBackups.format();
     for (format, paused) in [(newest, false), (newest, true), (newest - 1, false)] {
         let mut harness = Harness::reporting();
         let schedule = Schedule {
@@ -226,7 +226,7 @@ fn nodes_that_cannot_take_part_are_named() {
         "{error}"
     );
     let description = Box::new(NodeDescription {
-        has_claims: false,
+        features: model::feature::Release::V0_2.features(),
         ..description("b")
     });
     let id = "b".into();

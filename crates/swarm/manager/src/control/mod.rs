@@ -19,7 +19,7 @@ use crate::roles;
 use consensus::{MembershipError, Raft};
 use leader::plan_as;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
-use model::{Change, NodeId, NodeState, ServiceId};
+use model::{Change, Feature, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -117,8 +117,8 @@ impl LocalControl {
         if let Query::Images(only) = query {
             let common_format = *self.raft.common_format().borrow();
             let format = self.machine.view().format().max(common_format);
-            if format < model::image::FORMAT_WITH_PINS {
-                return Err(older::unknown(older::IMAGES));
+            if !Feature::Pins.is_in(format) {
+                return Err(older::unknown(Feature::Pins.name()));
             }
             return Ok(Found {
                 images: (self.images).with(|it, view, _| it.list(view, only.as_deref())),

@@ -2,15 +2,13 @@
 
 use super::{ATTEMPT_TIMEOUT, Failed, LocalControl, forward, query};
 use crate::clock::wall;
-use model::claim::FORMAT_WITH_CLAIMS;
+use model::Feature;
 use model::control::{ControlError, Found, Query, Write};
+use model::feature::Outdated;
 use tonic::Code;
 use tonic::transport::Channel;
 use wire::log::formats;
 use wire::pb::control::FormatRequest;
-
-/// The name of the feature in a refusal.
-pub(super) const IMAGES: &str = "images that travel between nodes";
 
 /// Refuses a write that the leader would not fully understand.
 pub(super) async fn admit(
@@ -23,28 +21,11 @@ pub(super) async fn admit(
 
 /// Refuses a write that `format` cannot represent.
 pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
-    if let Some(news) = formats::news_of_write(write, format) {
-        return Err(unknown(&news.what));
-    }
-    if let Write::CreateService(spec) | Write::UpdateService { spec, .. } = write
-        && format < formats::WITH_NETWORKS
-        && let Some(what) = spec.task.newer_than_0_1()
-    {
-        return Err(unknown(what));
-    }
-    if let Write::CreateService(spec) | Write::UpdateService { spec, .. } = write
-        && format < FORMAT_WITH_CLAIMS
-        && let Some(what) = spec.task.log_newer_than_0_2()
-    {
-        return Err(unknown(&what));
-    }
-    Ok(())
+    formats::news_of_write(write, format).map_or(Ok(()), |news| Err(unknown(&news.what)))
 }
 
 pub(super) fn unknown(what: &str) -> ControlError {
-    ControlError::FailedPrecondition(format!(
-        "a manager runs a version of starling that does not know {what}: upgrade all managers first"
-    ))
+    ControlError::FailedPrecondition(Outdated::SomeManager.refusal(what))
 }
 
 /// Fills in whether a plan fails, which version 0.1.0 does not report.
@@ -63,11 +44,11 @@ pub(super) async fn answer(
 ) -> Result<Option<Found>, Failed> {
     match query {
         Query::Plan(_, write) => admit(here, leader, write).await.map(|()| None),
-        Query::Audit if reads(here, leader).await? < model::audit::FORMAT_WITH_AUDIT => {
-            Err(Failed::Final(unknown("the audit log")))
+        Query::Audit if !Feature::Audit.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::Audit.name())))
         }
         // Such a cluster has no networks, so the local view cannot be stale.
-        Query::Networks(_) if reads(here, leader).await? < formats::WITH_NETWORKS => {
+        Query::Networks(_) if !Feature::Networks.is_in(reads(here, leader).await?) => {
             let found = query::answer(
                 &here.machine.view(),
                 &query::Managers::default(),
@@ -76,10 +57,10 @@ pub(super) async fn answer(
             );
             found.map(Some).map_err(Failed::Final)
         }
-        Query::Images(_) if reads(here, leader).await? < model::image::FORMAT_WITH_PINS => {
-            Err(Failed::Final(unknown(IMAGES)))
+        Query::Images(_) if !Feature::Pins.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::Pins.name())))
         }
-        Query::Claims if reads(here, leader).await? < FORMAT_WITH_CLAIMS => {
+        Query::Claims if !Feature::Claims.is_in(reads(here, leader).await?) => {
             Ok(Some(Found::default()))
         }
         _ => Ok(None),

@@ -1,13 +1,12 @@
 //! Queries of the replicated state.
 
-use model::audit::{FORMAT_WITH_AUDIT, OLDER_MANAGERS};
 use model::control::{ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector};
 use model::node::Away;
 use model::replicas::Replicas;
 use model::secret_or_config::SecretOrConfigData;
 use model::{
-    Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
-    SecretOrConfigSpec, Service, ServiceId, Task, Timestamp,
+    Feature, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
+    SecretOrConfigKind, SecretOrConfigSpec, Service, ServiceId, Task, Timestamp,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,8 +48,8 @@ pub(crate) fn answer(
                 .map(|task| found_task(view, task, now))
                 .collect();
         }
-        Query::Audit if view.format() < FORMAT_WITH_AUDIT => {
-            return Err(ControlError::FailedPrecondition(OLDER_MANAGERS.into()));
+        Query::Audit if !view.has(Feature::Audit) => {
+            return Err(super::older::unknown(Feature::Audit.name()));
         }
         Query::Audit => found.audit = view.audit_records(),
         Query::SecretsAndConfigs(kind, selector) => {

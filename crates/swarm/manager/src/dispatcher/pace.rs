@@ -15,7 +15,7 @@ const _: () = assert!(
     "the leader must wait for a second attempt"
 );
 /// Until the log has this format, the next leader may be one that waits neither for turns nor for rarer heartbeats.
-const FORMAT_WITH_TURNS: u32 = 4;
+const FORMAT_WITH_TURNS: u32 = model::Feature::Turns.format();
 /// The interval for the leader's own agent, whose silence the leader tolerates for much longer. These heartbeats are most
 /// of what an idle lone manager does.
 const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(2500);

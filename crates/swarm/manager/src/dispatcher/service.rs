@@ -11,7 +11,7 @@ use consensus::Raft;
 use leader::{Input, SessionId};
 use model::assignment::{HeldAssignments, Inventory};
 use model::node::Away;
-use model::{NodeDescription, NodeId};
+use model::{Feature, NodeDescription, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -94,7 +94,7 @@ impl Dispatcher for DispatcherService {
                 let ask = ToAgentMessage::NeedInventory(Default::default());
                 return Ok(Response::new(only(ask)));
             }
-            self.hear(&node, inventory, description.reports_copies)
+            self.hear(&node, inventory, description.features.has(Feature::Copies))
                 .await?;
         }
         let epoch = self.epoch();

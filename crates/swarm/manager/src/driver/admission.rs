@@ -1,6 +1,7 @@
 //! Admission control. A proposal is refused before it reaches Raft if older managers would not understand it, or if the
 //! state would grow larger than managers can hold.
 
+use model::feature::Outdated;
 use model::{Change, NodeId, Proposal, Refusal};
 use store::Store;
 use wire::log::formats;
@@ -36,15 +37,9 @@ impl Admission<'_> {
         }
         let names = (self.behind)().into_iter().map(|id| self.name(&id));
         let names = names.collect::<Vec<_>>().join(", ");
-        let who = if names.is_empty() {
-            "some managers run".to_owned()
-        } else {
-            format!("manager {names} runs")
-        };
-        Err(Refusal::NotNow(format!(
-            "{who} a version of starling that does not know {}: upgrade it first",
-            news.what
-        )))
+        Err(Refusal::NotNow(
+            Outdated::Managers(&names).refusal(&news.what),
+        ))
     }
 
     fn name(&self, id: &NodeId) -> String {

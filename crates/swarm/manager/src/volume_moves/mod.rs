@@ -13,9 +13,9 @@ use crate::machine::Machine;
 use crate::mailboxes::{self, Mailboxes};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest};
-use model::copies::{Copies, FORMAT_WITH_COPIES};
+use model::copies::Copies;
 use model::moves::{Orders, Report};
-use model::{Actor, Change, NodeId};
+use model::{Actor, Change, Feature, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -157,7 +157,7 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
         request: Request<VolumeCopies>,
     ) -> Result<Response<pb::Told>, Status> {
         let node = self.caller(&request)?;
-        if self.here.machine.view().format() < FORMAT_WITH_COPIES {
+        if !self.here.machine.view().has(Feature::Copies) {
             return Err(Status::unimplemented("some managers do not know copies"));
         }
         let copies = Copies {

@@ -116,7 +116,7 @@ impl World {
         world.commit(vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: model::claim::FORMAT_WITH_CLAIMS,
+                format: model::Feature::Claims.format(),
             },
         ]);
         for node in nodes {

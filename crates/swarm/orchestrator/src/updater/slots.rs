@@ -3,10 +3,9 @@
 use super::is_paused;
 use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::{Context, drain, slot};
-use model::claim::FORMAT_WITH_CLAIMS;
 use model::service::{UpdateConfig, UpdateOrder};
 use model::task::ReplaceReason;
-use model::{DesiredState, SlotKey, Task, TaskState, Timestamp};
+use model::{DesiredState, Feature, SlotKey, Task, TaskState, Timestamp};
 use std::sync::Arc;
 
 /// The most slots that are replaced at the same time. Each adds over 100 bytes to a log entry, which is limited to 8 MiB.
@@ -92,7 +91,7 @@ fn is_on_full_disk(plan: &ServicePlan<'_>, member: &Member) -> bool {
 fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
     let keeps =
         |m: &Member| m.is_wanted() && m.is_running() && (m.dirty || is_on_full_disk(plan, m));
-    let known = plan.view.format() >= FORMAT_WITH_CLAIMS;
+    let known = plan.view.has(Feature::Claims);
     members.iter().position(keeps).filter(|_| known)
 }
 

@@ -9,7 +9,9 @@ use crate::index::Host;
 use crate::ports;
 use model::claim::LocalVolume;
 use model::task::GenericResource;
-use model::{Availability, Change, Claim, ClaimState, DesiredState, Node, NodeId, NodeState, Task};
+use model::{
+    Availability, Change, Claim, ClaimState, DesiredState, Feature, Node, NodeId, NodeState, Task,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -312,7 +314,7 @@ impl<'a> Placer<'a> {
             of_service: spread.on(node) + held,
             ports_taken: self.index.ports_taken(self.view, no, &asked_ports),
         };
-        let is_too_old = !ties.volumes.is_empty() && !node.has_claims();
+        let is_too_old = !ties.volumes.is_empty() && !node.has(Feature::Claims);
         // A task that can run only beside its data is better started on a nearly full disk than left down.
         let is_claimed = |volume: &LocalVolume| self.view.claim(&volume.name).is_some();
         let ignores_disk = ties.predecessor.is_none() && ties.volumes.iter().any(is_claimed);

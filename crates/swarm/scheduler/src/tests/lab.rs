@@ -1,6 +1,7 @@
 //! A fixture that describes nodes and services as short texts.
 
 use crate::{Context, Decision, Limits, Scheduler, reconcile};
+use model::feature::Release;
 use model::network::{Port, Protocol, PublishMode};
 use model::node::{Availability, NodeDescription, NodeSpec, NodeState, NodeStatus};
 use model::service::{EndpointSpec, Mode, ServiceSpec};
@@ -54,8 +55,7 @@ pub(super) fn node(line: &str) -> Node {
     };
     let mut description = NodeDescription {
         platform: platform("linux/x86_64"),
-        has_networks: true,
-        has_monitor_socket: true,
+        features: Release::CURRENT.features(),
         ..Default::default()
     };
     let mut labels = Labels::new();
@@ -94,8 +94,8 @@ pub(super) fn node(line: &str) -> Node {
             Some((label, value)) => {
                 labels.insert(label.into(), value.into());
             }
-            None if word == "old" => description.has_networks = false,
-            None if word == "0.2.0" => description.has_monitor_socket = false,
+            None if word == "old" => description.features = Release::V0_1.features(),
+            None if word == "0.2.0" => description.features = Release::V0_2.features(),
             None if word == "drain" => node.spec.availability = Availability::Drain,
             None if word == "manager" => node.role = Role::Manager,
             None if word == "trusting" => description.allows_privileged = true,

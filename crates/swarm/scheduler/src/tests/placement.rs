@@ -43,11 +43,31 @@ fn a_host_port_is_assigned_to_one_task_per_node() {
 }
 
 #[test]
-fn old_nodes_get_no_task_with_a_swap_limit() {
-    let mut fixture = Fixture::new("a 0.2.0");
-    fixture.service("db", "swap=0", 1..=1);
-    let reason = "1: no suitable node (starling needs an upgrade on 1 node)";
-    fixture.check("db", reason);
+fn a_node_gets_no_task_with_a_feature_of_a_later_release() {
+    use model::Feature;
+    use model::feature::{NeededBy, Release};
+    for (feature, setting) in [
+        (Feature::PublishedPorts, "port=80"),
+        (Feature::SwapLimits, "swap=0"),
+        (Feature::MonitorSocket, "monitor=/api.sock"),
+    ] {
+        assert!(feature.needed_by().contains(&NeededBy::OwnNode));
+        let (before, since) = match feature.since() {
+            Release::V0_2 => ("a old", "a 0.2.0"),
+            _ => ("a 0.2.0", "a"),
+        };
+        let mut fixture = Fixture::new(before);
+        // What is cached for a service without the feature must not apply.
+        fixture.service("plain", "", 1..=1);
+        fixture.check("plain", "1: a");
+        fixture.service("db", setting, 1..=1);
+        let reason = "1: no suitable node (starling needs an upgrade on 1 node)";
+        fixture.check("db", reason);
+
+        let mut fixture = Fixture::new(since);
+        fixture.service("db", setting, 1..=1);
+        fixture.check("db", "1: a");
+    }
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
-use model::copies::{FORMAT_WITH_COPIES, VolumeCopy, bounded, chain, chain_after};
-use model::{Change, Claim, ClaimState, NodeId, Refusal};
+use model::copies::{VolumeCopy, bounded, chain, chain_after};
+use model::{Change, Claim, ClaimState, Feature, NodeId, Refusal};
 
 /// The name of this kind of object in refusals.
 const KIND: &str = "claim of volume";
@@ -60,7 +60,7 @@ impl Run<'_> {
     /// Keeps the volume of a claim that ends as a copy, if its node has not reported it: the next claim must succeed it.
     fn remember_copy(&mut self, claim: &Claim) -> Result<(), Refusal> {
         let node = self.tables.nodes.get(&claim.node);
-        let Some(node) = node.filter(|_| self.format >= FORMAT_WITH_COPIES) else {
+        let Some(node) = node.filter(|_| Feature::Copies.is_in(self.format)) else {
             return Ok(());
         };
         let mut list = node.copies.list.to_vec();

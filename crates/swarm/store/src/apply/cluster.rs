@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::guard::{exists, tokens_are_valid, version};
-use model::{Change, Cluster, Refusal};
+use model::{Change, Cluster, Feature, Refusal};
 
 impl Run<'_> {
     pub(super) fn change_cluster(&mut self, change: &Change) -> Result<(), Refusal> {
@@ -55,7 +55,7 @@ impl Run<'_> {
                     let backups = &mut new.backups;
                     let has_backup = backups.last_good.is_some() || backups.recovery.is_some();
                     backups.predates_root =
-                        has_backup && self.format >= model::backup::FORMAT_WITH_OUTDATED_BACKUPS;
+                        has_backup && Feature::OutdatedBackups.is_in(self.format);
                 }
                 if let Some(secrets) = secrets {
                     version(new.meta.version, secrets.if_version)?;

@@ -2,9 +2,9 @@
 
 use super::Run;
 use crate::guard::ensure;
-use model::copies::{FORMAT_WITH_COPIES, VolumeCopy};
+use model::copies::VolumeCopy;
 use model::moves::{Leftover, Move, MoveChange, Phase, Progress};
-use model::{Claim, ClaimState, MoveId, NodeId, Refusal};
+use model::{Claim, ClaimState, Feature, MoveId, NodeId, Refusal};
 
 /// The failed moves of one volume whose targets are still told to delete their copies. A target that is away for more
 /// failures keeps its copy.
@@ -128,7 +128,7 @@ impl Run<'_> {
                 claim.retired.push(retired);
                 (claim.node, claim.host) = (it.target.clone(), it.to.clone());
                 (claim.task, claim.state) = (it.id.as_str().into(), ClaimState::Marked);
-                if self.format >= FORMAT_WITH_COPIES {
+                if Feature::Copies.is_in(self.format) {
                     claim.follows = former.marks().cloned().collect();
                     self.complete_chain(&mut claim);
                 }

@@ -11,8 +11,7 @@ use model::schedule::ScheduleStatus;
 use model::service::{
     JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateState, UpdateStatus,
 };
-use model::user::FORMAT_WITH_USERS;
-use model::{Service, ServiceId};
+use model::{Feature, Service, ServiceId};
 use std::sync::Arc;
 
 impl Run<'_> {
@@ -181,7 +180,7 @@ impl Run<'_> {
             Some(current) => {
                 let mut previous = current.back_to(serving);
                 // The held credentials may be for another registry. Older managers keep them, and all must agree.
-                if self.format >= FORMAT_WITH_USERS {
+                if Feature::Users.is_in(self.format) {
                     previous.registry_auth.clone_from(&serving.registry_auth);
                 }
                 if skips_canary && cause != RevisionCause::Update {

@@ -8,6 +8,7 @@ mod cluster;
 mod container;
 mod container_parts;
 pub(crate) mod enums;
+mod features;
 pub(crate) mod network;
 mod node;
 mod schedule;

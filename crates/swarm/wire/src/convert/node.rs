@@ -1,6 +1,7 @@
 //! Nodes.
 
 use super::enums::Enumeration;
+use super::features::{read_features, write_features};
 use super::network::{parse, port_or_none, read_tunnel_key, write_tunnel_key};
 use super::{each, maybe};
 use crate::DecodeError;
@@ -114,19 +115,15 @@ impl From<&NodeDescription> for pb::NodeDescription {
             generic: description.generic.iter().map(Into::into).collect(),
             device_aliases: description.device_aliases.iter().map(Into::into).collect(),
             allows_privileged: description.allows_privileged,
-            confines_volumes: description.confines_volumes,
             unlock_fingerprint: description.unlock_fingerprint.clone(),
             is_locked: description.is_locked,
-            has_networks: description.has_networks,
-            has_monitor_socket: description.has_monitor_socket,
             tunnel_key: write_tunnel_key(description.tunnel_key),
             data_path: description
                 .data_path
                 .map_or_else(String::new, |addr| addr.to_string()),
             lacks_ipv6: description.lacks_ipv6,
-            has_claims: description.has_claims,
             disk_nearly_full: description.disk_nearly_full,
-            reports_copies: description.reports_copies,
+            ..write_features(description.features)
         }
     }
 }
@@ -135,6 +132,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
     type Error = DecodeError;
     fn try_from(description: pb::NodeDescription) -> Result<Self, DecodeError> {
         Ok(NodeDescription {
+            features: read_features(&description),
             hostname: description.hostname,
             platform: need("the platform of a node", description.platform)?.into(),
             resources: need("the resources of a node", description.resources)?.into(),
@@ -143,20 +141,15 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             generic: each(description.generic)?,
             device_aliases: Vec::from_iter(description.device_aliases.into_iter().map(Into::into)),
             allows_privileged: description.allows_privileged,
-            confines_volumes: description.confines_volumes,
             unlock_fingerprint: description.unlock_fingerprint,
             is_locked: description.is_locked,
-            has_networks: description.has_networks,
-            has_monitor_socket: description.has_monitor_socket,
             tunnel_key: read_tunnel_key(&description.tunnel_key)?,
             data_path: match description.data_path.as_str() {
                 "" => None,
                 address => Some(parse("address", address)?),
             },
             lacks_ipv6: description.lacks_ipv6,
-            has_claims: description.has_claims,
             disk_nearly_full: description.disk_nearly_full,
-            reports_copies: description.reports_copies,
         })
     }
 }

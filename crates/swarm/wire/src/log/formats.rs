@@ -9,12 +9,11 @@
 //!
 //! When a version is released: `cargo run -p wire --example format > proto/formats/N.txt`, N being its [`NEWEST`].
 
-use crate::pb::control::ClaimVolume;
 use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;
-use model::Proposal;
-use model::claim::FORMAT_WITH_CLAIMS;
 use model::control::Write;
+use model::feature::NeededBy;
+use model::{Feature, Proposal};
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -22,9 +21,6 @@ include!(concat!(env!("OUT_DIR"), "/formats.rs"));
 
 /// The fields of this version, one per line: the content of the next `proto/formats/N.txt`.
 pub const FIELDS: &str = include_str!(concat!(env!("OUT_DIR"), "/format.txt"));
-
-/// The first format with networks.
-pub const WITH_NETWORKS: u32 = 3;
 
 struct Message {
     name: &'static str,
@@ -74,6 +70,24 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
     if format >= NEWEST {
         return None;
     }
+    let lacking = |feature: Feature| {
+        (!feature.is_in(format)).then(|| News {
+            what: feature.name().into(),
+            is_vital: true,
+        })
+    };
+    let used = match write {
+        Write::CreateService(spec) | Write::UpdateService { spec, .. } => spec.task.features(),
+        _ => model::Features::default(),
+    };
+    let of_kind = write.describe().feature.and_then(lacking);
+    of_kind
+        .or_else(|| news_of_spec(write, format))
+        .or_else(|| used.needed_by(NeededBy::Managers).find_map(lacking))
+}
+
+/// The fields of the write's spec that `format` lacks.
+fn news_of_spec(write: &Write, format: u32) -> Option<News> {
     let (message, bytes) = match crate::control::write_write(write) {
         Request::CreateService(spec) => (SERVICE_SPEC, spec.encode_to_vec()),
         Request::UpdateService(it) => (SERVICE_SPEC, it.spec?.encode_to_vec()),
@@ -81,60 +95,8 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         Request::UpdateCluster(it) => (CLUSTER_SPEC, it.spec?.encode_to_vec()),
         Request::CreateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
         Request::UpdateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
-        Request::Record(_) => {
-            let (what, is_vital) = ("the audit log".into(), true);
-            return (format < model::audit::FORMAT_WITH_AUDIT).then_some(News { what, is_vital });
-        }
-        Request::ReleaseUnused(_) | Request::ClaimVolume(ClaimVolume { replace: true, .. }) => {
-            let (what, is_vital) = ("copies of volumes".into(), true);
-            return (format < model::copies::FORMAT_WITH_COPIES).then_some(News { what, is_vital });
-        }
-        Request::ClaimVolume(_) => {
-            let (what, is_vital) = ("volume claims".into(), true);
-            return (format < FORMAT_WITH_CLAIMS).then_some(News { what, is_vital });
-        }
-        Request::Backup(_) => {
-            let (what, is_vital) = ("backups".into(), true);
-            return (format < model::backup::FORMAT_WITH_BACKUPS)
-                .then_some(News { what, is_vital });
-        }
-        Request::CreateNetwork(_) | Request::RemoveNetwork(_) if format < WITH_NETWORKS => {
-            let (what, is_vital) = ("networks".into(), true);
-            return Some(News { what, is_vital });
-        }
-        Request::User(_) if format < model::user::FORMAT_WITH_USERS => {
-            let (what, is_vital) = ("users".into(), true);
-            return Some(News { what, is_vital });
-        }
-        Request::ReleaseClaim(_) if format < FORMAT_WITH_CLAIMS => {
-            let (what, is_vital) = ("volume claims".into(), true);
-            return Some(News { what, is_vital });
-        }
-        Request::MoveVolume(_) | Request::CancelMove(_) => {
-            let (what, is_vital) = ("moves of volumes".into(), true);
-            return (format < FORMAT_WITH_CLAIMS).then_some(News { what, is_vital });
-        }
-        Request::PromoteService(_) => {
-            let (what, is_vital) = ("canaries".into(), true);
-            return (format < model::canary::FORMAT_WITH_CANARIES)
-                .then_some(News { what, is_vital });
-        }
-        Request::RotateCa(_) => {
-            let (what, is_vital) = ("CA rotation".into(), true);
-            return Some(News { what, is_vital });
-        }
         Request::CreateNetwork(spec) => (NETWORK_SPEC, spec.encode_to_vec()),
-        Request::RemoveService(_)
-        | Request::RollbackService(_)
-        | Request::RestartTasks(_)
-        | Request::Rebalance(_)
-        | Request::RemoveNode(_)
-        | Request::RemoveSecretOrConfig(_)
-        | Request::CreateToken(_)
-        | Request::User(_)
-        | Request::RemoveToken(_)
-        | Request::ReleaseClaim(_)
-        | Request::RemoveNetwork(_) => return None,
+        _ => return None,
     };
     find_news(message, &bytes, format.max(OLDEST))
         .ok()

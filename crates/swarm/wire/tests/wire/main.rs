@@ -1,6 +1,7 @@
 //! Conversions and encodings, from outside the crate.
 
 mod any;
+mod features;
 mod messages;
 mod round_trip;
 mod secrets;

@@ -6,7 +6,7 @@ use model::backup::{Backups, Recovery};
 use model::cluster::{JoinSecret, RootCa};
 use model::snapshot::Snapshot;
 use model::{
-    Cluster, ClusterId, IdSource, Meta, Node, NodeState, NodeStatus, Role, Service, Task,
+    Cluster, ClusterId, Feature, IdSource, Meta, Node, NodeState, NodeStatus, Role, Service, Task,
     TaskState, Timestamp, id,
 };
 use std::sync::Arc;
@@ -235,7 +235,7 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
     list("Workers that are expected to reconnect", hosts(&is_awaited));
     list(
         "Workers with starling 0.2.0 or older, which find a manager only at a former address and lose newer tasks",
-        hosts(&|node| is_awaited(node) && !node.has_claims()),
+        hosts(&|node| is_awaited(node) && !node.has(Feature::Restore)),
     );
     list(
         "Former managers and nodes that were down, whose tasks are replaced",

@@ -558,15 +558,11 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             })),
             generic: d.5,
             allows_privileged: d.6,
-            confines_volumes: d.6 != d.7.0,
-            has_networks: d.7.0,
-            has_monitor_socket: d.6 != d.7.0,
             tunnel_key: d.7.1,
             data_path: d.7.2,
             lacks_ipv6: d.7.3,
-            has_claims: d.7.0 != d.7.3,
             disk_nearly_full: d.6 != d.7.3,
-            reports_copies: d.7.0 == d.7.3,
+            features: feature::Release::ALL[usize::from(d.7.0) * 2 + usize::from(d.7.3)].features(),
         })
         .boxed()
 }

@@ -1,0 +1,96 @@
+//! For each kind of write: its name in the audit log, and the feature that it needs.
+
+use crate::backup::BackupChange;
+use crate::control::Write;
+use crate::user::UserAction;
+use crate::{Feature, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
+use std::slice::from_ref;
+
+/// What [`Write::describe`] returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WriteDescription<'a> {
+    /// The action in the audit log, named as its route is; `None` if it is not recorded.
+    pub action: Option<String>,
+    /// What it acts on.
+    pub target: Target<'a>,
+    /// What the managers need for this kind of write, apart from what its spec uses.
+    pub feature: Option<Feature>,
+}
+
+/// The objects of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target<'a> {
+    /// An object that the write calls by its name; empty for the swarm itself.
+    Name(&'a str),
+    /// Services.
+    Services(&'a [ServiceId]),
+    /// Tasks.
+    Tasks(&'a [TaskId]),
+    /// A secret or a config.
+    SecretOrConfig(&'a SecretOrConfigId),
+    /// A network.
+    Network(&'a NetworkId),
+    /// A node.
+    Node(&'a NodeId),
+}
+
+impl Write {
+    /// Its name in the audit log, and the feature that it needs.
+    #[rustfmt::skip]
+    pub fn describe(&self) -> WriteDescription<'_> {
+        use Feature::{Audit, Backups, CaRotation, Canaries, Claims, Copies, Moves, Networks, Users};
+        use Target::{Name, Network, Node, SecretOrConfig, Services, Tasks};
+        let (kind, verb, target, feature) = match self {
+            Write::CreateService(spec) => ("service", "create", Name(&spec.name), None),
+            Write::UpdateService { id, .. } => ("service", "update", Services(from_ref(id)), None),
+            Write::RollbackService { id, .. } => ("service", "rollback", Services(from_ref(id)), None),
+            Write::PromoteService { id, .. } => ("service", "promote", Services(from_ref(id)), Some(Canaries)),
+            Write::RemoveService(id) => ("service", "remove", Services(from_ref(id)), None),
+            Write::RestartTasks(ids) => ("service", "restart", Tasks(ids), None),
+            Write::Rebalance(ids) => ("service", "rebalance", Services(ids), None),
+            Write::CreateSecretOrConfig { kind, spec } => (kind.name(), "create", Name(&spec.name), None),
+            Write::UpdateSecretOrConfig { id, kind, .. } => (kind.name(), "update", SecretOrConfig(id), None),
+            Write::RemoveSecretOrConfig { id, kind } => (kind.name(), "remove", SecretOrConfig(id), None),
+            Write::CreateNetwork(spec) => ("network", "create", Name(&spec.name), Some(Networks)),
+            Write::RemoveNetwork(id) => ("network", "remove", Network(id), Some(Networks)),
+            Write::UpdateNode { id, .. } => ("node", "update", Node(id), None),
+            Write::RemoveNode { id, .. } => ("node", "remove", Node(id), None),
+            Write::ClaimVolume { volume, replace: false, .. } => ("volume", "claim", Name(volume), Some(Claims)),
+            Write::ClaimVolume { volume, replace: true, .. } => ("volume", "claim", Name(volume), Some(Copies)),
+            Write::ReleaseClaim(volume) => ("volume", "release_claim", Name(volume), Some(Claims)),
+            Write::ReleaseUnused { volume, .. } => ("volume", "release_claim", Name(volume), Some(Copies)),
+            Write::MoveVolume { volume, .. } => ("volume", "move", Name(volume), Some(Moves)),
+            Write::CancelMove(volume) => ("volume", "cancel_move", Name(volume), Some(Moves)),
+            Write::CreateToken { name, .. } => ("swarm", "create_token", Name(name), None),
+            Write::RemoveToken { name } => ("swarm", "remove_token", Name(name), None),
+            Write::UpdateCluster { .. } => ("swarm", "update", Name(""), None),
+            Write::RotateCa { .. } => ("swarm", "rotate_ca", Name(""), Some(CaRotation)),
+            Write::User(write) => {
+                let verb = match write.action {
+                    UserAction::Create { .. } => "create",
+                    UserAction::Update { .. } => "update",
+                    UserAction::Renew { .. } => "renew",
+                    UserAction::Remove => "remove",
+                };
+                ("user", verb, Name(&write.name), Some(Users))
+            }
+            Write::Backup(change) => {
+                let verb = match change {
+                    BackupChange::SetSchedule(_) => "schedule_backup",
+                    BackupChange::RemoveSchedule => "remove_schedule",
+                    BackupChange::RunNow => "run_backup",
+                    BackupChange::Saved => "backup_saved",
+                    // The leader reports these itself, and a frequent schedule would displace root's records.
+                    BackupChange::Ran(_) => {
+                        return WriteDescription { action: None, target: Name(""), feature: Some(Backups) };
+                    }
+                };
+                ("swarm", verb, Name(""), Some(Backups))
+            }
+            Write::Record { action, object } => {
+                return WriteDescription { action: Some(action.clone()), target: Name(object), feature: Some(Audit) };
+            }
+        };
+        WriteDescription { action: Some(format!("{kind}.{verb}")), target, feature }
+    }
+}

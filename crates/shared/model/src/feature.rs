@@ -1,0 +1,219 @@
+//! What older releases lack, and who must have it before it is used in a swarm of mixed versions.
+
+use crate::task::{Swap, TaskSpec, is_host_network};
+
+/// A version of Starling, as far as other nodes can tell it from the one before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Release {
+    /// 0.1.0.
+    V0_1,
+    /// 0.2.0.
+    V0_2,
+    /// 0.3.0.
+    V0_3,
+    /// 0.4.0.
+    V0_4,
+}
+
+impl Release {
+    /// All of them, oldest first.
+    pub const ALL: [Release; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
+    /// This version.
+    pub const CURRENT: Release = Release::V0_4;
+    /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
+    pub const OLDEST_IN_SWARM: Release = Release::V0_1;
+
+    /// The newest log format that it reads.
+    pub const fn format(self) -> u32 {
+        match self {
+            Release::V0_1 => 2,
+            Release::V0_2 => 3,
+            Release::V0_3 => 4,
+            Release::V0_4 => 5,
+        }
+    }
+
+    /// The features that its nodes announce. Those that only managers need follow from the log format.
+    pub fn features(self) -> Features {
+        let all = Feature::ALL.iter().copied();
+        all.filter(|it| it.since() <= self && it.needed_by() != [NeededBy::Managers])
+            .collect()
+    }
+}
+
+/// Who must have a feature before it is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NeededBy {
+    /// It is refused or left out until the log has its format.
+    Managers,
+    /// It is refused while any node lacks it.
+    AllNodes,
+    /// The node that has the task or volume. The scheduler avoids nodes that lack it.
+    OwnNode,
+}
+
+macro_rules! features {
+    ($($feature:ident: $name:literal, $since:ident, $($who:ident)|+;)+) => {
+        /// Something that an older release lacks.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $(#[doc = $name] $feature,)+
+        }
+
+        impl Feature {
+            /// All of them, in the order of the table.
+            pub const ALL: &[Feature] = &[$(Feature::$feature),+];
+
+            /// What a refusal calls it.
+            pub const fn name(self) -> &'static str {
+                match self { $(Feature::$feature => $name,)+ }
+            }
+
+            /// The first release that has it.
+            pub const fn since(self) -> Release {
+                match self { $(Feature::$feature => Release::$since,)+ }
+            }
+
+            /// Who must have it.
+            pub const fn needed_by(self) -> &'static [NeededBy] {
+                match self { $(Feature::$feature => &[$(NeededBy::$who),+],)+ }
+            }
+        }
+    };
+}
+
+// Add rows only at the end: a row's position is its bit in `Features`, which is sent and stored.
+features! {
+    PublishedPorts:   "published ports",                      V0_2, AllNodes | OwnNode;
+    Networks:         "networks",                             V0_2, Managers | AllNodes | OwnNode;
+    HostGateway:      "host-gateway",                         V0_2, Managers | AllNodes | OwnNode;
+    LogOptions:       "this log driver or its options",       V0_2, Managers | AllNodes | OwnNode;
+    Fluentd:          "the log driver fluentd",               V0_3, Managers | AllNodes;
+    Gelf:             "the log driver gelf",                  V0_3, Managers | AllNodes;
+    DefaultLogDriver: "a default log driver of the swarm",    V0_3, AllNodes;
+    MonitorSocket:    "monitor sockets",                      V0_3, OwnNode;
+    SwapLimits:       "swap limits and swappiness",           V0_3, OwnNode;
+    ConfinedVolumes:  "volumes that belong to a stack",       V0_3, OwnNode;
+    Claims:           "volume claims",                        V0_3, Managers | OwnNode;
+    Moves:            "moves of volumes",                     V0_3, Managers | OwnNode;
+    VolumeArchives:   "export and import of volumes",         V0_3, OwnNode;
+    CaRotation:       "CA rotation",                          V0_3, Managers | AllNodes;
+    NewerApi:         "API versions after those of 0.2.0",    V0_3, OwnNode;
+    Restore:          "swarms that were restored",            V0_3, OwnNode;
+    Audit:            "the audit log",                        V0_3, Managers;
+    Backups:          "backups",                              V0_3, Managers;
+    Canaries:         "canaries",                             V0_3, Managers;
+    Pins:             "images that travel between nodes",     V0_3, Managers;
+    Users:            "users",                                V0_3, Managers;
+    Turns:            "nodes that reconnect in turns",        V0_3, Managers;
+    Copies:           "copies of volumes",                    V0_4, Managers | OwnNode;
+    FullDisks:        "nearly full disks",                    V0_4, Managers;
+    OutdatedBackups:  "backups that predate the root CA",     V0_4, Managers;
+}
+
+const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);
+
+impl Feature {
+    /// The first log format that has it.
+    pub const fn format(self) -> u32 {
+        self.since().format()
+    }
+
+    /// Whether managers that read the log format `format` have it.
+    pub const fn is_in(self, format: u32) -> bool {
+        format >= self.format()
+    }
+
+    const fn bit(self) -> u64 {
+        1 << (self as u32)
+    }
+}
+
+/// A set of features, one bit for each. The bits of later releases are kept, so that all managers store the same.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Features(pub u64);
+
+impl Features {
+    /// Whether `feature` is in the set.
+    pub fn has(self, feature: Feature) -> bool {
+        self.0 & feature.bit() != 0
+    }
+
+    /// Whether all of `others` are in the set.
+    pub fn has_all(self, others: Features) -> bool {
+        self.0 & others.0 == others.0
+    }
+
+    /// The set, with `feature` added if `is_used`.
+    pub fn with(self, feature: Feature, is_used: bool) -> Features {
+        Features(self.0 | if is_used { feature.bit() } else { 0 })
+    }
+
+    /// Those that this version knows, in the order of the table.
+    pub fn iter(self) -> impl Iterator<Item = Feature> {
+        Feature::ALL.iter().copied().filter(move |it| self.has(*it))
+    }
+
+    /// Those that `who` must have, in the order of the table.
+    pub fn needed_by(self, who: NeededBy) -> impl Iterator<Item = Feature> {
+        self.iter().filter(move |it| it.needed_by().contains(&who))
+    }
+}
+
+impl FromIterator<Feature> for Features {
+    fn from_iter<I: IntoIterator<Item = Feature>>(features: I) -> Features {
+        Features(features.into_iter().fold(0, |bits, it| bits | it.bit()))
+    }
+}
+
+impl TaskSpec {
+    /// The features that it uses. An older node would ignore them or fail the task.
+    pub fn features(&self) -> Features {
+        let log = self.log_driver.as_ref();
+        let has_log_options = log.is_some_and(|log| {
+            let is_new = |key: &String| key != "max-size" && key != "max-file";
+            !matches!(log.name.as_str(), "" | "json-file") || log.options.keys().any(is_new)
+        });
+        let logs_to = |name: &str| {
+            log.is_some_and(|log| {
+                log.name == name || log.options.keys().any(|key| key.starts_with(name))
+            })
+        };
+        let has_networks = self.networks.iter().any(|it| !is_host_network(&it.target));
+        let container = &self.container;
+        let to_gateway = |line: &String| line.trim_start().starts_with("host-gateway");
+        Features::default()
+            .with(Feature::Networks, has_networks)
+            .with(Feature::HostGateway, container.hosts.iter().any(to_gateway))
+            .with(Feature::LogOptions, has_log_options)
+            .with(Feature::Fluentd, logs_to("fluentd"))
+            .with(Feature::Gelf, logs_to("gelf"))
+            .with(Feature::MonitorSocket, container.monitor_socket.is_some())
+            .with(Feature::SwapLimits, self.swap() != Swap::default())
+            .with(Feature::ConfinedVolumes, self.volumes_of.is_some())
+    }
+}
+
+/// Who lacks a feature.
+#[derive(Clone, Copy, Debug)]
+pub enum Outdated<'a> {
+    /// A manager, going by the log format alone.
+    SomeManager,
+    /// The managers with these names; empty if the leader cannot tell which.
+    Managers(&'a str),
+    /// The node with this host name.
+    Node(&'a str),
+}
+
+impl Outdated<'_> {
+    /// Tells the user why `what` is refused: the name of a feature, or of a field of the log.
+    pub fn refusal(self, what: &str) -> String {
+        let (who, whom) = match self {
+            Outdated::SomeManager => ("a manager runs".to_owned(), "all managers"),
+            Outdated::Managers("") => ("some managers run".to_owned(), "it"),
+            Outdated::Managers(names) => (format!("manager {names} runs"), "it"),
+            Outdated::Node(host) => (format!("node {host} runs"), "it"),
+        };
+        format!("{who} a version of starling that does not know {what}: upgrade {whom} first")
+    }
+}
