@@ -24,7 +24,7 @@ pub(super) fn record(context: &RequestContext<'_>, request: &WriteRequest) -> Op
     })))
 }
 
-/// Decides [`Write::Record`], whose only change is its record.
+/// Decides [`model::control::Write::Record`], whose only change is its record.
 pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
     if !context.view.has(Feature::Audit) {
         return precondition(Outdated::SomeManager.refusal(Feature::Audit.name()));
