@@ -268,7 +268,7 @@ pub fn command() -> Command {
 }
 
 /// Like [`command`], but with the daemon's flags, which only the binary knows.
-fn command_with(daemon: Command) -> Command {
+pub fn command_with(daemon: Command) -> Command {
     let command = <Cli>::command()
         .subcommand(daemon.name(DAEMON))
         .subcommand(manual::command())
@@ -450,9 +450,9 @@ async fn execute(
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Ui(args) => ui::run(session, args).await,
-        TopCommand::Machine(args) => Box::pin(machine::run(session, choice, args)).await,
+        TopCommand::Machine(args) => machine::run(session, choice, args).await,
         TopCommand::Migrate(args) => {
-            Box::pin(migrate::run(session, args, |from| choice.other_host(from))).await
+            migrate::run(session, args, &|from| choice.other_host(from)).await
         }
         TopCommand::Volume { command } => volume::run(session, command).await,
         TopCommand::Image { command } => image::run(session, command).await,
@@ -461,7 +461,7 @@ async fn execute(
         TopCommand::System { command } => system::run(session, command).await,
         TopCommand::Build(verb) => build::run(session, verb).await,
         TopCommand::Builder(args) | TopCommand::Buildx(args) => build::builder(session, args).await,
-        TopCommand::Compose(args) => Box::pin(compose::run(session, args)).await,
+        TopCommand::Compose(args) => compose::run(session, args).await,
         TopCommand::Info(args) => system::info(session, args).await,
         TopCommand::Events(args) => system::events(session, args).await,
         TopCommand::Audit(args) => system::audit(session, args).await,

@@ -1,6 +1,6 @@
 //! Requests other than plain JSON calls: hijacked connections, HEAD requests, and calls to the engines of other hosts.
 
-use super::{Body, Client, Query, empty, refusal, request, transport};
+use super::{Body, BoxedFuture, Client, Query, empty, refusal, request, transport};
 use crate::error::{Error, Result};
 use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
@@ -31,21 +31,33 @@ impl Client {
     ) -> Result<Hijacked> {
         let json = body.map(serde_json::to_vec).transpose();
         let json = json.map_err(|err| Error::Transport(err.to_string()))?;
-        let body = Full::new(json.unwrap_or_default().into()).map_err(|never| match never {});
-        let mut request = request(
-            Method::POST,
-            &self.uri(path, query).await?,
-            body.boxed_unsync(),
-        )?;
-        let headers = [
-            (CONNECTION, "Upgrade"),
-            (UPGRADE, "tcp"),
-            (CONTENT_TYPE, "application/json"),
-        ];
-        request
-            .headers_mut()
-            .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
-        self.upgrade(request, "tcp").await
+        self.hijack_with(path, query, json.unwrap_or_default())
+            .await
+    }
+
+    fn hijack_with<'a>(
+        &'a self,
+        path: &'a str,
+        query: Query<'a>,
+        json: Vec<u8>,
+    ) -> BoxedFuture<'a, Hijacked> {
+        Box::pin(async move {
+            let body = Full::new(json.into()).map_err(|never| match never {});
+            let mut request = request(
+                Method::POST,
+                &self.uri(path, query).await?,
+                body.boxed_unsync(),
+            )?;
+            let headers = [
+                (CONNECTION, "Upgrade"),
+                (UPGRADE, "tcp"),
+                (CONTENT_TYPE, "application/json"),
+            ];
+            request
+                .headers_mut()
+                .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+            self.upgrade(request, "tcp").await
+        })
     }
 
     /// Opens an HTTP/2 connection. These paths have no API version prefix.
@@ -62,29 +74,37 @@ impl Client {
         self.upgrade(request, "h2c").await
     }
 
-    async fn upgrade(&self, request: Request<Body>, protocol: &str) -> Result<Hijacked> {
-        let mut sender = self.connect().await?;
-        let response = sender.send_request(request).await.map_err(transport)?;
-        match response.status() {
-            StatusCode::SWITCHING_PROTOCOLS => hyper::upgrade::on(response)
-                .await
-                .map(TokioIo::new)
-                .map_err(transport),
-            status if status.is_success() => Err(Error::Failed(format!(
-                "unable to upgrade to {protocol}, received {status}: a proxy in front of the daemon must forward the Upgrade header"
-            ))),
-            _ => Err(refusal(response).await),
-        }
+    fn upgrade<'a>(
+        &'a self,
+        request: Request<Body>,
+        protocol: &'a str,
+    ) -> BoxedFuture<'a, Hijacked> {
+        Box::pin(async move {
+            let mut sender = self.connect().await?;
+            let response = sender.send_request(request).await.map_err(transport)?;
+            match response.status() {
+                StatusCode::SWITCHING_PROTOCOLS => hyper::upgrade::on(response)
+                    .await
+                    .map(TokioIo::new)
+                    .map_err(transport),
+                status if status.is_success() => Err(Error::Failed(format!(
+                    "unable to upgrade to {protocol}, received {status}: a proxy in front of the daemon must forward the Upgrade header"
+                ))),
+                _ => Err(refusal(response).await),
+            }
+        })
     }
 
     /// Sends a HEAD and returns the response headers.
-    pub async fn head(&self, path: &str, query: Query<'_>) -> Result<HeaderMap> {
-        let uri = self.uri(path, query).await?;
-        let response = self.send(request(Method::HEAD, &uri, empty())?).await?;
-        if !response.status().is_success() {
-            return Err(refusal(response).await);
-        }
-        Ok(response.into_parts().0.headers)
+    pub fn head<'a>(&'a self, path: &'a str, query: Query<'a>) -> BoxedFuture<'a, HeaderMap> {
+        Box::pin(async move {
+            let uri = self.uri(path, query).await?;
+            let response = self.send(request(Method::HEAD, &uri, empty())?).await?;
+            if !response.status().is_success() {
+                return Err(refusal(response).await);
+            }
+            Ok(response.into_parts().0.headers)
+        })
     }
 
     /// Sends a POST without a body and discards the response. 304 Not Modified counts as success.

@@ -33,6 +33,7 @@ use serde::de::DeserializeOwned;
 use slow::SlowNotifier;
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::pin::Pin;
 
 /// The maximum size of a response that is not a stream. The largest real ones list tens of thousands of tasks.
 const MAX_ANSWER_BYTES: usize = 512 << 20;
@@ -42,6 +43,11 @@ const OLDEST_VERSION: &str = "1.24";
 const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
+type Content = Pin<Box<dyn tokio::io::AsyncRead + Send>>;
+
+/// What large functions return to other crates. An `async fn` is compiled again in each crate that awaits it, with all
+/// that it awaits; a boxed future only in its own.
+pub type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + 'a>>;
 
 /// Query parameters.
 pub type Query<'a> = &'a [(&'a str, &'a str)];
@@ -150,32 +156,34 @@ impl Client {
     }
 
     /// Returns the negotiated API version.
-    pub async fn version(&self) -> Result<String> {
-        if let Some(version) = self
-            .fixed_version
-            .clone()
-            .or_else(|| self.version.borrow().clone())
-        {
-            return Ok(version);
-        }
-        let mut response = self.send(request(Method::HEAD, "/_ping", empty())?).await?;
-        if !response.status().is_success() {
-            response = self.send(request(Method::GET, "/_ping", empty())?).await?;
-        }
-        let offered = response
-            .headers()
-            .get("api-version")
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or(OLDEST_VERSION);
-        let version = if is_older_version(offered, API_VERSION) {
-            offered
-        } else {
-            API_VERSION
-        }
-        .to_owned();
-        self.drain(response).await?;
-        *self.version.borrow_mut() = Some(version.clone());
-        Ok(version)
+    pub fn version(&self) -> BoxedFuture<'_, String> {
+        Box::pin(async move {
+            if let Some(version) = self
+                .fixed_version
+                .clone()
+                .or_else(|| self.version.borrow().clone())
+            {
+                return Ok(version);
+            }
+            let mut response = self.send(request(Method::HEAD, "/_ping", empty())?).await?;
+            if !response.status().is_success() {
+                response = self.send(request(Method::GET, "/_ping", empty())?).await?;
+            }
+            let offered = response
+                .headers()
+                .get("api-version")
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or(OLDEST_VERSION);
+            let version = if is_older_version(offered, API_VERSION) {
+                offered
+            } else {
+                API_VERSION
+            }
+            .to_owned();
+            self.drain(response).await?;
+            *self.version.borrow_mut() = Some(version.clone());
+            Ok(version)
+        })
     }
 
     /// Returns whether the negotiated API version is at least `wanted`.
@@ -241,11 +249,18 @@ impl Client {
     }
 
     /// Opens a streaming response on a new connection.
-    pub async fn stream(&self, method: Method, path: &str, query: Query<'_>) -> Result<Download> {
-        let uri = self.uri(path, query).await?;
-        let mut request = request(method, &uri, empty())?;
-        self.add_credentials(path, &mut request);
-        self.open(request).await
+    pub fn stream<'a>(
+        &'a self,
+        method: Method,
+        path: &'a str,
+        query: Query<'a>,
+    ) -> BoxedFuture<'a, Download> {
+        Box::pin(async move {
+            let uri = self.uri(path, query).await?;
+            let mut request = request(method, &uri, empty())?;
+            self.add_credentials(path, &mut request);
+            self.open(request).await
+        })
     }
 
     /// Uploads an archive with POST and returns the streaming response.
@@ -266,14 +281,27 @@ impl Client {
         query: Query<'_>,
         content: impl tokio::io::AsyncRead + Send + 'static,
     ) -> Result<Download> {
-        let uri = self.uri(path, query).await?;
-        let chunks = tokio_chunks(content).map_ok(BodyFrame::data);
-        let mut request = request(method, &uri, StreamBody::new(chunks).boxed_unsync())?;
-        request.headers_mut().insert(
-            http::header::CONTENT_TYPE,
-            HeaderValue::from_static("application/x-tar"),
-        );
-        self.open(request).await
+        self.send_content(method, path, query, Box::pin(content))
+            .await
+    }
+
+    fn send_content<'a>(
+        &'a self,
+        method: Method,
+        path: &'a str,
+        query: Query<'a>,
+        content: Content,
+    ) -> BoxedFuture<'a, Download> {
+        Box::pin(async move {
+            let uri = self.uri(path, query).await?;
+            let chunks = tokio_chunks(content).map_ok(BodyFrame::data);
+            let mut request = request(method, &uri, StreamBody::new(chunks).boxed_unsync())?;
+            request.headers_mut().insert(
+                http::header::CONTENT_TYPE,
+                HeaderValue::from_static("application/x-tar"),
+            );
+            self.open(request).await
+        })
     }
 
     async fn open(&self, request: Request<Body>) -> Result<Download> {
@@ -296,42 +324,44 @@ impl Client {
         })
     }
 
-    async fn call(
-        &self,
+    fn call<'a>(
+        &'a self,
         method: Method,
-        path: &str,
-        query: Query<'_>,
+        path: &'a str,
+        query: Query<'a>,
         body: Option<Vec<u8>>,
-    ) -> Result<Bytes> {
-        let uri = self.uri(path, query).await?;
-        let mut request = request(
-            method,
-            &uri,
-            Full::new(body.unwrap_or_default().into())
-                .map_err(|never| match never {})
-                .boxed_unsync(),
-        )?;
-        self.add_credentials(path, &mut request);
-        if request.method() == Method::POST {
-            request.headers_mut().insert(
-                http::header::CONTENT_TYPE,
-                HeaderValue::from_static("application/json"),
-            );
-        }
-        let exchange = async {
-            let response = self.send(request).await?;
-            if !response.status().is_success() {
-                let mut err = refusal(response).await;
-                if let Error::Api { message, .. } = &mut err {
-                    *message = (self.reword)(std::mem::take(message));
-                }
-                return Err(err);
+    ) -> BoxedFuture<'a, Bytes> {
+        Box::pin(async move {
+            let uri = self.uri(path, query).await?;
+            let mut request = request(
+                method,
+                &uri,
+                Full::new(body.unwrap_or_default().into())
+                    .map_err(|never| match never {})
+                    .boxed_unsync(),
+            )?;
+            self.add_credentials(path, &mut request);
+            if request.method() == Method::POST {
+                request.headers_mut().insert(
+                    http::header::CONTENT_TYPE,
+                    HeaderValue::from_static("application/json"),
+                );
             }
-            self.drain(response).await
-        };
-        self.slow
-            .watch(slow::notice_for(path, query), exchange)
-            .await
+            let exchange = async {
+                let response = self.send(request).await?;
+                if !response.status().is_success() {
+                    let mut err = refusal(response).await;
+                    if let Error::Api { message, .. } = &mut err {
+                        *message = (self.reword)(std::mem::take(message));
+                    }
+                    return Err(err);
+                }
+                self.drain(response).await
+            };
+            self.slow
+                .watch(slow::notice_for(path, query), exchange)
+                .await
+        })
     }
 
     async fn uri(&self, path: &str, query: Query<'_>) -> Result<String> {
@@ -443,9 +473,9 @@ impl Lines {
 }
 
 fn tokio_chunks(
-    content: impl tokio::io::AsyncRead + Send + 'static,
+    content: Content,
 ) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send + 'static {
-    futures_util::stream::try_unfold(Box::pin(content), |mut content| async move {
+    futures_util::stream::try_unfold(content, |mut content| async move {
         let mut chunk = bytes::BytesMut::with_capacity(UPLOAD_CHUNK_BYTES);
         let read = tokio::io::AsyncReadExt::read_buf(&mut content, &mut chunk).await?;
         Ok((read > 0).then(|| (chunk.freeze(), content)))

@@ -2,7 +2,7 @@
 
 use api_types::system::AuthResponse;
 use clap::Args;
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::registry::{
     ConfigFile, Credentials, DEFAULT_REGISTRY_KEY, Helper, find, host_name, key,
 };
@@ -56,49 +56,51 @@ fn config(session: &Session) -> Result<ConfigFile> {
 }
 
 /// Verifies credentials and stores them if they are valid.
-pub async fn login(session: &mut Session, args: &LoginArgs) -> Result<()> {
-    let given = given(session, args)?;
-    let registry = key(args.server.as_deref());
-    let mut file = config(session)?;
-    let before = if given.is_empty() {
-        find(&file, registry).unwrap_or_else(|err| {
-            session.console.line_err(err.to_string());
-            Credentials::default()
-        })
-    } else {
-        given.clone()
-    };
-    let is_whole = !before.identity_token.is_empty()
-        || (!before.username.is_empty() && !before.password.is_empty());
-    if given.is_empty() && is_whole {
-        let name = &before.username;
-        session.console.line_err(format!(
-            "Authenticating with existing credentials{}... (to use others: {} logout, then login)",
-            if name.is_empty() {
-                String::new()
-            } else {
-                format!(" of {name}")
-            },
-            program::name()
-        ));
-        match check(session, &mut file, registry, before.clone()).await {
-            Err(Error::Api {
-                status: 401,
-                message,
-            }) if std::io::stdin().is_terminal() => {
-                session.console.line_err(format!(
-                    "The stored credentials are no longer valid: {message}"
-                ));
+pub fn login<'a>(session: &'a mut Session, args: &'a LoginArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let given = given(session, args)?;
+        let registry = key(args.server.as_deref());
+        let mut file = config(session)?;
+        let before = if given.is_empty() {
+            find(&file, registry).unwrap_or_else(|err| {
+                session.console.line_err(err.to_string());
+                Credentials::default()
+            })
+        } else {
+            given.clone()
+        };
+        let is_whole = !before.identity_token.is_empty()
+            || (!before.username.is_empty() && !before.password.is_empty());
+        if given.is_empty() && is_whole {
+            let name = &before.username;
+            session.console.line_err(format!(
+                "Authenticating with existing credentials{}... (to use others: {} logout, then login)",
+                if name.is_empty() {
+                    String::new()
+                } else {
+                    format!(" of {name}")
+                },
+                program::name()
+            ));
+            match check(session, &mut file, registry, before.clone()).await {
+                Err(Error::Api {
+                    status: 401,
+                    message,
+                }) if std::io::stdin().is_terminal() => {
+                    session.console.line_err(format!(
+                        "The stored credentials are no longer valid: {message}"
+                    ));
+                }
+                done => return done,
             }
-            done => return done,
         }
-    }
-    let asked = if is_whole && !given.is_empty() {
-        given
-    } else {
-        ask(session, &given, &before.username).await?
-    };
-    check(session, &mut file, registry, asked).await
+        let asked = if is_whole && !given.is_empty() {
+            given
+        } else {
+            ask(session, &given, &before.username).await?
+        };
+        check(session, &mut file, registry, asked).await
+    })
 }
 
 /// Returns the credentials given by flags.
@@ -231,41 +233,43 @@ fn keep(
 }
 
 /// Removes the credentials for a registry.
-pub async fn logout(session: &mut Session, args: &LogoutArgs) -> Result<()> {
-    let registry = key(args.server.as_deref());
-    let mut file = config(session)?;
-    let mut names = vec![registry.to_owned()];
-    if registry != DEFAULT_REGISTRY_KEY {
-        // Old clients stored the names with a scheme.
-        names.extend(["http://", "https://"].map(|scheme| format!("{scheme}{registry}")));
-        let known = file.registries();
-        names.extend(
-            known
-                .into_iter()
-                .filter(|known| host_name(known) == registry),
-        );
-    }
-    session
-        .console
-        .line(format!("Removing login credentials for {registry}"))?;
-    let mut changed = false;
-    let mut failures = Vec::new();
-    for name in &names {
-        if let Some(helper) = file.helper(name).map(Helper::new)
-            && let Err(err) = helper.erase(name)
-        {
-            failures.push(err.to_string());
+pub fn logout<'a>(session: &'a mut Session, args: &'a LogoutArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let registry = key(args.server.as_deref());
+        let mut file = config(session)?;
+        let mut names = vec![registry.to_owned()];
+        if registry != DEFAULT_REGISTRY_KEY {
+            // Old clients stored the names with a scheme.
+            names.extend(["http://", "https://"].map(|scheme| format!("{scheme}{registry}")));
+            let known = file.registries();
+            names.extend(
+                known
+                    .into_iter()
+                    .filter(|known| host_name(known) == registry),
+            );
         }
-        changed |= file.remove(name);
-    }
-    if changed {
-        file.save()?;
-    }
-    failures.dedup();
-    match failures.as_slice() {
-        [] => Ok(()),
-        failures => Err(Error::Failed(failures.join("\n"))),
-    }
+        session
+            .console
+            .line(format!("Removing login credentials for {registry}"))?;
+        let mut changed = false;
+        let mut failures = Vec::new();
+        for name in &names {
+            if let Some(helper) = file.helper(name).map(Helper::new)
+                && let Err(err) = helper.erase(name)
+            {
+                failures.push(err.to_string());
+            }
+            changed |= file.remove(name);
+        }
+        if changed {
+            file.save()?;
+        }
+        failures.dedup();
+        match failures.as_slice() {
+            [] => Ok(()),
+            failures => Err(Error::Failed(failures.join("\n"))),
+        }
+    })
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::resolver::Resolver;
 use api_types::starling::{Difference, DryRunPlan, PlannedReplacement, PlannedTask};
 use bytes::Bytes;
 use clap::Args;
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::session::Session;
 use console::table::align;
 use console::template::{Missing, Template, unescape};
@@ -102,39 +102,41 @@ pub fn changed(difference: &Difference) -> String {
 }
 
 /// Describes what a dry run would do to tasks.
-pub async fn tasks(session: &Session, plan: &DryRunPlan) -> Result<String> {
-    let mut resolver = Resolver::new(false);
-    let mut lines = String::new();
-    for replacement in &plan.replace {
-        let old = &replacement.old;
-        let name = slot_name(session, &mut resolver, old).await?;
-        let from = node_name(session, &mut resolver, &old.node_id).await?;
-        let to = node_name(session, &mut resolver, &replacement.new_node_id).await?;
-        let verb = if moves(replacement) {
-            "move"
-        } else {
-            "replace"
-        };
-        lines.push_str(&format!("  {verb}\t{name}\t{from} -> {to}\n"));
-    }
-    for (verb, list) in [("start", &plan.start), ("stop", &plan.stop)] {
-        for task in list {
-            let name = slot_name(session, &mut resolver, task).await?;
-            let node = node_name(session, &mut resolver, &task.node_id).await?;
-            lines.push_str(&format!("  {verb}\t{name}\ton {node}\n"));
+pub fn tasks<'a>(session: &'a Session, plan: &'a DryRunPlan) -> BoxedFuture<'a, String> {
+    Box::pin(async move {
+        let mut resolver = Resolver::new(false);
+        let mut lines = String::new();
+        for replacement in &plan.replace {
+            let old = &replacement.old;
+            let name = slot_name(session, &mut resolver, old).await?;
+            let from = node_name(session, &mut resolver, &old.node_id).await?;
+            let to = node_name(session, &mut resolver, &replacement.new_node_id).await?;
+            let verb = if moves(replacement) {
+                "move"
+            } else {
+                "replace"
+            };
+            lines.push_str(&format!("  {verb}\t{name}\t{from} -> {to}\n"));
         }
-    }
-    for unplaced in &plan.unplaced {
-        let slot = match unplaced.slot {
-            0 => String::new(),
-            slot => format!(".{slot}"),
-        };
-        lines.push_str(&format!(
-            "  no node\t{}{slot}\t{}\n",
-            unplaced.service_name, unplaced.reason
-        ));
-    }
-    Ok(align(&lines))
+        for (verb, list) in [("start", &plan.start), ("stop", &plan.stop)] {
+            for task in list {
+                let name = slot_name(session, &mut resolver, task).await?;
+                let node = node_name(session, &mut resolver, &task.node_id).await?;
+                lines.push_str(&format!("  {verb}\t{name}\ton {node}\n"));
+            }
+        }
+        for unplaced in &plan.unplaced {
+            let slot = match unplaced.slot {
+                0 => String::new(),
+                slot => format!(".{slot}"),
+            };
+            lines.push_str(&format!(
+                "  no node\t{}{slot}\t{}\n",
+                unplaced.service_name, unplaced.reason
+            ));
+        }
+        Ok(align(&lines))
+    })
 }
 
 /// `web.3`, and `web.h1` for the task of a global service on h1.

@@ -5,7 +5,7 @@ use api_types::Timestamp;
 use api_types::swarm::Node;
 use api_types::system::Info;
 use api_types::task::Task;
-use client::Result;
+use client::{BoxedFuture, Result};
 use console::listing::{Format, Layout, Row, natural_order, row};
 use console::reference;
 use console::session::{Session, object};
@@ -85,38 +85,44 @@ fn is_given_up(task: &Task) -> bool {
 }
 
 /// Prints the table by slot: the slot's current task first, then the others indented, newest first.
-pub async fn write(session: &mut Session, tasks: Vec<Task>, flags: &PsFlags) -> Result<()> {
-    let mut resolver = Resolver::new(flags.no_resolve);
-    let mut lines = Vec::new();
-    for task in tasks {
-        let name = slot_name(session, &mut resolver, &task).await?;
-        let node = resolver.node(session, &task.node_id).await?;
-        let is_node_down = resolver.is_down(session, &task.node_id).await?;
-        lines.push(Line {
-            name,
-            node,
-            is_node_down,
-            task,
+pub fn write<'a>(
+    session: &'a mut Session,
+    tasks: Vec<Task>,
+    flags: &'a PsFlags,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let mut resolver = Resolver::new(flags.no_resolve);
+        let mut lines = Vec::new();
+        for task in tasks {
+            let name = slot_name(session, &mut resolver, &task).await?;
+            let node = resolver.node(session, &task.node_id).await?;
+            let is_node_down = resolver.is_down(session, &task.node_id).await?;
+            lines.push(Line {
+                name,
+                node,
+                is_node_down,
+                task,
+            });
+        }
+        lines.sort_by(|a, b| {
+            natural_order(&a.name, &b.name)
+                .then_with(|| is_given_up(&a.task).cmp(&is_given_up(&b.task)))
+                .then_with(|| b.task.created_at.cmp(&a.task.created_at))
         });
-    }
-    lines.sort_by(|a, b| {
-        natural_order(&a.name, &b.name)
-            .then_with(|| is_given_up(&a.task).cmp(&is_given_up(&b.task)))
-            .then_with(|| b.task.created_at.cmp(&a.task.created_at))
-    });
-    let now = Timestamp::now();
-    let rows = (0..lines.len()).map(|index| {
-        let again =
-            index > 0 && lines[index - 1].name == lines[index].name && flags.format.is_table();
-        // Scripts need the full IDs.
-        task_row(
-            &lines[index],
-            again,
-            flags.no_trunc || flags.format.quiet,
-            now,
-        )
-    });
-    flags.format.write(session, &LAYOUT, rows.collect())
+        let now = Timestamp::now();
+        let rows = (0..lines.len()).map(|index| {
+            let again =
+                index > 0 && lines[index - 1].name == lines[index].name && flags.format.is_table();
+            // Scripts need the full IDs.
+            task_row(
+                &lines[index],
+                again,
+                flags.no_trunc || flags.format.quiet,
+                now,
+            )
+        });
+        flags.format.write(session, &LAYOUT, rows.collect())
+    })
 }
 
 /// `web.3`, and `web.NODE` for the task of a global service.

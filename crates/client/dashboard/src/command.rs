@@ -2,7 +2,7 @@
 
 use crate::Dashboard;
 use clap::Args;
-use client::{Error, Result};
+use client::{BoxedFuture, Error};
 use console::session::Session;
 use nix::sys::signal::{SigSet, Signal};
 use std::io::{self, BufRead};
@@ -21,34 +21,36 @@ pub struct UiArgs {
 }
 
 /// Serves the dashboard until the user interrupts.
-pub async fn run(session: &mut Session, args: &UiArgs) -> Result<()> {
-    session.client.get_bytes("/_ping", &[]).await?;
-    let host = session.client.host().clone();
-    let port = args.port.unwrap_or(DEFAULT_PORT);
-    let bound = match Dashboard::bind(host.clone(), port).await {
-        Err(_) if args.port.is_none() => Dashboard::bind(host.clone(), 0).await,
-        bound => bound,
-    };
-    let dashboard = bound.map_err(|err| {
-        Error::Failed(format!(
-            "cannot listen on 127.0.0.1:{port}: {err}; choose another port with --port"
-        ))
-    })?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let console = &mut session.console;
-    console.line_err(format!(
-        "The dashboard of {host} is at this address, which signs in one browser.\n\
-         Press Enter for another address, or Ctrl-C to stop."
-    ));
-    let mut lines = lines_typed();
-    loop {
-        console.line(dashboard.new_address())?;
-        tokio::select! {
-            never = dashboard.serve() => match never {},
-            _ = interrupt.recv() => return Ok(()),
-            Some(()) = lines.recv() => {}
+pub fn run<'a>(session: &'a mut Session, args: &'a UiArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        session.client.get_bytes("/_ping", &[]).await?;
+        let host = session.client.host().clone();
+        let port = args.port.unwrap_or(DEFAULT_PORT);
+        let bound = match Dashboard::bind(host.clone(), port).await {
+            Err(_) if args.port.is_none() => Dashboard::bind(host.clone(), 0).await,
+            bound => bound,
+        };
+        let dashboard = bound.map_err(|err| {
+            Error::Failed(format!(
+                "cannot listen on 127.0.0.1:{port}: {err}; choose another port with --port"
+            ))
+        })?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let console = &mut session.console;
+        console.line_err(format!(
+            "The dashboard of {host} is at this address, which signs in one browser.\n\
+             Press Enter for another address, or Ctrl-C to stop."
+        ));
+        let mut lines = lines_typed();
+        loop {
+            console.line(dashboard.new_address())?;
+            tokio::select! {
+                never = dashboard.serve() => match never {},
+                _ = interrupt.recv() => return Ok(()),
+                Some(()) = lines.recv() => {}
+            }
         }
-    }
+    })
 }
 
 /// Announces each line of the standard input.

@@ -24,7 +24,7 @@ mod store;
 mod upgrade;
 
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error};
 use console::machines::Contexts;
 use console::session::Session;
 use std::path::PathBuf;
@@ -129,41 +129,47 @@ struct SshArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, contexts: &dyn Contexts, args: &MachineArgs) -> Result<()> {
-    let default = session.config.as_ref().map(|config| config.join("machine"));
-    let store = &Store::new(args.storage_path.clone().or(default))?;
-    match &args.command {
-        Verb::Create(create) => create::run(session, store, contexts, create, &args.tls).await,
-        Verb::Ls(args) => list::run(session, store, args).await,
-        Verb::Env(args) => env::run(session, store, args),
-        Verb::Ip(Names { names }) => {
-            let address =
-                async |_: &mut Session, name: &str| Ok(store.read(name)?.driver.address());
-            session.each(names, address).await
-        }
-        Verb::Url(Name { name }) => session.console.line(store.read(name)?.driver.url()),
-        Verb::Status(Name { name }) => {
-            let (state, why) = store.read(name)?.state().await;
-            if state == driver::State::Error {
-                session.console.line_err(why);
+pub fn run<'a>(
+    session: &'a mut Session,
+    contexts: &'a dyn Contexts,
+    args: &'a MachineArgs,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let default = session.config.as_ref().map(|config| config.join("machine"));
+        let store = &Store::new(args.storage_path.clone().or(default))?;
+        match &args.command {
+            Verb::Create(create) => create::run(session, store, contexts, create, &args.tls).await,
+            Verb::Ls(args) => list::run(session, store, args).await,
+            Verb::Env(args) => env::run(session, store, args),
+            Verb::Ip(Names { names }) => {
+                let address =
+                    async |_: &mut Session, name: &str| Ok(store.read(name)?.driver.address());
+                session.each(names, address).await
             }
-            session.console.line(state.to_string())
+            Verb::Url(Name { name }) => session.console.line(store.read(name)?.driver.url()),
+            Verb::Status(Name { name }) => {
+                let (state, why) = store.read(name)?.state().await;
+                if state == driver::State::Error {
+                    session.console.line_err(why);
+                }
+                session.console.line(state.to_string())
+            }
+            Verb::Inspect(args) => inspect::run(session, store, args),
+            Verb::Start(args) => power::start(session, store, args).await,
+            Verb::Stop(args) => power::stop(session, store, args).await,
+            Verb::Kill(Names { names }) => power::kill(session, store, names).await,
+            Verb::Restart(args) => power::restart(session, store, args).await,
+            Verb::Ssh(args) => {
+                let machine = store.read(&args.machine.name)?;
+                machine.check_running()?;
+                Err(ssh::exec(machine.login()?.interactive(&args.command)))
+            }
+            Verb::Scp(args) => Err(ssh::exec(scp::command(store, args)?)),
+            Verb::Upgrade(args) => upgrade::run(session, store, args).await,
+            Verb::Rm(args) => remove::run(session, store, contexts, args).await,
+            Verb::Relay => qemu::relay::main().await,
         }
-        Verb::Inspect(args) => inspect::run(session, store, args),
-        Verb::Start(args) => power::start(session, store, args).await,
-        Verb::Stop(args) => power::stop(session, store, args).await,
-        Verb::Kill(Names { names }) => power::kill(session, store, names).await,
-        Verb::Restart(args) => power::restart(session, store, args).await,
-        Verb::Ssh(args) => {
-            let machine = store.read(&args.machine.name)?;
-            machine.check_running()?;
-            Err(ssh::exec(machine.login()?.interactive(&args.command)))
-        }
-        Verb::Scp(args) => Err(ssh::exec(scp::command(store, args)?)),
-        Verb::Upgrade(args) => upgrade::run(session, store, args).await,
-        Verb::Rm(args) => remove::run(session, store, contexts, args).await,
-        Verb::Relay => qemu::relay::main().await,
-    }
+    })
 }
 
 /// Creates the error of an operation that did not complete.

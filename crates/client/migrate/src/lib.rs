@@ -11,7 +11,7 @@ mod report;
 mod survey;
 
 use clap::Args;
-use client::{Error, Host, Result};
+use client::{BoxedFuture, Error, Host, Result};
 use console::session::Session;
 use docker::Docker;
 use report::Level;
@@ -64,43 +64,45 @@ fn rename(text: &str) -> std::result::Result<(String, String), String> {
 }
 
 /// Runs the command. `resolve` turns the value of a `--from` into an address.
-pub async fn run(
-    session: &mut Session,
-    args: &MigrateArgs,
-    resolve: impl Fn(&str) -> Result<Host>,
-) -> Result<()> {
-    if let Some(directory) = &args.secrets {
-        let what = format!("cannot read --secrets {}", directory.display());
-        std::fs::read_dir(directory).map_err(Error::file(what))?;
-    }
-    let mut dockers = Vec::new();
-    for from in &args.from {
-        dockers.push(Docker::new(from, resolve(from)?.of_docker()?));
-    }
-    let swarms = decide::Swarms {
-        target: survey::target(&session.client).await?,
-        source: survey::source(&dockers).await?,
-        renames: args.node.clone(),
-    };
-    let report = copy::all(session, args, &dockers, &swarms).await?;
-    session.console.text(&report.text())?;
-    let (errors, waits) = (report.count(Level::Error), report.count(Level::Wait));
-    if args.check && errors > 0 {
-        return Err(Error::WouldFail(format!(
-            "nothing was changed; problems that need your action: {errors}"
-        )));
-    }
-    if errors > 0 || (waits > 0 && args.start && !args.check) {
-        return Err(Error::Failed(
-            "the migration is incomplete: resolve what is listed above, and repeat the command"
-                .into(),
-        ));
-    }
-    session.console.line(match (args.check, args.start) {
-        (true, _) => "\nNothing was changed, and nothing prevents the migration.",
-        (false, true) => "\nThe migration is complete. 'starling service ls' shows the services.",
-        (false, false) => {
-            "\nNew services are stopped. To switch, pause and then drain all of Docker's nodes, and repeat the command with --start."
+pub fn run<'a>(
+    session: &'a mut Session,
+    args: &'a MigrateArgs,
+    resolve: &'a dyn Fn(&str) -> Result<Host>,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        if let Some(directory) = &args.secrets {
+            let what = format!("cannot read --secrets {}", directory.display());
+            std::fs::read_dir(directory).map_err(Error::file(what))?;
         }
+        let mut dockers = Vec::new();
+        for from in &args.from {
+            dockers.push(Docker::new(from, resolve(from)?.of_docker()?));
+        }
+        let swarms = decide::Swarms {
+            target: survey::target(&session.client).await?,
+            source: survey::source(&dockers).await?,
+            renames: args.node.clone(),
+        };
+        let report = copy::all(session, args, &dockers, &swarms).await?;
+        session.console.text(&report.text())?;
+        let (errors, waits) = (report.count(Level::Error), report.count(Level::Wait));
+        if args.check && errors > 0 {
+            return Err(Error::WouldFail(format!(
+                "nothing was changed; problems that need your action: {errors}"
+            )));
+        }
+        if errors > 0 || (waits > 0 && args.start && !args.check) {
+            return Err(Error::Failed(
+                "the migration is incomplete: resolve what is listed above, and repeat the command"
+                    .into(),
+            ));
+        }
+        session.console.line(match (args.check, args.start) {
+            (true, _) => "\nNothing was changed, and nothing prevents the migration.",
+            (false, true) => "\nThe migration is complete. 'starling service ls' shows the services.",
+            (false, false) => {
+                "\nNew services are stopped. To switch, pause and then drain all of Docker's nodes, and repeat the command with --start."
+            }
+        })
     })
 }

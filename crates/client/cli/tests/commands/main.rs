@@ -5,6 +5,8 @@ mod config;
 mod containers;
 mod daemon;
 mod flags;
+mod interrupt;
+mod json_progress;
 mod machines;
 mod moves;
 mod nodes;

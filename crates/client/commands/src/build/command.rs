@@ -5,7 +5,7 @@ use super::{BuildArgs, Built, Progress, builders, cache, names, outputs};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error};
 use console::session::Session;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -41,60 +41,64 @@ enum BuilderCommand {
 }
 
 /// Runs a `builder` subcommand.
-pub async fn builder(session: &mut Session, args: &BuilderArgs) -> Result<()> {
-    names::check(session, args.builder.as_deref())?;
-    match &args.command {
-        BuilderCommand::Builders(command) => {
-            builders::run(session, args.builder.as_deref(), command).await
+pub fn builder<'a>(session: &'a mut Session, args: &'a BuilderArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        names::check(session, args.builder.as_deref())?;
+        match &args.command {
+            BuilderCommand::Builders(command) => {
+                builders::run(session, args.builder.as_deref(), command).await
+            }
+            BuilderCommand::Build(verb) => run(session, verb).await,
+            BuilderCommand::Du(args) => cache::du(session, args).await,
+            BuilderCommand::Prune(args) => cache::prune(session, args).await,
         }
-        BuilderCommand::Build(verb) => run(session, verb).await,
-        BuilderCommand::Du(args) => cache::du(session, args).await,
-        BuilderCommand::Prune(args) => cache::prune(session, args).await,
-    }
+    })
 }
 
 /// Runs `build`.
-pub async fn run(session: &mut Session, Verb::Build(args): &Verb) -> Result<()> {
-    names::check(session, args.builder.as_deref())?;
-    let options = args.options()?;
-    let file = |path: &Option<PathBuf>| path.as_deref().map(Destination::file).transpose();
-    let (id_file, metadata_file) = (file(&args.iidfile)?, file(&args.metadata_file)?);
-    // If this build fails, a script must not read the previous build's ID.
-    if let Some(path) = &args.iidfile
-        && path.is_file()
-        && !path.is_symlink()
-    {
-        std::fs::remove_file(path)
-            .map_err(Error::file(format!("cannot remove {}", path.display())))?;
-    }
-    let progress = if args.quiet {
-        Progress::Quiet
-    } else {
-        args.progress
-    };
-    let prints_id = progress == Progress::Quiet
-        && !options
-            .outputs
-            .iter()
-            .any(|text| outputs::takes_stdout(text));
-    let built = Box::pin(super::build(session, vec![options], progress))
-        .await?
-        .pop()
-        .unwrap_or_default();
-    if let Some(file) = metadata_file {
-        file.write(&format!("{:#}\n", metadata(&built)))?;
-    }
-    match id_file {
-        Some(_) if built.id.is_empty() => session
-            .console
-            .line_err("WARNING: no output is an image, so --iidfile is not written"),
-        Some(file) => file.write(&built.id)?,
-        None => {}
-    }
-    if prints_id && !built.id.is_empty() {
-        session.console.line(&built.id)?;
-    }
-    Ok(())
+pub fn run<'a>(session: &'a mut Session, Verb::Build(args): &'a Verb) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        names::check(session, args.builder.as_deref())?;
+        let options = args.options()?;
+        let file = |path: &Option<PathBuf>| path.as_deref().map(Destination::file).transpose();
+        let (id_file, metadata_file) = (file(&args.iidfile)?, file(&args.metadata_file)?);
+        // If this build fails, a script must not read the previous build's ID.
+        if let Some(path) = &args.iidfile
+            && path.is_file()
+            && !path.is_symlink()
+        {
+            std::fs::remove_file(path)
+                .map_err(Error::file(format!("cannot remove {}", path.display())))?;
+        }
+        let progress = if args.quiet {
+            Progress::Quiet
+        } else {
+            args.progress
+        };
+        let prints_id = progress == Progress::Quiet
+            && !options
+                .outputs
+                .iter()
+                .any(|text| outputs::takes_stdout(text));
+        let built = super::build(session, vec![options], progress)
+            .await?
+            .pop()
+            .unwrap_or_default();
+        if let Some(file) = metadata_file {
+            file.write(&format!("{:#}\n", metadata(&built)))?;
+        }
+        match id_file {
+            Some(_) if built.id.is_empty() => session
+                .console
+                .line_err("WARNING: no output is an image, so --iidfile is not written"),
+            Some(file) => file.write(&built.id)?,
+            None => {}
+        }
+        if prints_id && !built.id.is_empty() {
+            session.console.line(&built.id)?;
+        }
+        Ok(())
+    })
 }
 
 /// Converts the build's metadata to JSON, decoding objects that the daemon sends as base64.

@@ -6,7 +6,7 @@ use super::relay::Relay;
 use super::{given, inspect_container, on, path, terminal};
 use crate::parse::flag;
 use clap::Args;
-use client::{Client, Error, Hijacked, Result};
+use client::{BoxedFuture, Client, Error, Hijacked, Result};
 use console::Console;
 use console::session::Session;
 
@@ -49,50 +49,52 @@ pub(super) async fn run(session: &mut Session, args: &AttachArgs) -> Result<i32>
 }
 
 /// Attaches to a running container until it exits. Returns its exit code, or 0 if the user detaches.
-pub async fn attach(
-    client: &Client,
-    console: &mut Console,
-    container: &str,
-    flags: &AttachFlags,
-) -> Result<i32> {
-    let keys = flags.keys.parse()?;
-    // Start waiting first, so that the exit is not missed.
-    let waiting = Waiting::begin(client, container, "next-exit").await?;
-    let found = inspect_container(client, container).await?;
-    let (state, config) = (
-        found.state.unwrap_or_default(),
-        found.config.unwrap_or_default(),
-    );
-    let obstacles = [
-        (!state.running, "stopped container, start it first"),
-        (state.paused, "paused container, unpause it first"),
-        (
-            state.restarting,
-            "restarting container, wait until it is running",
-        ),
-    ];
-    if let Some((_, what)) = obstacles.iter().find(|(is, _)| *is) {
-        return Err(Error::Failed(format!("You cannot attach to a {what}")));
-    }
-    let relay = Relay {
-        client,
-        path: path(&found.id, "")?,
-        tty: config.tty,
-        stdin: config.open_stdin && !flags.no_stdin,
-        output: true,
-        proxy: flags.sig_proxy != Some(false) && !config.tty,
-    };
-    terminal::check(relay.stdin, relay.tty)?;
-    let connection = connect(&relay, [true, true], &flags.keys).await?;
-    // Full-screen applications redraw only when the terminal size changes.
-    let redraw = async {
-        relay.resize(1).await;
-        relay.resize(0).await;
-        Ok(())
-    };
-    relay
-        .run(console, connection, keys, redraw, waiting.code())
-        .await
+pub fn attach<'a>(
+    client: &'a Client,
+    console: &'a mut Console,
+    container: &'a str,
+    flags: &'a AttachFlags,
+) -> BoxedFuture<'a, i32> {
+    Box::pin(async move {
+        let keys = flags.keys.parse()?;
+        // Start waiting first, so that the exit is not missed.
+        let waiting = Waiting::begin(client, container, "next-exit").await?;
+        let found = inspect_container(client, container).await?;
+        let (state, config) = (
+            found.state.unwrap_or_default(),
+            found.config.unwrap_or_default(),
+        );
+        let obstacles = [
+            (!state.running, "stopped container, start it first"),
+            (state.paused, "paused container, unpause it first"),
+            (
+                state.restarting,
+                "restarting container, wait until it is running",
+            ),
+        ];
+        if let Some((_, what)) = obstacles.iter().find(|(is, _)| *is) {
+            return Err(Error::Failed(format!("You cannot attach to a {what}")));
+        }
+        let relay = Relay {
+            client,
+            path: path(&found.id, "")?,
+            tty: config.tty,
+            stdin: config.open_stdin && !flags.no_stdin,
+            output: true,
+            proxy: flags.sig_proxy != Some(false) && !config.tty,
+        };
+        terminal::check(relay.stdin, relay.tty)?;
+        let connection = connect(&relay, [true, true], &flags.keys).await?;
+        // Full-screen applications redraw only when the terminal size changes.
+        let redraw = async {
+            relay.resize(1).await;
+            relay.resize(0).await;
+            Ok(())
+        };
+        relay
+            .run(console, connection, keys, redraw, waiting.code())
+            .await
+    })
 }
 
 pub(super) async fn connect(

@@ -6,7 +6,7 @@ use super::relay::Relay;
 use super::{first_and_rest, path, terminal};
 use api_types::exec::{ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecStartRequest};
 use clap::Args;
-use client::{Client, Error, Result};
+use client::{BoxedFuture, Client, Error, Result};
 use console::Console;
 use console::session::{Session, object};
 use std::time::Duration;
@@ -74,69 +74,71 @@ pub(super) async fn run(session: &mut Session, args: &ExecArgs) -> Result<i32> {
 }
 
 /// Runs a command in a container. Returns its exit code, or 0 if the user detaches.
-pub async fn exec(
-    client: &Client,
-    console: &mut Console,
-    container: &str,
-    flags: &ExecFlags,
-    command: &[String],
-) -> Result<i32> {
-    if command.is_empty() {
-        return Err(Error::usage(
-            "exec requires at least 2 arguments: name the command to run, such as sh",
-        ));
-    }
-    let (tty, stdin) = (flags.tty, flags.interactive && !flags.detach);
-    terminal::check(stdin, tty)?;
-    let keys = flags.keys.parse()?;
-    let console_size = terminal::size().filter(|_| tty).map(Vec::from);
-    let config = ExecCreateRequest {
-        user: flags.user.clone().unwrap_or_default(),
-        privileged: flags.privileged,
-        tty,
-        console_size: console_size.clone(),
-        attach_stdin: stdin,
-        attach_stdout: !flags.detach,
-        attach_stderr: !flags.detach,
-        detach_keys: flags.keys.keys.clone().unwrap_or_default(),
-        env: flags.env.variables(|text| console.line_err(text))?,
-        working_dir: flags.workdir.clone().unwrap_or_default(),
-        cmd: command.to_vec(),
-    };
-    let made: ExecCreateResponse = client
-        .post_json(&path(container, "/exec")?, &[], Some(&config))
-        .await?;
-    let path = object("/exec", &made.id, "")?;
-    let (start, how) = (
-        format!("{path}/start"),
-        ExecStartRequest {
-            detach: flags.detach,
-            tty,
-            console_size,
-        },
-    );
-    if flags.detach {
-        return client.post(&start, &[], Some(&how)).await.map(|_| 0);
-    }
-    let connection = client.hijack(&start, &[], Some(&how)).await?;
-    let relay = Relay {
-        client,
-        path,
-        tty,
-        stdin,
-        output: true,
-        proxy: false,
-    };
-    let begin = async {
-        // Older daemons do not accept a console size in the start request.
-        if !client.supports_version("1.42").await? {
-            relay.resize(0).await;
+pub fn exec<'a>(
+    client: &'a Client,
+    console: &'a mut Console,
+    container: &'a str,
+    flags: &'a ExecFlags,
+    command: &'a [String],
+) -> BoxedFuture<'a, i32> {
+    Box::pin(async move {
+        if command.is_empty() {
+            return Err(Error::usage(
+                "exec requires at least 2 arguments: name the command to run, such as sh",
+            ));
         }
-        Ok(())
-    };
-    relay
-        .run(console, connection, keys, begin, code(client, &relay.path))
-        .await
+        let (tty, stdin) = (flags.tty, flags.interactive && !flags.detach);
+        terminal::check(stdin, tty)?;
+        let keys = flags.keys.parse()?;
+        let console_size = terminal::size().filter(|_| tty).map(Vec::from);
+        let config = ExecCreateRequest {
+            user: flags.user.clone().unwrap_or_default(),
+            privileged: flags.privileged,
+            tty,
+            console_size: console_size.clone(),
+            attach_stdin: stdin,
+            attach_stdout: !flags.detach,
+            attach_stderr: !flags.detach,
+            detach_keys: flags.keys.keys.clone().unwrap_or_default(),
+            env: flags.env.variables(|text| console.line_err(text))?,
+            working_dir: flags.workdir.clone().unwrap_or_default(),
+            cmd: command.to_vec(),
+        };
+        let made: ExecCreateResponse = client
+            .post_json(&path(container, "/exec")?, &[], Some(&config))
+            .await?;
+        let path = object("/exec", &made.id, "")?;
+        let (start, how) = (
+            format!("{path}/start"),
+            ExecStartRequest {
+                detach: flags.detach,
+                tty,
+                console_size,
+            },
+        );
+        if flags.detach {
+            return client.post(&start, &[], Some(&how)).await.map(|_| 0);
+        }
+        let connection = client.hijack(&start, &[], Some(&how)).await?;
+        let relay = Relay {
+            client,
+            path,
+            tty,
+            stdin,
+            output: true,
+            proxy: false,
+        };
+        let begin = async {
+            // Older daemons do not accept a console size in the start request.
+            if !client.supports_version("1.42").await? {
+                relay.resize(0).await;
+            }
+            Ok(())
+        };
+        relay
+            .run(console, connection, keys, begin, code(client, &relay.path))
+            .await
+    })
 }
 
 async fn code(client: &Client, exec: &str) -> Result<i32> {

@@ -3,7 +3,7 @@
 use api_types::Timestamp;
 use api_types::container::Summary;
 use clap::Args;
-use client::Result;
+use client::BoxedFuture;
 use console::listing::{Format, Layout, Row, row};
 use console::reference::display;
 use console::session::{Session, filter_query, filters};
@@ -68,42 +68,44 @@ pub struct ListArgs {
 }
 
 /// Lists containers.
-pub async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
-    let wanted = filter_query(&filters(&args.filter)?);
-    let limit = if args.latest {
-        Some(1)
-    } else {
-        args.last.filter(|last| *last > 0)
-    }
-    .map(|last| last.to_string());
-    let size = args.size
-        || args
-            .format
-            .format
-            .as_deref()
-            .is_some_and(|format| format.contains(".Size"));
-    let mut query: Vec<(&str, &str)> = wanted
-        .iter()
-        .map(|filters| ("filters", filters.as_str()))
-        .collect();
-    query.extend(
-        [("all", args.all), ("size", size)]
-            .into_iter()
-            .filter(|(_, on)| *on)
-            .map(|(name, _)| (name, "1")),
-    );
-    query.extend(limit.iter().map(|limit| ("limit", limit.as_str())));
-    let containers: Vec<Summary> = session.client.get("/containers/json", &query).await?;
-    let now = Timestamp::now();
-    let rows = containers
-        .iter()
-        .map(|container| container_row(container, args.no_trunc, now))
-        .collect();
-    args.format.write(
-        session,
-        if args.size { &SIZE_LAYOUT } else { &LAYOUT },
-        rows,
-    )
+pub fn list<'a>(session: &'a mut Session, args: &'a ListArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let wanted = filter_query(&filters(&args.filter)?);
+        let limit = if args.latest {
+            Some(1)
+        } else {
+            args.last.filter(|last| *last > 0)
+        }
+        .map(|last| last.to_string());
+        let size = args.size
+            || args
+                .format
+                .format
+                .as_deref()
+                .is_some_and(|format| format.contains(".Size"));
+        let mut query: Vec<(&str, &str)> = wanted
+            .iter()
+            .map(|filters| ("filters", filters.as_str()))
+            .collect();
+        query.extend(
+            [("all", args.all), ("size", size)]
+                .into_iter()
+                .filter(|(_, on)| *on)
+                .map(|(name, _)| (name, "1")),
+        );
+        query.extend(limit.iter().map(|limit| ("limit", limit.as_str())));
+        let containers: Vec<Summary> = session.client.get("/containers/json", &query).await?;
+        let now = Timestamp::now();
+        let rows = containers
+            .iter()
+            .map(|container| container_row(container, args.no_trunc, now))
+            .collect();
+        args.format.write(
+            session,
+            if args.size { &SIZE_LAYOUT } else { &LAYOUT },
+            rows,
+        )
+    })
 }
 
 /// Returns a container's row in a list.

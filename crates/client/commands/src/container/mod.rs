@@ -30,7 +30,7 @@ pub use start::{Attached, RunArgs};
 use crate::prune;
 use api_types::container::Container;
 use clap::{Args, Subcommand};
-use client::{Client, Error, Result};
+use client::{BoxedFuture, Client, Error, Result};
 use console::inspect::{InspectFormat, inspect};
 use console::session::{Session, object};
 
@@ -118,48 +118,52 @@ pub struct InspectArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &ContainerCommand) -> Result<()> {
-    match command {
-        ContainerCommand::Ls(args) => list(session, args).await,
-        ContainerCommand::Inspect(args) => {
-            let one = async |session: &mut Session, name: &str| {
-                inspect_one(session, name, args.size).await
-            };
-            inspect(session, &args.containers, &args.format, one).await
+pub fn run<'a>(session: &'a mut Session, command: &'a ContainerCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            ContainerCommand::Ls(args) => list(session, args).await,
+            ContainerCommand::Inspect(args) => {
+                let one = async |session: &mut Session, name: &str| {
+                    inspect_one(session, name, args.size).await
+                };
+                inspect(session, &args.containers, &args.format, one).await
+            }
+            ContainerCommand::Prune(flags) => prune::containers(session, flags).await,
+            ContainerCommand::Verb(verb) => run_verb(session, verb).await,
         }
-        ContainerCommand::Prune(flags) => prune::containers(session, flags).await,
-        ContainerCommand::Verb(verb) => run_verb(session, verb).await,
-    }
+    })
 }
 
 /// Runs a container command that also exists at the top level.
-pub async fn run_verb(session: &mut Session, verb: &Verb) -> Result<()> {
-    // Stderr may carry the container's output, and a stop is slow by design.
-    session.client.disable_slow_notices();
-    match verb {
-        Verb::Run(args) => exit(start::run(session, args).await),
-        Verb::Create(args) => create::run(session, args).await,
-        Verb::Start(args) => start::start(session, args).await,
-        Verb::Stop(args) => life::stop(session, args, "/stop").await,
-        Verb::Restart(args) => life::stop(session, args, "/restart").await,
-        Verb::Kill(args) => life::kill(session, args).await,
-        Verb::Pause(args) => life::post_action(session, args, "/pause", &[]).await,
-        Verb::Unpause(args) => life::post_action(session, args, "/unpause", &[]).await,
-        Verb::Wait(args) => life::wait(session, args).await,
-        Verb::Rm(args) => life::remove(session, args).await,
-        Verb::Rename(args) => life::rename(session, args).await,
-        Verb::Update(args) => life::update(session, args).await,
-        Verb::Attach(args) => exit(attach::run(session, args).await?),
-        Verb::Exec(args) => exit(exec::run(session, args).await?),
-        Verb::Logs(args) => logs::run(session, args).await,
-        Verb::Top(args) => top::run(session, args).await,
-        Verb::Stats(args) => stats::run(session, args).await,
-        Verb::Diff(args) => contents::diff(session, args).await,
-        Verb::Cp(args) => copy::run(session, args).await,
-        Verb::Export(args) => contents::export(session, args).await,
-        Verb::Commit(args) => contents::commit(session, args).await,
-        Verb::Port(args) => ports::run(session, args).await,
-    }
+pub fn run_verb<'a>(session: &'a mut Session, verb: &'a Verb) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        // Stderr may carry the container's output, and a stop is slow by design.
+        session.client.disable_slow_notices();
+        match verb {
+            Verb::Run(args) => exit(start::run(session, args).await),
+            Verb::Create(args) => create::run(session, args).await,
+            Verb::Start(args) => start::start(session, args).await,
+            Verb::Stop(args) => life::stop(session, args, "/stop").await,
+            Verb::Restart(args) => life::stop(session, args, "/restart").await,
+            Verb::Kill(args) => life::kill(session, args).await,
+            Verb::Pause(args) => life::post_action(session, args, "/pause", &[]).await,
+            Verb::Unpause(args) => life::post_action(session, args, "/unpause", &[]).await,
+            Verb::Wait(args) => life::wait(session, args).await,
+            Verb::Rm(args) => life::remove(session, args).await,
+            Verb::Rename(args) => life::rename(session, args).await,
+            Verb::Update(args) => life::update(session, args).await,
+            Verb::Attach(args) => exit(attach::run(session, args).await?),
+            Verb::Exec(args) => exit(exec::run(session, args).await?),
+            Verb::Logs(args) => logs::run(session, args).await,
+            Verb::Top(args) => top::run(session, args).await,
+            Verb::Stats(args) => stats::run(session, args).await,
+            Verb::Diff(args) => contents::diff(session, args).await,
+            Verb::Cp(args) => copy::run(session, args).await,
+            Verb::Export(args) => contents::export(session, args).await,
+            Verb::Commit(args) => contents::commit(session, args).await,
+            Verb::Port(args) => ports::run(session, args).await,
+        }
+    })
 }
 
 /// Converts a process's exit code into the command's result.
@@ -186,8 +190,8 @@ pub fn path(container: &str, rest: &str) -> Result<String> {
 }
 
 /// Returns a container's configuration and state.
-pub async fn inspect_container(client: &Client, container: &str) -> Result<Container> {
-    client.get(&path(container, "/json")?, &[]).await
+pub fn inspect_container<'a>(client: &'a Client, container: &'a str) -> BoxedFuture<'a, Container> {
+    Box::pin(async move { client.get(&path(container, "/json")?, &[]).await })
 }
 
 /// Returns the query parameters that have a value.

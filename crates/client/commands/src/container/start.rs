@@ -8,7 +8,7 @@ use super::{attach, exit, inspect_container, path, terminal};
 use crate::parse::flag;
 use api_types::container::Config;
 use clap::Args;
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::session::Session;
 use console::{FAILURE, program};
 use std::time::Duration;
@@ -148,38 +148,40 @@ pub struct Attached<'a> {
 
 impl Attached<'_> {
     /// Starts the container, relays its streams and returns its exit code.
-    pub async fn start(&self, session: &mut Session, id: &str) -> Result<i32> {
-        let (client, config) = (&session.client, self.config);
-        let keys = self.keys.parse()?;
-        let outputs = [config.attach_stdout, config.attach_stderr];
-        let relay = Relay {
-            client,
-            path: path(id, "")?,
-            tty: config.tty,
-            stdin: config.attach_stdin,
-            output: outputs.contains(&true),
-            proxy: self.proxy,
-        };
-        // Attach and wait before the start, or the output and exit of a short-lived container are missed.
-        let condition = if self.removed { "removed" } else { "next-exit" };
-        let (connection, waiting) = tokio::try_join!(
-            attach::connect(&relay, outputs, &self.keys),
-            Waiting::begin(client, id, condition)
-        )?;
-        let mut started = false;
-        let begin = async {
-            client.post_action(&path(id, "/start")?, &[]).await?;
-            started = true;
-            relay.resize(0).await;
-            Ok(())
-        };
-        let mut end = std::pin::pin!(waiting.code());
-        let code = relay
-            .run(&mut session.console, connection, keys, begin, &mut end)
-            .await;
-        if !started && self.removed {
-            let _ = tokio::time::timeout(REMOVAL_PATIENCE, end).await;
-        }
-        code
+    pub fn start<'a>(&'a self, session: &'a mut Session, id: &'a str) -> BoxedFuture<'a, i32> {
+        Box::pin(async move {
+            let (client, config) = (&session.client, self.config);
+            let keys = self.keys.parse()?;
+            let outputs = [config.attach_stdout, config.attach_stderr];
+            let relay = Relay {
+                client,
+                path: path(id, "")?,
+                tty: config.tty,
+                stdin: config.attach_stdin,
+                output: outputs.contains(&true),
+                proxy: self.proxy,
+            };
+            // Attach and wait before the start, or the output and exit of a short-lived container are missed.
+            let condition = if self.removed { "removed" } else { "next-exit" };
+            let (connection, waiting) = tokio::try_join!(
+                attach::connect(&relay, outputs, &self.keys),
+                Waiting::begin(client, id, condition)
+            )?;
+            let mut started = false;
+            let begin = async {
+                client.post_action(&path(id, "/start")?, &[]).await?;
+                started = true;
+                relay.resize(0).await;
+                Ok(())
+            };
+            let mut end = std::pin::pin!(waiting.code());
+            let code = relay
+                .run(&mut session.console, connection, keys, begin, &mut end)
+                .await;
+            if !started && self.removed {
+                let _ = tokio::time::timeout(REMOVAL_PATIENCE, end).await;
+            }
+            code
+        })
     }
 }

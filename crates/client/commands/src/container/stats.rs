@@ -5,7 +5,7 @@ use super::{given, on, path};
 use api_types::container::Summary;
 use api_types::usage::{CpuStats, Stats};
 use clap::Args;
-use client::{Client, Result};
+use client::{BoxedFuture, Client, Result};
 use console::Console;
 use console::listing::{Format, Layout, Row, row};
 use console::session::Session;
@@ -83,16 +83,18 @@ pub(super) async fn run(session: &mut Session, args: &StatsArgs) -> Result<()> {
 }
 
 /// Shows the statistics of these containers, each through its own client, as long as at least one exists.
-pub async fn show(
-    console: &mut Console,
+pub fn show<'a>(
+    console: &'a mut Console,
     containers: Vec<(Client, String)>,
-    flags: &StatsFlags,
-) -> Result<()> {
-    let all: Vec<_> = containers
-        .iter()
-        .map(|(client, id)| (client, id.clone()))
-        .collect();
-    watch(console, async || Ok(all.clone()), true, flags).await
+    flags: &'a StatsFlags,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let all: Vec<_> = containers
+            .iter()
+            .map(|(client, id)| (client, id.clone()))
+            .collect();
+        watch(console, async || Ok(all.clone()), true, flags).await
+    })
 }
 
 async fn watch<'a>(

@@ -3,7 +3,7 @@
 use super::{first_and_rest, given, path};
 use api_types::usage::Top;
 use clap::Args;
-use client::{Client, Result};
+use client::{BoxedFuture, Client, Result};
 use console::Console;
 use console::session::Session;
 use console::table::align;
@@ -23,16 +23,18 @@ pub(super) async fn run(session: &mut Session, args: &TopArgs) -> Result<()> {
 }
 
 /// Shows the processes of a container.
-pub async fn top(
-    client: &Client,
-    console: &mut Console,
-    container: &str,
-    ps_args: &[String],
-) -> Result<()> {
-    let ps_args = (!ps_args.is_empty()).then(|| ps_args.join(" "));
-    let query = given([("ps_args", ps_args.as_deref())]);
-    let top: Top = client.get(&path(container, "/top")?, &query).await?;
-    let rows = std::iter::once(&top.titles).chain(&top.processes);
-    let text: String = rows.map(|cells| cells.join("\t") + "\n").collect();
-    console.write(align(&text).as_bytes())
+pub fn top<'a>(
+    client: &'a Client,
+    console: &'a mut Console,
+    container: &'a str,
+    ps_args: &'a [String],
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let ps_args = (!ps_args.is_empty()).then(|| ps_args.join(" "));
+        let query = given([("ps_args", ps_args.as_deref())]);
+        let top: Top = client.get(&path(container, "/top")?, &query).await?;
+        let rows = std::iter::once(&top.titles).chain(&top.processes);
+        let text: String = rows.map(|cells| cells.join("\t") + "\n").collect();
+        console.write(align(&text).as_bytes())
+    })
 }

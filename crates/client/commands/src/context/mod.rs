@@ -8,7 +8,7 @@ mod store;
 pub use choice::{Choice, Flags};
 
 use clap::{Args, Subcommand};
-use client::{DEFAULT_CONTEXT, Error, Host, Result, Tls};
+use client::{BoxedFuture, DEFAULT_CONTEXT, Error, Host, Result, Tls};
 use console::inspect::{InspectFormat, inspect};
 use console::listing::{Format, Layout, natural_order, row};
 use console::session::Session;
@@ -98,68 +98,70 @@ pub struct Settings {
 }
 
 /// Runs the subcommand.
-pub async fn run(
-    session: &mut Session,
-    choice: &Choice<'_>,
-    command: &ContextCommand,
-) -> Result<()> {
-    let contexts = Contexts {
-        choice,
-        store: Store::new(choice.config)?,
-    };
-    let (name, done) = match command {
-        ContextCommand::Create { settings, from } => {
-            contexts.create(settings, from.as_deref())?;
-            (&settings.name, "Successfully created context")
-        }
-        ContextCommand::Import { name, source } => {
-            contexts.check_new(name)?;
-            let (mut context, files) = archive::unpack(source)?;
-            context.name.clone_from(name);
-            context.host()?;
-            contexts.store.write_with(&context, &files)?;
-            (name, "Successfully imported context")
-        }
-        ContextCommand::Update(settings) => {
-            check_name(&settings.name)?;
-            contexts.save(contexts.store.read(&settings.name)?, settings)?;
-            (&settings.name, "Successfully updated context")
-        }
-        ContextCommand::Use { name } => {
-            contexts.switch_to(name)?;
-            if choice.context() != *name {
-                session.console.line_err("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or use --context");
+pub fn run<'a>(
+    session: &'a mut Session,
+    choice: &'a Choice<'a>,
+    command: &'a ContextCommand,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let contexts = Contexts {
+            choice,
+            store: Store::new(choice.config)?,
+        };
+        let (name, done) = match command {
+            ContextCommand::Create { settings, from } => {
+                contexts.create(settings, from.as_deref())?;
+                (&settings.name, "Successfully created context")
             }
-            (name, "Current context is now")
-        }
-        ContextCommand::Ls(format) => return contexts.list(session, format),
-        ContextCommand::Show => return session.console.line(choice.context()),
-        ContextCommand::Inspect { names, format } => {
-            let current = [choice.context()];
-            let names = if names.is_empty() {
-                &current[..]
-            } else {
-                names
-            };
-            let details = async |_: &mut Session, name: &str| {
-                Ok(contexts
-                    .store
-                    .details(&contexts.find(name)?)
-                    .to_string()
-                    .into())
-            };
-            return inspect(session, names, format, details).await;
-        }
-        ContextCommand::Rm { names, force } => {
-            let remove = async |_: &mut Session, name: &str| {
-                contexts.remove(name, *force).map(|()| name.to_owned())
-            };
-            return session.each(names, remove).await;
-        }
-    };
-    session.console.line(name)?;
-    session.console.line_err(format!("{done} {name:?}"));
-    Ok(())
+            ContextCommand::Import { name, source } => {
+                contexts.check_new(name)?;
+                let (mut context, files) = archive::unpack(source)?;
+                context.name.clone_from(name);
+                context.host()?;
+                contexts.store.write_with(&context, &files)?;
+                (name, "Successfully imported context")
+            }
+            ContextCommand::Update(settings) => {
+                check_name(&settings.name)?;
+                contexts.save(contexts.store.read(&settings.name)?, settings)?;
+                (&settings.name, "Successfully updated context")
+            }
+            ContextCommand::Use { name } => {
+                contexts.switch_to(name)?;
+                if choice.context() != *name {
+                    session.console.line_err("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or use --context");
+                }
+                (name, "Current context is now")
+            }
+            ContextCommand::Ls(format) => return contexts.list(session, format),
+            ContextCommand::Show => return session.console.line(choice.context()),
+            ContextCommand::Inspect { names, format } => {
+                let current = [choice.context()];
+                let names = if names.is_empty() {
+                    &current[..]
+                } else {
+                    names
+                };
+                let details = async |_: &mut Session, name: &str| {
+                    Ok(contexts
+                        .store
+                        .details(&contexts.find(name)?)
+                        .to_string()
+                        .into())
+                };
+                return inspect(session, names, format, details).await;
+            }
+            ContextCommand::Rm { names, force } => {
+                let remove = async |_: &mut Session, name: &str| {
+                    contexts.remove(name, *force).map(|()| name.to_owned())
+                };
+                return session.each(names, remove).await;
+            }
+        };
+        session.console.line(name)?;
+        session.console.line_err(format!("{done} {name:?}"));
+        Ok(())
+    })
 }
 
 /// The stored contexts and the default context.

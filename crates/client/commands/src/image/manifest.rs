@@ -3,7 +3,7 @@
 use super::drafts::{DOCKER_MANIFEST, Draft, content, in_full};
 use api_types::image::{Descriptor, RemoteManifest};
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::inspect::indent_json;
 use console::session::{Session, object};
 use serde::{Deserialize, Serialize};
@@ -119,19 +119,21 @@ struct List {
 }
 
 /// Runs the subcommand.
-pub async fn manifest(session: &mut Session, command: &ManifestCommand) -> Result<()> {
-    match command {
-        ManifestCommand::Create(args) => create(session, args).await,
-        ManifestCommand::Annotate(args) => annotate(session, args),
-        ManifestCommand::Inspect(args) => {
-            let json = inspect(session, args).await?;
-            session.console.verbatim(indent_json(&json).trim_end())
+pub fn manifest<'a>(session: &'a mut Session, command: &'a ManifestCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            ManifestCommand::Create(args) => create(session, args).await,
+            ManifestCommand::Annotate(args) => annotate(session, args),
+            ManifestCommand::Inspect(args) => {
+                let json = inspect(session, args).await?;
+                session.console.verbatim(indent_json(&json).trim_end())
+            }
+            ManifestCommand::Push(args) => push(session, args).await,
+            ManifestCommand::Rm { lists } => lists
+                .iter()
+                .try_for_each(|list| Draft::of(session, list)?.remove()),
         }
-        ManifestCommand::Push(args) => push(session, args).await,
-        ManifestCommand::Rm { lists } => lists
-            .iter()
-            .try_for_each(|list| Draft::of(session, list)?.remove()),
-    }
+    })
 }
 
 async fn fetch(session: &Session, name: &str, access: Access) -> Result<RemoteManifest> {

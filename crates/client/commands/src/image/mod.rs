@@ -17,7 +17,7 @@ pub use search::{SearchArgs, search};
 
 use api_types::image::DeleteResponse;
 use clap::{Args, Subcommand};
-use client::Result;
+use client::{BoxedFuture, Result};
 use console::inspect::{InspectFormat, inspect};
 use console::listing::Format;
 use console::reference::Reference;
@@ -204,23 +204,25 @@ pub struct HistoryArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &ImageCommand) -> Result<()> {
-    match command {
-        ImageCommand::Build(verb) => Box::pin(crate::build::run(session, verb)).await,
-        ImageCommand::Ls(args) => list::list(session, args).await,
-        ImageCommand::Inspect(args) => {
-            inspect(session, &args.images, &args.format, inspect_one).await
+pub fn run<'a>(session: &'a mut Session, command: &'a ImageCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            ImageCommand::Build(verb) => crate::build::run(session, verb).await,
+            ImageCommand::Ls(args) => list::list(session, args).await,
+            ImageCommand::Inspect(args) => {
+                inspect(session, &args.images, &args.format, inspect_one).await
+            }
+            ImageCommand::Rm(args) => remove(session, args).await,
+            ImageCommand::Tag(args) => tag(session, args).await,
+            ImageCommand::Load(args) => transfer::load(session, args).await,
+            ImageCommand::Save(args) => transfer::save(session, args).await,
+            ImageCommand::Import(args) => transfer::import(session, args).await,
+            ImageCommand::Pull(args) => transfer::pull(session, args).await,
+            ImageCommand::Push(args) => push::push(session, args).await,
+            ImageCommand::Prune(args) => prune::prune(session, args).await,
+            ImageCommand::History(args) => list::history(session, args).await,
         }
-        ImageCommand::Rm(args) => remove(session, args).await,
-        ImageCommand::Tag(args) => tag(session, args).await,
-        ImageCommand::Load(args) => transfer::load(session, args).await,
-        ImageCommand::Save(args) => transfer::save(session, args).await,
-        ImageCommand::Import(args) => transfer::import(session, args).await,
-        ImageCommand::Pull(args) => transfer::pull(session, args).await,
-        ImageCommand::Push(args) => push::push(session, args).await,
-        ImageCommand::Prune(args) => prune::prune(session, args).await,
-        ImageCommand::History(args) => list::history(session, args).await,
-    }
+    })
 }
 
 /// Returns an image's JSON.

@@ -2,7 +2,7 @@
 
 use api_types::image::SearchResult;
 use clap::Args;
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::listing::{Format, Layout, Row, row};
 use console::session::{Session, filters};
 use console::table::ellipsis;
@@ -46,38 +46,40 @@ pub struct SearchArgs {
 }
 
 /// Lists the repositories that a registry finds.
-pub async fn search(session: &mut Session, args: &SearchArgs) -> Result<()> {
-    let term = term(
-        args.registry.as_deref(),
-        args.term.as_deref().unwrap_or_default(),
-    )?;
-    if let Some((registry, _)) = term.split_once('/').filter(|(first, _)| is_registry(first)) {
-        session.use_registry_auth(&format!("{registry}/any"), false)?;
-    }
-    let (wanted, limit) = (
-        filters(&args.filter)?.to_json(),
-        args.limit.unwrap_or(0).to_string(),
-    );
-    let query = [
-        ("term", term.as_str()),
-        ("filters", &wanted),
-        ("limit", &limit),
-    ];
-    let found: Vec<SearchResult> = session.client.get("/images/search", &query).await?;
-    let format = args.format.as_deref().unwrap_or_default();
-    let as_docker = console::program::is_docker() && format.contains("json");
-    let rows = found.iter().map(|one| {
-        let mut row = result_row(one, args.no_trunc);
-        if as_docker {
-            row.insert("IsOfficial".into(), one.is_official.to_string().into());
+pub fn search<'a>(session: &'a mut Session, args: &'a SearchArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let term = term(
+            args.registry.as_deref(),
+            args.term.as_deref().unwrap_or_default(),
+        )?;
+        if let Some((registry, _)) = term.split_once('/').filter(|(first, _)| is_registry(first)) {
+            session.use_registry_auth(&format!("{registry}/any"), false)?;
         }
-        row
-    });
-    let format = Format {
-        format: args.format.clone(),
-        quiet: false,
-    };
-    format.write(session, &LAYOUT, rows.collect())
+        let (wanted, limit) = (
+            filters(&args.filter)?.to_json(),
+            args.limit.unwrap_or(0).to_string(),
+        );
+        let query = [
+            ("term", term.as_str()),
+            ("filters", &wanted),
+            ("limit", &limit),
+        ];
+        let found: Vec<SearchResult> = session.client.get("/images/search", &query).await?;
+        let format = args.format.as_deref().unwrap_or_default();
+        let as_docker = console::program::is_docker() && format.contains("json");
+        let rows = found.iter().map(|one| {
+            let mut row = result_row(one, args.no_trunc);
+            if as_docker {
+                row.insert("IsOfficial".into(), one.is_official.to_string().into());
+            }
+            row
+        });
+        let format = Format {
+            format: args.format.clone(),
+            quiet: false,
+        };
+        format.write(session, &LAYOUT, rows.collect())
+    })
 }
 
 fn term(registry: Option<&str>, words: &str) -> Result<String> {

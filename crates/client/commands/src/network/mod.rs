@@ -8,7 +8,7 @@ pub use connect::{ConnectArgs, DisconnectArgs};
 
 use api_types::network::Network;
 use clap::{Args, Subcommand};
-use client::Result;
+use client::{BoxedFuture, Result};
 use console::inspect::{InspectFormat, inspect};
 use console::listing::{Format, Layout, Row, natural_order, row};
 use console::session::{Session, filter_query, filters, object};
@@ -81,34 +81,36 @@ pub struct InspectArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &NetworkCommand) -> Result<()> {
-    match command {
-        NetworkCommand::Create(args) => change::create(session, args).await,
-        NetworkCommand::Connect(args) => connect::connect(session, args).await,
-        NetworkCommand::Disconnect(args) => connect::disconnect(session, args).await,
-        NetworkCommand::Ls(args) => list(session, args).await,
-        NetworkCommand::Rm(args) => change::remove(session, args).await,
-        NetworkCommand::Prune(args) => change::prune(session, args).await,
-        NetworkCommand::Inspect(args) => {
-            let query: &[(&str, &str)] = if args.verbose {
-                &[("verbose", "true")]
-            } else {
-                &[]
-            };
-            inspect(
-                session,
-                &args.networks,
-                &args.format,
-                async |session: &mut Session, name: &str| {
-                    session
-                        .client
-                        .get_bytes(&object("/networks", name, "")?, query)
-                        .await
-                },
-            )
-            .await
+pub fn run<'a>(session: &'a mut Session, command: &'a NetworkCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            NetworkCommand::Create(args) => change::create(session, args).await,
+            NetworkCommand::Connect(args) => connect::connect(session, args).await,
+            NetworkCommand::Disconnect(args) => connect::disconnect(session, args).await,
+            NetworkCommand::Ls(args) => list(session, args).await,
+            NetworkCommand::Rm(args) => change::remove(session, args).await,
+            NetworkCommand::Prune(args) => change::prune(session, args).await,
+            NetworkCommand::Inspect(args) => {
+                let query: &[(&str, &str)] = if args.verbose {
+                    &[("verbose", "true")]
+                } else {
+                    &[]
+                };
+                inspect(
+                    session,
+                    &args.networks,
+                    &args.format,
+                    async |session: &mut Session, name: &str| {
+                        session
+                            .client
+                            .get_bytes(&object("/networks", name, "")?, query)
+                            .await
+                    },
+                )
+                .await
+            }
         }
-    }
+    })
 }
 
 pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {

@@ -13,7 +13,7 @@ use api_types::swarm::{Node, TlsInfo};
 use api_types::system::Info;
 use api_types::task::Task;
 use clap::{Args, Subcommand};
-use client::{DRY_RUN, Error, Result};
+use client::{BoxedFuture, DRY_RUN, Error, Result};
 use console::inspect::{InspectFormat, Pretty, inspect_pretty};
 use console::listing::{Format, Layout, Row, natural_order, row};
 use console::session::{Session, filter_query, filters, object};
@@ -172,48 +172,51 @@ pub struct RoleArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &NodeCommand) -> Result<()> {
-    match command {
-        NodeCommand::Ls(args) => list(session, args).await,
-        NodeCommand::Inspect(args) => {
-            let pretty = args.pretty.then_some(pretty::node as Pretty);
-            inspect_pretty(session, &args.nodes, &args.format, pretty, inspect_one).await
+pub fn run<'a>(session: &'a mut Session, command: &'a NodeCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            NodeCommand::Ls(args) => list(session, args).await,
+            NodeCommand::Inspect(args) => {
+                let pretty = args.pretty.then_some(pretty::node as Pretty);
+                inspect_pretty(session, &args.nodes, &args.format, pretty, inspect_one).await
+            }
+            NodeCommand::Ps(args) => ps(session, args).await,
+            NodeCommand::Update(args) => update(session, args).await,
+            NodeCommand::Rm(args) => {
+                let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+                session
+                    .each(&args.nodes, async |session: &mut Session, name: &str| {
+                        let mut warnings = last_copies::warnings(&session.client, name).await;
+                        warnings.extend(
+                            crate::volume::claims::warnings_of_removal(session, name).await,
+                        );
+                        for warning in warnings {
+                            session.console.line_err(format!("WARNING: {warning}"));
+                        }
+                        session
+                            .client
+                            .delete(&object("/nodes", name, "")?, query)
+                            .await?;
+                        Ok(name.to_owned())
+                    })
+                    .await
+            }
+            NodeCommand::Promote(args) => change_role(session, &args.nodes, "manager").await,
+            NodeCommand::Demote(args) => change_role(session, &args.nodes, "worker").await,
+            NodeCommand::Drain(args) => drain::drain(session, args).await,
+            NodeCommand::Activate(args) => {
+                session
+                    .each(&args.nodes, async |session: &mut Session, name: &str| {
+                        let mut node = read(session, name).await?;
+                        "active".clone_into(&mut node.spec.availability);
+                        set_drain(&mut node, None);
+                        write(session, &node).await?;
+                        Ok(name.to_owned())
+                    })
+                    .await
+            }
         }
-        NodeCommand::Ps(args) => ps(session, args).await,
-        NodeCommand::Update(args) => update(session, args).await,
-        NodeCommand::Rm(args) => {
-            let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
-            session
-                .each(&args.nodes, async |session: &mut Session, name: &str| {
-                    let mut warnings = last_copies::warnings(&session.client, name).await;
-                    warnings
-                        .extend(crate::volume::claims::warnings_of_removal(session, name).await);
-                    for warning in warnings {
-                        session.console.line_err(format!("WARNING: {warning}"));
-                    }
-                    session
-                        .client
-                        .delete(&object("/nodes", name, "")?, query)
-                        .await?;
-                    Ok(name.to_owned())
-                })
-                .await
-        }
-        NodeCommand::Promote(args) => change_role(session, &args.nodes, "manager").await,
-        NodeCommand::Demote(args) => change_role(session, &args.nodes, "worker").await,
-        NodeCommand::Drain(args) => drain::drain(session, args).await,
-        NodeCommand::Activate(args) => {
-            session
-                .each(&args.nodes, async |session: &mut Session, name: &str| {
-                    let mut node = read(session, name).await?;
-                    "active".clone_into(&mut node.spec.availability);
-                    set_drain(&mut node, None);
-                    write(session, &node).await?;
-                    Ok(name.to_owned())
-                })
-                .await
-        }
-    }
+    })
 }
 
 pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {

@@ -8,7 +8,7 @@ use api_types::{Driver, Filters, IdResponse, Timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::content_warnings;
 use console::inspect::{InspectFormat, inspect_pretty};
 use console::listing::{Format, Layout, Row, natural_order, row};
@@ -184,39 +184,43 @@ pub struct RmArgs {
 }
 
 /// Runs a `secret` subcommand.
-pub async fn secret(session: &mut Session, command: &SecretCommand) -> Result<()> {
-    match command {
-        SecretCommand::Create(args) => {
-            let data = match (&args.driver, args.file.as_deref()) {
-                (Some(_), None) => String::new(),
-                (Some(_), Some(_)) => {
-                    return Err(Error::usage(
-                        "When using secret driver secret data must be empty: omit the file",
-                    ));
-                }
-                (None, Some(file)) => content(session, SECRETS, file)?,
-                (None, None) => {
-                    return Err(Error::usage(
-                        "secret file is required: name one, or - for standard input",
-                    ));
-                }
-            };
-            let driver = args.driver.clone().map(driver);
-            create(session, SECRETS, &args.name, data, driver, &args.common).await
+pub fn secret<'a>(session: &'a mut Session, command: &'a SecretCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            SecretCommand::Create(args) => {
+                let data = match (&args.driver, args.file.as_deref()) {
+                    (Some(_), None) => String::new(),
+                    (Some(_), Some(_)) => {
+                        return Err(Error::usage(
+                            "When using secret driver secret data must be empty: omit the file",
+                        ));
+                    }
+                    (None, Some(file)) => content(session, SECRETS, file)?,
+                    (None, None) => {
+                        return Err(Error::usage(
+                            "secret file is required: name one, or - for standard input",
+                        ));
+                    }
+                };
+                let driver = args.driver.clone().map(driver);
+                create(session, SECRETS, &args.name, data, driver, &args.common).await
+            }
+            SecretCommand::Common(verb) => run(session, SECRETS, verb).await,
         }
-        SecretCommand::Common(verb) => run(session, SECRETS, verb).await,
-    }
+    })
 }
 
 /// Runs a `config` subcommand.
-pub async fn config(session: &mut Session, command: &ConfigCommand) -> Result<()> {
-    match command {
-        ConfigCommand::Create(args) => {
-            let data = content(session, CONFIGS, &args.file)?;
-            create(session, CONFIGS, &args.name, data, None, &args.common).await
+pub fn config<'a>(session: &'a mut Session, command: &'a ConfigCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            ConfigCommand::Create(args) => {
+                let data = content(session, CONFIGS, &args.file)?;
+                create(session, CONFIGS, &args.name, data, None, &args.common).await
+            }
+            ConfigCommand::Common(verb) => run(session, CONFIGS, verb).await,
         }
-        ConfigCommand::Common(verb) => run(session, CONFIGS, verb).await,
-    }
+    })
 }
 
 async fn run(session: &mut Session, kind: Kind, verb: &Verb) -> Result<()> {

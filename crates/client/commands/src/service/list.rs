@@ -4,7 +4,7 @@ use super::{ListArgs, PsArgs, schedule};
 use crate::tasks;
 use api_types::service::{PortConfig, Service};
 use api_types::{Filters, Timestamp, task::Task};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::listing::{Layout, Row, natural_order, row};
 use console::reference;
 use console::session::{Session, filter_query, filters};
@@ -39,16 +39,18 @@ pub(super) async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
 }
 
 /// Returns the services that match the filters.
-pub async fn find(session: &Session, args: &ListArgs) -> Result<Vec<Service>> {
-    let filters = filter_query(&filters(&args.filter)?);
-    let mut query: Vec<(&str, &str)> = filters
-        .iter()
-        .map(|filters| ("filters", filters.as_str()))
-        .collect();
-    if !args.format.quiet {
-        query.push(("status", "true"));
-    }
-    session.client.get("/services", &query).await
+pub fn find<'a>(session: &'a Session, args: &'a ListArgs) -> BoxedFuture<'a, Vec<Service>> {
+    Box::pin(async move {
+        let filters = filter_query(&filters(&args.filter)?);
+        let mut query: Vec<(&str, &str)> = filters
+            .iter()
+            .map(|filters| ("filters", filters.as_str()))
+            .collect();
+        if !args.format.quiet {
+            query.push(("status", "true"));
+        }
+        session.client.get("/services", &query).await
+    })
 }
 
 /// Prints services, sorted by name.
@@ -213,24 +215,26 @@ pub fn warn_if_frozen(session: &Session, service: &Service) {
 }
 
 /// Returns the tasks that match both `wanted` and the user's filters.
-pub async fn find_tasks(
-    session: &Session,
+pub fn find_tasks<'a>(
+    session: &'a Session,
     mut wanted: Filters,
-    more: &[String],
-) -> Result<Vec<Task>> {
-    let asked = filters(more)?;
-    for name in FILTERS {
-        for value in asked.values(name) {
-            wanted.add(name, tasks::node_reference(session, name, value).await?);
+    more: &'a [String],
+) -> BoxedFuture<'a, Vec<Task>> {
+    Box::pin(async move {
+        let asked = filters(more)?;
+        for name in FILTERS {
+            for value in asked.values(name) {
+                wanted.add(name, tasks::node_reference(session, name, value).await?);
+            }
         }
-    }
-    asked
-        .allow(&FILTERS)
-        .map_err(|err| Error::usage(err.to_string()))?;
-    session
-        .client
-        .get("/tasks", &[("filters", &wanted.to_json())])
-        .await
+        asked
+            .allow(&FILTERS)
+            .map_err(|err| Error::usage(err.to_string()))?;
+        session
+            .client
+            .get("/tasks", &[("filters", &wanted.to_json())])
+            .await
+    })
 }
 
 /// Finds a service by ID, name, or unique ID prefix.

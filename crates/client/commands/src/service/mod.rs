@@ -32,7 +32,7 @@ pub use update::UpdateArgs;
 use crate::tasks::PsFlags;
 use api_types::service::Service;
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::inspect::{InspectFormat, Pretty, inspect_pretty};
 use console::listing::Format;
 use console::session::{Session, object};
@@ -132,48 +132,52 @@ pub struct RmArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &ServiceCommand) -> Result<()> {
-    match command {
-        ServiceCommand::Create(args) => create::create(session, args).await,
-        ServiceCommand::Ls(args) => list::list(session, args).await,
-        ServiceCommand::Ps(args) => list::ps(session, args).await,
-        ServiceCommand::Inspect(args) => {
-            let pretty = args.pretty.then_some(pretty::service as Pretty);
-            let fetch = async |session: &mut Session, name: &str| {
-                let found = inspect_one(session, name).await;
-                match found {
-                    Ok(bytes) if args.pretty => with_network_names(session, &bytes).await,
-                    Err(err) if err.is_not_found() => {
-                        Err(Error::Failed(format!("Error: no such service: {name}")))
+pub fn run<'a>(session: &'a mut Session, command: &'a ServiceCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            ServiceCommand::Create(args) => create::create(session, args).await,
+            ServiceCommand::Ls(args) => list::list(session, args).await,
+            ServiceCommand::Ps(args) => list::ps(session, args).await,
+            ServiceCommand::Inspect(args) => {
+                let pretty = args.pretty.then_some(pretty::service as Pretty);
+                let fetch = async |session: &mut Session, name: &str| {
+                    let found = inspect_one(session, name).await;
+                    match found {
+                        Ok(bytes) if args.pretty => with_network_names(session, &bytes).await,
+                        Err(err) if err.is_not_found() => {
+                            Err(Error::Failed(format!("Error: no such service: {name}")))
+                        }
+                        other => other,
                     }
-                    other => other,
-                }
-            };
-            inspect_pretty(session, &args.services, &args.format, pretty, fetch).await
+                };
+                inspect_pretty(session, &args.services, &args.format, pretty, fetch).await
+            }
+            ServiceCommand::Update(args) => update::update(session, args).await,
+            ServiceCommand::Scale(args) => {
+                update::scale(session, &args.services, args.detach).await
+            }
+            ServiceCommand::Rm(args) => {
+                session
+                    .each(&args.services, async |session: &mut Session, name: &str| {
+                        session
+                            .client
+                            .delete(&object("/services", name, "")?, &[])
+                            .await?;
+                        Ok(name.to_owned())
+                    })
+                    .await
+            }
+            ServiceCommand::Logs(args) => logs::logs(session, args).await,
+            ServiceCommand::Reach(command) => reach::run(session, command).await,
+            ServiceCommand::Promote(args) => promote::promote(session, args).await,
+            ServiceCommand::Rollback(args) => revisions::rollback(session, args).await,
+            ServiceCommand::History(args) => revisions::history(session, args).await,
+            ServiceCommand::Restart(args) => running::restart(session, args).await,
+            ServiceCommand::Stop(args) => running::stop(session, args).await,
+            ServiceCommand::Start(args) => running::start(session, args).await,
+            ServiceCommand::Rebalance(args) => running::rebalance(session, args).await,
         }
-        ServiceCommand::Update(args) => update::update(session, args).await,
-        ServiceCommand::Scale(args) => update::scale(session, &args.services, args.detach).await,
-        ServiceCommand::Rm(args) => {
-            session
-                .each(&args.services, async |session: &mut Session, name: &str| {
-                    session
-                        .client
-                        .delete(&object("/services", name, "")?, &[])
-                        .await?;
-                    Ok(name.to_owned())
-                })
-                .await
-        }
-        ServiceCommand::Logs(args) => logs::logs(session, args).await,
-        ServiceCommand::Reach(command) => reach::run(session, command).await,
-        ServiceCommand::Promote(args) => promote::promote(session, args).await,
-        ServiceCommand::Rollback(args) => revisions::rollback(session, args).await,
-        ServiceCommand::History(args) => revisions::history(session, args).await,
-        ServiceCommand::Restart(args) => running::restart(session, args).await,
-        ServiceCommand::Stop(args) => running::stop(session, args).await,
-        ServiceCommand::Start(args) => running::start(session, args).await,
-        ServiceCommand::Rebalance(args) => running::rebalance(session, args).await,
-    }
+    })
 }
 
 /// Fetches a service with defaults inserted, as Docker's client does.

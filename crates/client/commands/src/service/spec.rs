@@ -6,7 +6,7 @@ use api_types::service::{ServiceSpec, UpdateConfig};
 use api_types::swarm::Platform;
 use api_types::swarm_images::SwarmImage;
 use api_types::task::{ContainerSpec, ResourceRequirements, RestartPolicy};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::reference::Reference;
 use console::session::{Session, object};
 
@@ -80,9 +80,14 @@ pub async fn network_id(session: &Session, name: &str) -> Result<String> {
 }
 
 /// Looks up an image's digest and platforms in its registry.
-pub async fn lookup_image(session: &Session, image: &Reference) -> Result<DistributionInspect> {
-    let path = object("/distribution", &image.to_string(), "/json")?;
-    session.client.get(&path, &[]).await
+pub fn lookup_image<'a>(
+    session: &'a Session,
+    image: &'a Reference,
+) -> BoxedFuture<'a, DistributionInspect> {
+    Box::pin(async move {
+        let path = object("/distribution", &image.to_string(), "/json")?;
+        session.client.get(&path, &[]).await
+    })
 }
 
 /// Looks up an image in its registry, and retries with the user's credentials if needed. Also returns whether they were

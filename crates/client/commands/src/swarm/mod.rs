@@ -12,7 +12,7 @@ use api_types::starling::Change;
 use api_types::swarm::{ExternalCa, InitRequest, JoinRequest, Node, Spec, Swarm};
 use api_types::system::Info;
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::session::{Session, object};
 use notation::units::parse_positive_duration;
 
@@ -330,27 +330,29 @@ pub struct LeaveArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &SwarmCommand) -> Result<()> {
-    match command {
-        SwarmCommand::Init(args) => init(session, args).await,
-        SwarmCommand::Join(args) => join(session, args).await,
-        SwarmCommand::JoinToken(args) => join_token(session, args).await,
-        SwarmCommand::Ca(args) => ca::run(session, args).await,
-        SwarmCommand::Token { command } => token::run(session, command).await,
-        SwarmCommand::Backup(args) => backup::run(session, args).await,
-        SwarmCommand::Restore(args) => backup::restore::run(session, args).await,
-        SwarmCommand::Doctor(args) => doctor::run(session, args).await,
-        SwarmCommand::Unlock => unlock::unlock(session).await,
-        SwarmCommand::UnlockKey(args) => unlock::unlock_key(session, args).await,
-        SwarmCommand::Update(args) => update(session, args).await,
-        SwarmCommand::ChangeAddress(args) => address::run(session, args).await,
-        SwarmCommand::Leave(args) => {
-            let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
-            let leave = session.client.post("/swarm/leave", query, None::<&()>);
-            unless_interrupted(leave, "leaving").await?;
-            session.console.line("Node left the swarm.")
+pub fn run<'a>(session: &'a mut Session, command: &'a SwarmCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            SwarmCommand::Init(args) => init(session, args).await,
+            SwarmCommand::Join(args) => join(session, args).await,
+            SwarmCommand::JoinToken(args) => join_token(session, args).await,
+            SwarmCommand::Ca(args) => ca::run(session, args).await,
+            SwarmCommand::Token { command } => token::run(session, command).await,
+            SwarmCommand::Backup(args) => backup::run(session, args).await,
+            SwarmCommand::Restore(args) => backup::restore::run(session, args).await,
+            SwarmCommand::Doctor(args) => doctor::run(session, args).await,
+            SwarmCommand::Unlock => unlock::unlock(session).await,
+            SwarmCommand::UnlockKey(args) => unlock::unlock_key(session, args).await,
+            SwarmCommand::Update(args) => update(session, args).await,
+            SwarmCommand::ChangeAddress(args) => address::run(session, args).await,
+            SwarmCommand::Leave(args) => {
+                let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+                let leave = session.client.post("/swarm/leave", query, None::<&()>);
+                unless_interrupted(leave, "leaving").await?;
+                session.console.line("Node left the swarm.")
+            }
         }
-    }
+    })
 }
 
 impl InitArgs {

@@ -2,7 +2,7 @@
 
 use api_types::audit::{AuditList, AuditRecord};
 use clap::Args;
-use client::{Error, Result};
+use client::{BoxedFuture, Error};
 use console::listing::{Format, Layout, Row, row};
 use console::session::Session;
 
@@ -41,32 +41,33 @@ const LAYOUT: Layout = Layout {
 };
 
 /// Lists audit records, the newest last.
-pub async fn audit(session: &mut Session, args: &AuditArgs) -> Result<()> {
-    let query = [
-        ("since", args.since.as_deref()),
-        ("until", args.until.as_deref()),
-        ("user", args.user.as_deref()),
-        ("scope", args.local.then_some("local")),
-    ];
-    let query = Vec::from_iter(query.into_iter().filter_map(|(key, it)| Some((key, it?))));
-    let list: AuditList = match session.client.get("/audit", &query).await {
-        Err(Error::Api { status: 404, .. }) => {
-            let text =
-                "this daemon does not keep an audit log: upgrade it to this version of Starling";
-            return Err(Error::Failed(text.into()));
+pub fn audit<'a>(session: &'a mut Session, args: &'a AuditArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let query = [
+            ("since", args.since.as_deref()),
+            ("until", args.until.as_deref()),
+            ("user", args.user.as_deref()),
+            ("scope", args.local.then_some("local")),
+        ];
+        let query = Vec::from_iter(query.into_iter().filter_map(|(key, it)| Some((key, it?))));
+        let list: AuditList = match session.client.get("/audit", &query).await {
+            Err(Error::Api { status: 404, .. }) => {
+                let text = "this daemon does not keep an audit log: upgrade it to this version of Starling";
+                return Err(Error::Failed(text.into()));
+            }
+            answer => answer?,
+        };
+        if list.scope == "local" && !args.local {
+            let note = "This host is not a running manager, so only its own records are shown.";
+            session.console.line_err(note);
         }
-        answer => answer?,
-    };
-    if list.scope == "local" && !args.local {
-        let note = "This host is not a running manager, so only its own records are shown.";
-        session.console.line_err(note);
-    }
-    let format = Format {
-        format: args.format.clone(),
-        quiet: false,
-    };
-    let rows = list.records.into_iter().map(record_row).collect();
-    format.write(session, &LAYOUT, rows)
+        let format = Format {
+            format: args.format.clone(),
+            quiet: false,
+        };
+        let rows = list.records.into_iter().map(record_row).collect();
+        format.write(session, &LAYOUT, rows)
+    })
 }
 
 fn record_row(record: AuditRecord) -> Row {

@@ -4,7 +4,7 @@ use super::version::template;
 use api_types::Timestamp;
 use api_types::events::Event;
 use clap::Args;
-use client::{Error, Lines, Result};
+use client::{BoxedFuture, Error, Lines, Result};
 use console::session::{Session, filter_query, filters};
 use console::template::{Missing, Template};
 use console::while_read;
@@ -34,38 +34,40 @@ pub struct EventsArgs {
 }
 
 /// Prints events until the stream ends or the user interrupts.
-pub async fn events(session: &mut Session, args: &EventsArgs) -> Result<()> {
-    let template = args
-        .format
-        .as_deref()
-        .filter(|format| !format.is_empty())
-        .map(template)
-        .transpose()?;
-    let wanted = filter_query(&filters(&args.filter)?);
-    let mut query: Vec<(&str, &str)> = wanted
-        .iter()
-        .map(|filters| ("filters", filters.as_str()))
-        .collect();
-    query.extend(args.since.iter().map(|since| ("since", since.as_str())));
-    let index = args.since_index.map(|index| index.to_string());
-    query.extend(index.iter().map(|index| ("sinceIndex", index.as_str())));
-    query.extend(args.until.iter().map(|until| ("until", until.as_str())));
-    let mut stream = session
-        .client
-        .stream(Method::GET, "/events", &query)
-        .await?;
-    let mut lines = Lines::default();
-    let reader_gone = session.console.reader_gone();
-    tokio::pin!(reader_gone);
-    while let Some(bytes) = while_read(&mut reader_gone, stream.next()).await? {
-        for line in lines.push(&bytes) {
-            session.console.verbatim(show(&line, template.as_ref())?)?;
+pub fn events<'a>(session: &'a mut Session, args: &'a EventsArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let template = args
+            .format
+            .as_deref()
+            .filter(|format| !format.is_empty())
+            .map(template)
+            .transpose()?;
+        let wanted = filter_query(&filters(&args.filter)?);
+        let mut query: Vec<(&str, &str)> = wanted
+            .iter()
+            .map(|filters| ("filters", filters.as_str()))
+            .collect();
+        query.extend(args.since.iter().map(|since| ("since", since.as_str())));
+        let index = args.since_index.map(|index| index.to_string());
+        query.extend(index.iter().map(|index| ("sinceIndex", index.as_str())));
+        query.extend(args.until.iter().map(|until| ("until", until.as_str())));
+        let mut stream = session
+            .client
+            .stream(Method::GET, "/events", &query)
+            .await?;
+        let mut lines = Lines::default();
+        let reader_gone = session.console.reader_gone();
+        tokio::pin!(reader_gone);
+        while let Some(bytes) = while_read(&mut reader_gone, stream.next()).await? {
+            for line in lines.push(&bytes) {
+                session.console.verbatim(show(&line, template.as_ref())?)?;
+            }
         }
-    }
-    match lines.finish() {
-        Some(line) => session.console.verbatim(show(&line, template.as_ref())?),
-        None => Ok(()),
-    }
+        match lines.finish() {
+            Some(line) => session.console.verbatim(show(&line, template.as_ref())?),
+            None => Ok(()),
+        }
+    })
 }
 
 fn show(line: &[u8], template: Option<&Template>) -> Result<String> {

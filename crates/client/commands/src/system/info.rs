@@ -4,7 +4,7 @@ use super::version::template;
 use api_types::swarm::ClusterInfo;
 use api_types::system::Info;
 use clap::Args;
-use client::Result;
+use client::BoxedFuture;
 use console::program::{self, Part};
 use console::session::Session;
 use console::template::Missing;
@@ -22,23 +22,25 @@ pub struct InfoArgs {
 }
 
 /// Prints system-wide information.
-pub async fn info(session: &mut Session, args: &InfoArgs) -> Result<()> {
-    if let Some(format) = args.format.as_deref().filter(|format| !format.is_empty()) {
-        let mut info: Value = session.client.get("/info", &[]).await?;
-        if let Value::Object(fields) = &mut info {
-            fields.insert("ClientInfo".to_owned(), json!({"Debug": false, "Version": Part::Cli.version(), "Context": session.client.host().context, "Plugins": plugins(), "Warnings": null}));
+pub fn info<'a>(session: &'a mut Session, args: &'a InfoArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        if let Some(format) = args.format.as_deref().filter(|format| !format.is_empty()) {
+            let mut info: Value = session.client.get("/info", &[]).await?;
+            if let Value::Object(fields) = &mut info {
+                fields.insert("ClientInfo".to_owned(), json!({"Debug": false, "Version": Part::Cli.version(), "Context": session.client.host().context, "Plugins": plugins(), "Warnings": null}));
+            }
+            return session
+                .console
+                .verbatim(template(format)?.render(&info, Missing::Empty)?);
         }
-        return session
-            .console
-            .verbatim(template(format)?.render(&info, Missing::Empty)?);
-    }
-    let info: Info = session.client.get("/info", &[]).await?;
-    session.console.text(&pretty(&info))?;
-    let all = info.warnings.iter().flatten();
-    for warning in all.chain(&info.swarm.warnings) {
-        session.console.line_err(warning);
-    }
-    Ok(())
+        let info: Info = session.client.get("/info", &[]).await?;
+        session.console.text(&pretty(&info))?;
+        let all = info.warnings.iter().flatten();
+        for warning in all.chain(&info.swarm.warnings) {
+            session.console.line_err(warning);
+        }
+        Ok(())
+    })
 }
 
 /// Lists the built-in commands that are plugins of Docker's client, for tools that look for them there.

@@ -16,7 +16,7 @@ pub use version::{VersionArgs, version};
 use crate::prune;
 use crate::secret_or_config::{CONFIGS, SECRETS};
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::inspect::InspectFormat;
 use console::session::Session;
 
@@ -50,14 +50,16 @@ pub enum SystemCommand {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &SystemCommand) -> Result<()> {
-    match command {
-        SystemCommand::Info(args) => info(session, args).await,
-        SystemCommand::Events(args) => events(session, args).await,
-        SystemCommand::DialStdio => dial_stdio(session).await,
-        SystemCommand::Df(args) => df::df(session, args).await,
-        SystemCommand::Prune(args) => prune::system(session, args).await,
-    }
+pub fn run<'a>(session: &'a mut Session, command: &'a SystemCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            SystemCommand::Info(args) => info(session, args).await,
+            SystemCommand::Events(args) => events(session, args).await,
+            SystemCommand::DialStdio => dial_stdio(session).await,
+            SystemCommand::Df(args) => df::df(session, args).await,
+            SystemCommand::Prune(args) => prune::system(session, args).await,
+        }
+    })
 }
 
 /// Flags of `inspect`.
@@ -77,14 +79,16 @@ pub struct InspectArgs {
 }
 
 /// Prints low-level information on any object.
-pub async fn inspect(session: &mut Session, args: &InspectArgs) -> Result<()> {
-    console::inspect::inspect(
-        session,
-        &args.names,
-        &args.format,
-        async |session: &mut Session, name: &str| find(session, name, args).await,
-    )
-    .await
+pub fn inspect<'a>(session: &'a mut Session, args: &'a InspectArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        console::inspect::inspect(
+            session,
+            &args.names,
+            &args.format,
+            async |session: &mut Session, name: &str| find(session, name, args).await,
+        )
+        .await
+    })
 }
 
 /// Returns the first object with this name. Swarm object types are skipped on a host that is not a manager.

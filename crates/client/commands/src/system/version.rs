@@ -2,7 +2,7 @@
 
 use api_types::system::VersionInfo;
 use clap::Args;
-use client::Result;
+use client::{BoxedFuture, Result};
 use console::program::{self, Part};
 use console::session::Session;
 use console::template::{Missing, Template, unescape};
@@ -17,40 +17,42 @@ pub struct VersionArgs {
 }
 
 /// Prints the versions of the client and the daemon. The client's is printed even if the daemon is unreachable.
-pub async fn version(session: &mut Session, args: &VersionArgs) -> Result<()> {
-    let server: Result<VersionInfo> = session.client.get("/version", &[]).await;
-    let format = args.format.as_deref().filter(|format| !format.is_empty());
-    // Installers compare the versions that they get from `docker` with a minimum.
-    let server = match program::is_docker() {
-        true => server,
-        false => server.map(with_own_version),
-    };
-    let api = session
-        .client
-        .version()
-        .await
-        .unwrap_or_else(|_| api_types::API_VERSION.to_owned());
-    let client = json!({
-        "Platform": {"Name": "Starling"},
-        "Version": Part::Cli.version(),
-        "ApiVersion": api,
-        "APIVersion": api,
-        "DefaultAPIVersion": api_types::API_VERSION,
-        "Os": std::env::consts::OS,
-        "Arch": architecture(),
-        "Context": session.client.host().context,
-    });
-    match format {
-        None => print(session, &client, server.as_ref().ok())?,
-        Some(format) => {
-            let server = server.as_ref().ok().map(|server| json!(server));
-            session.console.verbatim(
-                template(format)?
-                    .render(&json!({"Client": client, "Server": server}), Missing::Empty)?,
-            )?;
+pub fn version<'a>(session: &'a mut Session, args: &'a VersionArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let server: Result<VersionInfo> = session.client.get("/version", &[]).await;
+        let format = args.format.as_deref().filter(|format| !format.is_empty());
+        // Installers compare the versions that they get from `docker` with a minimum.
+        let server = match program::is_docker() {
+            true => server,
+            false => server.map(with_own_version),
+        };
+        let api = session
+            .client
+            .version()
+            .await
+            .unwrap_or_else(|_| api_types::API_VERSION.to_owned());
+        let client = json!({
+            "Platform": {"Name": "Starling"},
+            "Version": Part::Cli.version(),
+            "ApiVersion": api,
+            "APIVersion": api,
+            "DefaultAPIVersion": api_types::API_VERSION,
+            "Os": std::env::consts::OS,
+            "Arch": architecture(),
+            "Context": session.client.host().context,
+        });
+        match format {
+            None => print(session, &client, server.as_ref().ok())?,
+            Some(format) => {
+                let server = server.as_ref().ok().map(|server| json!(server));
+                session.console.verbatim(
+                    template(format)?
+                        .render(&json!({"Client": client, "Server": server}), Missing::Empty)?,
+                )?;
+            }
         }
-    }
-    server.map(|_| ())
+        server.map(|_| ())
+    })
 }
 
 /// Starling's daemon reports a Docker version at the top level, for clients that compare it. Its real version is that

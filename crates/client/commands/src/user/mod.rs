@@ -4,7 +4,7 @@ mod credentials;
 
 use api_types::user::{User, UserCreateRequest, UserSpec};
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::inspect::{InspectFormat, inspect};
 use console::listing::{Format, Layout, Row, natural_order, row};
 use console::session::{Session, object};
@@ -117,60 +117,62 @@ pub struct UpdateArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &UserCommand) -> Result<()> {
-    match command {
-        UserCommand::Create(args) => {
-            let pending = Pending::prepare(session, &args.certificate)?;
-            let request = UserCreateRequest {
-                name: args.name.clone(),
-                spec: UserSpec {
-                    role: args.role.clone(),
-                    stacks: args.stack.clone(),
-                    ports: args.port.clone(),
-                },
-                certificate: pending.request.clone(),
-            };
-            let issued = session
-                .client
-                .post_json("/users/create", &[], Some(&request))
-                .await?;
-            pending.finish(session, &args.name, &issued)
-        }
-        UserCommand::Renew { name, certificate } => {
-            let pending = Pending::prepare(session, certificate)?;
-            let path = object("/users", name, "/renew")?;
-            let issued = session
-                .client
-                .post_json(&path, &[], Some(&pending.request))
-                .await?;
-            pending.finish(session, name, &issued)
-        }
-        UserCommand::Ls(format) => {
-            let mut users: Vec<User> = session.client.get("/users", &[]).await?;
-            users.sort_by(|a, b| natural_order(&a.name, &b.name));
-            format.write(session, &LAYOUT, users.iter().map(user_row).collect())
-        }
-        UserCommand::Inspect { names, format } => {
-            let fetch = async |session: &mut Session, name: &str| {
-                session
+pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            UserCommand::Create(args) => {
+                let pending = Pending::prepare(session, &args.certificate)?;
+                let request = UserCreateRequest {
+                    name: args.name.clone(),
+                    spec: UserSpec {
+                        role: args.role.clone(),
+                        stacks: args.stack.clone(),
+                        ports: args.port.clone(),
+                    },
+                    certificate: pending.request.clone(),
+                };
+                let issued = session
                     .client
-                    .get_bytes(&object("/users", name, "")?, &[])
-                    .await
-            };
-            inspect(session, names, format, fetch).await
-        }
-        UserCommand::Update(args) => update(session, args).await,
-        UserCommand::Rm { names } => {
-            let remove = async |session: &mut Session, name: &str| {
-                session
-                    .client
-                    .delete(&object("/users", name, "")?, &[])
+                    .post_json("/users/create", &[], Some(&request))
                     .await?;
-                Ok(name.to_owned())
-            };
-            session.each(names, remove).await
+                pending.finish(session, &args.name, &issued)
+            }
+            UserCommand::Renew { name, certificate } => {
+                let pending = Pending::prepare(session, certificate)?;
+                let path = object("/users", name, "/renew")?;
+                let issued = session
+                    .client
+                    .post_json(&path, &[], Some(&pending.request))
+                    .await?;
+                pending.finish(session, name, &issued)
+            }
+            UserCommand::Ls(format) => {
+                let mut users: Vec<User> = session.client.get("/users", &[]).await?;
+                users.sort_by(|a, b| natural_order(&a.name, &b.name));
+                format.write(session, &LAYOUT, users.iter().map(user_row).collect())
+            }
+            UserCommand::Inspect { names, format } => {
+                let fetch = async |session: &mut Session, name: &str| {
+                    session
+                        .client
+                        .get_bytes(&object("/users", name, "")?, &[])
+                        .await
+                };
+                inspect(session, names, format, fetch).await
+            }
+            UserCommand::Update(args) => update(session, args).await,
+            UserCommand::Rm { names } => {
+                let remove = async |session: &mut Session, name: &str| {
+                    session
+                        .client
+                        .delete(&object("/users", name, "")?, &[])
+                        .await?;
+                    Ok(name.to_owned())
+                };
+                session.each(names, remove).await
+            }
         }
-    }
+    })
 }
 
 fn user_row(user: &User) -> Row {

@@ -10,7 +10,7 @@ use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResp
 use claim::{ClaimArgs, ReleaseArgs};
 use claims::WITH_CLAIMS;
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::confirm::confirmed;
 use console::inspect::{InspectFormat, inspect};
 use console::listing::{Format, Layout, Row, natural_order, row};
@@ -155,46 +155,48 @@ pub struct PruneArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<()> {
-    match command {
-        VolumeCommand::Create(args) => {
-            let request = VolumeCreateRequest {
-                driver: args.driver.clone(),
-                driver_opts: map(&args.opt),
-                labels: map(&args.label),
-                name: args.name.clone().unwrap_or_default(),
-            };
-            let created: Volume = session
-                .client
-                .post_json("/volumes/create", &[], Some(&request))
-                .await?;
-            session.console.line(&created.name)
+pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            VolumeCommand::Create(args) => {
+                let request = VolumeCreateRequest {
+                    driver: args.driver.clone(),
+                    driver_opts: map(&args.opt),
+                    labels: map(&args.label),
+                    name: args.name.clone().unwrap_or_default(),
+                };
+                let created: Volume = session
+                    .client
+                    .post_json("/volumes/create", &[], Some(&request))
+                    .await?;
+                session.console.line(&created.name)
+            }
+            VolumeCommand::Export(args) => archive::export(session, args).await,
+            VolumeCommand::Import(args) => archive::import(session, args).await,
+            VolumeCommand::Ls(args) => list(session, args).await,
+            VolumeCommand::Inspect(args) => {
+                inspect(session, &args.names, &args.format, inspect_one).await
+            }
+            VolumeCommand::Rm(args) => {
+                let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+                let volumes = match &args.node {
+                    Some(node) => object("/nodes", node, "/engine/volumes")?,
+                    None => "/volumes".into(),
+                };
+                session
+                    .each(&args.names, async |session: &mut Session, name: &str| {
+                        let path = object(&volumes, name, "")?;
+                        session.client.delete(&path, query).await?;
+                        Ok(name.to_owned())
+                    })
+                    .await
+            }
+            VolumeCommand::Prune(args) => prune(session, args).await,
+            VolumeCommand::Move(args) => moves::run(session, args).await,
+            VolumeCommand::Claim(args) => claim::claim(session, args).await,
+            VolumeCommand::Release(args) => claim::release(session, args).await,
         }
-        VolumeCommand::Export(args) => archive::export(session, args).await,
-        VolumeCommand::Import(args) => archive::import(session, args).await,
-        VolumeCommand::Ls(args) => list(session, args).await,
-        VolumeCommand::Inspect(args) => {
-            inspect(session, &args.names, &args.format, inspect_one).await
-        }
-        VolumeCommand::Rm(args) => {
-            let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
-            let volumes = match &args.node {
-                Some(node) => object("/nodes", node, "/engine/volumes")?,
-                None => "/volumes".into(),
-            };
-            session
-                .each(&args.names, async |session: &mut Session, name: &str| {
-                    let path = object(&volumes, name, "")?;
-                    session.client.delete(&path, query).await?;
-                    Ok(name.to_owned())
-                })
-                .await
-        }
-        VolumeCommand::Prune(args) => prune(session, args).await,
-        VolumeCommand::Move(args) => moves::run(session, args).await,
-        VolumeCommand::Claim(args) => claim::claim(session, args).await,
-        VolumeCommand::Release(args) => claim::release(session, args).await,
-    }
+    })
 }
 
 pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {

@@ -19,7 +19,7 @@ const WORKING: [(&str, &str); 11] = [
 ];
 
 /// The event for a state such as `Started` or `Recreate (image changed)`.
-pub(super) fn event(id: &str, state: &str) -> Value {
+pub fn event(id: &str, state: &str) -> Value {
     let (text, details) = state.split_once(" (").unwrap_or((state, ""));
     let status = match text {
         "Error" => "Error",
@@ -34,7 +34,7 @@ pub(super) fn event(id: &str, state: &str) -> Value {
 }
 
 /// The event for a line of a dry run, `VERB KIND NAME[: REASON]`, unless it foresees no change.
-pub(super) fn foreseen(line: &str) -> Option<Value> {
+pub fn foreseen(line: &str) -> Option<Value> {
     let mut words = line.split_whitespace();
     let (verb, kind, name) = (words.next()?, words.next()?, words.next()?);
     let state = WORKING.iter().find(|it| it.0 == verb)?.1;
@@ -51,7 +51,7 @@ pub(super) fn downloaded(image: &str, id: &str) -> Value {
 }
 
 /// Converts a message to a log record. Events are JSON already.
-pub(super) fn diagnostic(text: &str) -> String {
+pub fn diagnostic(text: &str) -> String {
     match text.strip_prefix("WARNING: ") {
         Some(text) => json!({"level": "warning", "msg": text}).to_string(),
         None if text.starts_with('{') => text.to_owned(),
@@ -66,41 +66,4 @@ pub(super) fn diagnostic(text: &str) -> String {
 /// The record of the error that ends a command.
 pub(super) fn failure(message: &str) -> Value {
     json!({"error": true, "message": message})
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reasons_are_kept_apart_from_the_state() {
-        assert_eq!(
-            event("Container a", "Recreate (image changed)"),
-            json!({"id": "Container a", "status": "Working", "text": "Recreate", "details": "image changed"})
-        );
-        assert_eq!(event("Container a", "Running")["status"], "Done");
-    }
-
-    #[test]
-    fn messages_have_a_level() {
-        for (text, level) in [
-            ("WARNING: a", "warning"),
-            ("Dockerfile:1\nERROR: failed to build", "error"),
-            ("a", "info"),
-        ] {
-            let record: Value = serde_json::from_str(&diagnostic(text)).unwrap();
-            assert_eq!(record["level"], level);
-        }
-    }
-
-    #[test]
-    fn a_dry_run_has_events_only_for_changes() {
-        assert_eq!(
-            foreseen("pull     image a:1: it is missing"),
-            Some(
-                json!({"dry-run": true, "id": "Image a:1", "status": "Working", "text": "Pulling"})
-            )
-        );
-        assert_eq!(foreseen("keep     container a"), None);
-    }
 }

@@ -10,7 +10,7 @@ mod down;
 mod events;
 mod follow;
 mod images;
-mod json;
+pub mod json;
 mod life;
 mod lists;
 mod observe;
@@ -24,7 +24,7 @@ mod watch;
 
 use crate::project::Source;
 use clap::{Args, Subcommand};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::program::{self, Part};
 use console::session::Session;
 
@@ -173,20 +173,22 @@ struct VersionArgs {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, all: &ComposeArgs) -> Result<()> {
-    let is_json = all.progress == progress::Style::Json && program::is_docker();
-    if is_json {
-        session.console.diagnostic_format = Some(json::diagnostic);
-    }
-    match dispatch(session, all).await {
-        done if !is_json => done,
-        done @ (Ok(()) | Err(Error::Silent | Error::Exit(_) | Error::Detached)) => done,
-        Err(err) => {
-            let record = json::failure(&err.to_string());
-            session.console.line_err(record.to_string());
-            Err(Error::Silent)
+pub fn run<'a>(session: &'a mut Session, all: &'a ComposeArgs) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let is_json = all.progress == progress::Style::Json && program::is_docker();
+        if is_json {
+            session.console.diagnostic_format = Some(json::diagnostic);
         }
-    }
+        match dispatch(session, all).await {
+            done if !is_json => done,
+            done @ (Ok(()) | Err(Error::Silent | Error::Exit(_) | Error::Detached)) => done,
+            Err(err) => {
+                let record = json::failure(&err.to_string());
+                session.console.line_err(record.to_string());
+                Err(Error::Silent)
+            }
+        }
+    })
 }
 
 async fn dispatch(session: &mut Session, all: &ComposeArgs) -> Result<()> {

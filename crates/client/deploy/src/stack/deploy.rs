@@ -66,7 +66,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
             .services
             .iter()
             .map(|it| (it.name.as_str(), outcomes.contains_key(&it.name)));
-        progress::wait_for_all(session, services, args.quiet).await?;
+        progress::wait_for_all(session, services.collect(), args.quiet).await?;
     }
     survey.secrets_and_configs.sweep(session, &stack.name).await
 }

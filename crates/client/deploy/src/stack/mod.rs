@@ -16,7 +16,7 @@ use compose::stack::NAMESPACE;
 use serde::de::DeserializeOwned;
 
 use crate::project::{self, Source, invalid};
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use commands::service::ListArgs;
 use commands::tasks::PsFlags;
 use console::session::Session;
@@ -149,34 +149,36 @@ impl FileFlags {
 }
 
 /// Runs the subcommand.
-pub async fn run(session: &mut Session, command: &StackCommand) -> Result<()> {
-    match command {
-        StackCommand::Deploy(args) => deploy::deploy(session, args).await,
-        StackCommand::Ls { format } => list::stacks(session, format.clone()).await,
-        StackCommand::Ps { stack, flags } => list::tasks(session, stack, flags).await,
-        StackCommand::Services { stack, flags } => list::services(session, stack, flags).await,
-        StackCommand::Rm { stacks, detach } => {
-            remove::remove(session, stacks, *detach == Some(false)).await
+pub fn run<'a>(session: &'a mut Session, command: &'a StackCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            StackCommand::Deploy(args) => deploy::deploy(session, args).await,
+            StackCommand::Ls { format } => list::stacks(session, format.clone()).await,
+            StackCommand::Ps { stack, flags } => list::tasks(session, stack, flags).await,
+            StackCommand::Services { stack, flags } => list::services(session, stack, flags).await,
+            StackCommand::Rm { stacks, detach } => {
+                remove::remove(session, stacks, *detach == Some(false)).await
+            }
+            StackCommand::Config {
+                files,
+                skip_interpolation,
+            } => {
+                let options = Options {
+                    no_interpolation: *skip_interpolation,
+                    ..files.options(None)?
+                };
+                let document = match skip_interpolation {
+                    true => project::merged(session, &options)?,
+                    false => project::load(session, &options)
+                        .map_err(invalid)?
+                        .document(),
+                };
+                session
+                    .console
+                    .write(document.for_stacks().to_yaml().as_bytes())
+            }
         }
-        StackCommand::Config {
-            files,
-            skip_interpolation,
-        } => {
-            let options = Options {
-                no_interpolation: *skip_interpolation,
-                ..files.options(None)?
-            };
-            let document = match skip_interpolation {
-                true => project::merged(session, &options)?,
-                false => project::load(session, &options)
-                    .map_err(invalid)?
-                    .document(),
-            };
-            session
-                .console
-                .write(document.for_stacks().to_yaml().as_bytes())
-        }
-    }
+    })
 }
 
 /// Returns the `label` filter value that matches a stack.

@@ -7,7 +7,7 @@ use super::{given, on, path};
 use api_types::files::{PATH_STAT_HEADER, PathStat};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
-use client::{Client, Download, Error, Query, Result};
+use client::{BoxedFuture, Client, Download, Error, Query, Result};
 use console::Console;
 use console::session::Session;
 use http::{HeaderMap, Method};
@@ -98,135 +98,141 @@ pub(super) async fn run(session: &mut Session, args: &CopyArgs) -> Result<()> {
 }
 
 /// Copies `inside` of a container to `local`.
-pub async fn copy_out(
-    client: &Client,
-    console: &mut Console,
-    container: &str,
-    inside: &str,
-    local: &str,
-    flags: &CopyFlags,
-) -> Result<()> {
-    let archive = path(container, "/archive")?;
-    let source = match flags.follow_link {
-        true => resolve(client, &archive, inside).await?.0,
-        false => inside.to_owned(),
-    };
-    let mut download = client
-        .stream(Method::GET, &archive, &[("path", &source)])
-        .await?;
-    if local == STANDARD {
-        while let Some(bytes) = download.next().await? {
-            console.write(&bytes)?;
+pub fn copy_out<'a>(
+    client: &'a Client,
+    console: &'a mut Console,
+    container: &'a str,
+    inside: &'a str,
+    local: &'a str,
+    flags: &'a CopyFlags,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let archive = path(container, "/archive")?;
+        let source = match flags.follow_link {
+            true => resolve(client, &archive, inside).await?.0,
+            false => inside.to_owned(),
+        };
+        let mut download = client
+            .stream(Method::GET, &archive, &[("path", &source)])
+            .await?;
+        if local == STANDARD {
+            while let Some(bytes) = download.next().await? {
+                console.write(&bytes)?;
+            }
+            return Ok(());
         }
-        return Ok(());
-    }
-    let there = std::fs::metadata(local).ok();
-    if there
-        .as_ref()
-        .is_some_and(|there| !there.is_dir() && !there.is_file())
-    {
-        return Err(Error::usage(format!(
-            "invalid output path: {local:?} must be a directory or a regular file"
-        )));
-    }
-    let real = std::fs::canonicalize(local).unwrap_or_else(|_| local.into());
-    let (directory, name) = resolve_destination(
-        inside,
-        stat(&download.headers)?.is_directory(),
-        &real,
-        there.map(|there| there.is_dir()),
-    )?;
-    let target = unpack::Target::open(&directory, &name, flags.archive).map_err(Error::file(
-        format!("invalid output path: directory {directory:?}"),
-    ))?;
-    let (to, from) = tokio::io::duplex(BUFFER_BYTES);
-    let from = BufReader::with_capacity(BUFFER_BYTES, SyncIoBridge::new(from));
-    let has_top = !last_name(&source).is_empty();
-    let (bytes, devices) = tokio::join!(
-        forward(download, to),
-        spawn_file_work(move || target.unpack(from, has_top))
-    );
-    let bytes = bytes?;
-    for device in devices.map_err(Error::file(format!("cannot copy to {local}")))? {
-        console.line_err(format!("WARNING: the device {device:?} was skipped"));
-    }
-    report_copied(console, flags, bytes, local);
-    Ok(())
+        let there = std::fs::metadata(local).ok();
+        if there
+            .as_ref()
+            .is_some_and(|there| !there.is_dir() && !there.is_file())
+        {
+            return Err(Error::usage(format!(
+                "invalid output path: {local:?} must be a directory or a regular file"
+            )));
+        }
+        let real = std::fs::canonicalize(local).unwrap_or_else(|_| local.into());
+        let (directory, name) = resolve_destination(
+            inside,
+            stat(&download.headers)?.is_directory(),
+            &real,
+            there.map(|there| there.is_dir()),
+        )?;
+        let target = unpack::Target::open(&directory, &name, flags.archive).map_err(
+            Error::file(format!("invalid output path: directory {directory:?}")),
+        )?;
+        let (to, from) = tokio::io::duplex(BUFFER_BYTES);
+        let from = BufReader::with_capacity(BUFFER_BYTES, SyncIoBridge::new(from));
+        let has_top = !last_name(&source).is_empty();
+        let (bytes, devices) = tokio::join!(
+            forward(download, to),
+            spawn_file_work(move || target.unpack(from, has_top))
+        );
+        let bytes = bytes?;
+        for device in devices.map_err(Error::file(format!("cannot copy to {local}")))? {
+            console.line_err(format!("WARNING: the device {device:?} was skipped"));
+        }
+        report_copied(console, flags, bytes, local);
+        Ok(())
+    })
 }
 
 /// Copies `local` to `inside` of a container.
-pub async fn copy_in(
-    client: &Client,
-    console: &mut Console,
-    container: &str,
-    inside: &str,
-    local: &str,
-    flags: &CopyFlags,
-) -> Result<()> {
-    let archive = path(container, "/archive")?;
-    let (real, there) = resolve(client, &archive, inside).await?;
-    if inside.is_empty()
-        || there
-            .as_ref()
-            .is_some_and(|there| !there.is_directory() && !there.is_file())
-    {
-        return Err(Error::usage(format!(
-            r#"destination "{container}:{inside}" must be a directory or a regular file"#
-        )));
-    }
-    if there.is_none() {
-        // The response to HEAD does not say whether the container or the path is missing.
-        super::inspect_container(client, container).await?;
-    }
-    let query = |directory| {
-        given([
-            ("path", Some(directory)),
-            ("noOverwriteDirNonDir", on(true)),
-            ("copyUIDGID", on(flags.archive)),
-        ])
-    };
-    if local == STANDARD {
-        return put(client, &archive, &query(&real), tokio::io::stdin()).await;
-    }
-    let unreadable = || Error::file(format!("cannot copy {local}"));
-    let source = match flags.follow_link {
-        true => std::fs::canonicalize(local).map_err(unreadable())?,
-        false => PathBuf::from(local),
-    };
-    let is_directory = source.symlink_metadata().map_err(unreadable())?.is_dir();
-    let (directory, name) = resolve_destination(
-        local,
-        is_directory,
-        Path::new(&real),
-        there.map(|there| there.is_directory()),
-    )?;
-    let directory = directory.to_string_lossy();
-    let (to, from) = tokio::io::duplex(BUFFER_BYTES);
-    let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
-    let packing = spawn_file_work(move || pack::pack(&source, &name, to));
-    put(client, &archive, &query(&directory), from).await?;
-    report_copied(
-        console,
-        flags,
-        packing.await.map_err(unreadable())?,
-        &format!("{container}:{inside}"),
-    );
-    Ok(())
+pub fn copy_in<'a>(
+    client: &'a Client,
+    console: &'a mut Console,
+    container: &'a str,
+    inside: &'a str,
+    local: &'a str,
+    flags: &'a CopyFlags,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let archive = path(container, "/archive")?;
+        let (real, there) = resolve(client, &archive, inside).await?;
+        if inside.is_empty()
+            || there
+                .as_ref()
+                .is_some_and(|there| !there.is_directory() && !there.is_file())
+        {
+            return Err(Error::usage(format!(
+                r#"destination "{container}:{inside}" must be a directory or a regular file"#
+            )));
+        }
+        if there.is_none() {
+            // The response to HEAD does not say whether the container or the path is missing.
+            super::inspect_container(client, container).await?;
+        }
+        let query = |directory| {
+            given([
+                ("path", Some(directory)),
+                ("noOverwriteDirNonDir", on(true)),
+                ("copyUIDGID", on(flags.archive)),
+            ])
+        };
+        if local == STANDARD {
+            return put(client, &archive, &query(&real), tokio::io::stdin()).await;
+        }
+        let unreadable = || Error::file(format!("cannot copy {local}"));
+        let source = match flags.follow_link {
+            true => std::fs::canonicalize(local).map_err(unreadable())?,
+            false => PathBuf::from(local),
+        };
+        let is_directory = source.symlink_metadata().map_err(unreadable())?.is_dir();
+        let (directory, name) = resolve_destination(
+            local,
+            is_directory,
+            Path::new(&real),
+            there.map(|there| there.is_directory()),
+        )?;
+        let directory = directory.to_string_lossy();
+        let (to, from) = tokio::io::duplex(BUFFER_BYTES);
+        let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
+        let packing = spawn_file_work(move || pack::pack(&source, &name, to));
+        put(client, &archive, &query(&directory), from).await?;
+        report_copied(
+            console,
+            flags,
+            packing.await.map_err(unreadable())?,
+            &format!("{container}:{inside}"),
+        );
+        Ok(())
+    })
 }
 
 /// Copies each local path to its name under `directory`, owned by the container's user.
-pub async fn copy_list(
-    client: &Client,
-    container: &str,
-    directory: &str,
+pub fn copy_list<'a>(
+    client: &'a Client,
+    container: &'a str,
+    directory: &'a str,
     files: Vec<(PathBuf, PathBuf)>,
-) -> Result<()> {
-    let (to, from) = tokio::io::duplex(BUFFER_BYTES);
-    let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
-    let packing = spawn_file_work(move || pack::pack_list(&files, to));
-    let query = [("path", directory), ("copyUIDGID", "1")];
-    put(client, &path(container, "/archive")?, &query, from).await?;
-    packing.await.map_err(Error::file("cannot copy"))
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let (to, from) = tokio::io::duplex(BUFFER_BYTES);
+        let to = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(to));
+        let packing = spawn_file_work(move || pack::pack_list(&files, to));
+        let query = [("path", directory), ("copyUIDGID", "1")];
+        put(client, &path(container, "/archive")?, &query, from).await?;
+        packing.await.map_err(Error::file("cannot copy"))
+    })
 }
 
 async fn put(

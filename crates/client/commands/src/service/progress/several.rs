@@ -8,7 +8,7 @@ use api_types::task::Task;
 use super::{
     Snapshot, Wait, Watch, awaits_promotion, crashed, given_up, last_lines, nowhere, snapshot,
 };
-use client::{Error, Result};
+use client::{BoxedFuture, Error, Result};
 use console::progress_lines::ProgressLines;
 use console::session::Session;
 use console::wait::poll;
@@ -74,73 +74,75 @@ fn is_complete(snapshot: &Snapshot) -> Result<bool> {
 
 /// Waits until every service is running or has completed, or one fails. Each name is paired with whether the service
 /// was just created or updated.
-pub async fn wait_for_all(
-    session: &mut Session,
-    services: impl Iterator<Item = (&str, bool)>,
+pub fn wait_for_all<'a>(
+    session: &'a mut Session,
+    services: Vec<(&'a str, bool)>,
     quiet: bool,
-) -> Result<()> {
-    let member = |(name, is_written)| Member {
-        watch: Watch::new(Wait::new(name, true)),
-        is_written,
-        was_rolled_back: None,
-        ended: None,
-        failures: Vec::new(),
-        no_node_since: None,
-        paused_since: None,
-    };
-    let mut open: Vec<Member> = services.map(member).collect();
-    let mut progress_lines = ProgressLines::default();
-    let mut is_retried = false;
-    let end = poll(session, async |session: &mut Session| {
-        let (mut stuck, mut can_progress, mut at) = (Vec::new(), false, 0);
-        while let Some(member) = open.get_mut(at) {
-            let name = member.watch.wait.name.clone();
-            let state = match member.state(session).await {
-                Err(Error::Failed(why)) => return Ok(Some(Err(vec![(name, why)]))),
-                other => other?,
-            };
-            can_progress |= matches!(state, State::InProgress(_) | State::Done(_));
-            if let State::Stuck(why) = &state {
-                stuck.push((name.clone(), why.clone()));
-            }
-            let text = match &state {
-                State::InProgress(text) | State::Held(text) | State::Stuck(text) => {
-                    at += 1;
-                    text.as_str()
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let member = |(name, is_written)| Member {
+            watch: Watch::new(Wait::new(name, true)),
+            is_written,
+            was_rolled_back: None,
+            ended: None,
+            failures: Vec::new(),
+            no_node_since: None,
+            paused_since: None,
+        };
+        let mut open: Vec<Member> = services.into_iter().map(member).collect();
+        let mut progress_lines = ProgressLines::default();
+        let mut is_retried = false;
+        let end = poll(session, async |session: &mut Session| {
+            let (mut stuck, mut can_progress, mut at) = (Vec::new(), false, 0);
+            while let Some(member) = open.get_mut(at) {
+                let name = member.watch.wait.name.clone();
+                let state = match member.state(session).await {
+                    Err(Error::Failed(why)) => return Ok(Some(Err(vec![(name, why)]))),
+                    other => other?,
+                };
+                can_progress |= matches!(state, State::InProgress(_) | State::Done(_));
+                if let State::Stuck(why) = &state {
+                    stuck.push((name.clone(), why.clone()));
                 }
-                State::Done(text) => {
-                    open.remove(at);
-                    open.iter_mut().for_each(|other| other.failures.clear());
-                    text
+                let text = match &state {
+                    State::InProgress(text) | State::Held(text) | State::Stuck(text) => {
+                        at += 1;
+                        text.as_str()
+                    }
+                    State::Done(text) => {
+                        open.remove(at);
+                        open.iter_mut().for_each(|other| other.failures.clear());
+                        text
+                    }
+                };
+                if !quiet {
+                    progress_lines.set(&mut session.console, &name, text)?;
                 }
-            };
-            if !quiet {
-                progress_lines.set(&mut session.console, &name, text)?;
             }
+            if !can_progress && !stuck.is_empty() {
+                is_retried = true;
+                return Ok(Some(Err(stuck)));
+            }
+            Ok(open.is_empty().then_some(Ok(())))
+        });
+        let failures = match end.await? {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(failures)) => failures,
+            None => {
+                session
+                    .console
+                    .line("Operation continuing in background.")?;
+                return Err(Error::Detached);
+            }
+        };
+        let mut lines = Vec::new();
+        for (name, why) in failures {
+            let output = last_lines::of(session, &name).await;
+            lines.push(format!("{name}: {why}{output}"));
         }
-        if !can_progress && !stuck.is_empty() {
-            is_retried = true;
-            return Ok(Some(Err(stuck)));
-        }
-        Ok(open.is_empty().then_some(Ok(())))
-    });
-    let failures = match end.await? {
-        Some(Ok(())) => return Ok(()),
-        Some(Err(failures)) => failures,
-        None => {
-            session
-                .console
-                .line("Operation continuing in background.")?;
-            return Err(Error::Detached);
-        }
-    };
-    let mut lines = Vec::new();
-    for (name, why) in failures {
-        let output = last_lines::of(session, &name).await;
-        lines.push(format!("{name}: {why}{output}"));
-    }
-    lines.extend(is_retried.then(|| "The swarm keeps retrying.".to_owned()));
-    Err(Error::Failed(lines.join("\n")))
+        lines.extend(is_retried.then(|| "The swarm keeps retrying.".to_owned()));
+        Err(Error::Failed(lines.join("\n")))
+    })
 }
 
 /// Returns whether a condition has held for at least `patience`.

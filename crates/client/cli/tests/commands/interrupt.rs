@@ -1,27 +1,13 @@
-//! Ctrl-C interrupts a wait cleanly. This test has its own process, which receives the signal.
+//! Ctrl-C interrupts a wait cleanly.
 
-#[path = "commands/daemon/mod.rs"]
-#[allow(dead_code, reason = "one test needs only a part of it")]
-mod daemon;
-
+use super::daemon::{json, start};
 use client::Environment;
 use console::Console;
-use daemon::{json, start};
-use std::io::{self, Write};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use test_support::Output;
 
-#[derive(Clone, Default)]
-struct Output(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Output {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
+/// Set in the process that may receive the signal.
+const ALONE: &str = "STARLING_TEST_ALONE";
 
 /// Runs a command whose waits see no task, and interrupts it after a few polls. Returns its exit code, its output and
 /// its write requests.
@@ -58,7 +44,7 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
         &environment,
         Console::new(out.clone(), out.clone()),
     );
-    let text = String::from_utf8(out.0.lock().unwrap().clone()).unwrap();
+    let text = out.text();
     let requests = daemon.request_lines().into_iter();
     let written = requests.filter(|line| line.starts_with("POST")).collect();
     (code, text, written)
@@ -67,9 +53,25 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
 const END: &str =
     "Operation continuing in background.\nUse `starling service ps web` to check progress.\n";
 
-/// One test, since the signal goes to the whole process.
 #[test]
 fn an_interrupted_wait_prints_how_to_check_progress() {
+    // The signal goes to the whole process, where it would end the waits of other tests.
+    if std::env::var_os(ALONE).is_none() {
+        let name = "interrupt::an_interrupted_wait_prints_how_to_check_progress";
+        let mut alone = Command::new(std::env::current_exe().unwrap());
+        let ran = alone
+            .args(["--exact", name])
+            .env(ALONE, "1")
+            .output()
+            .unwrap();
+        let report = String::from_utf8_lossy(&ran.stdout);
+        assert!(
+            ran.status.success() && report.contains("running 1 test"),
+            "{report}"
+        );
+        return;
+    }
+
     let (code, text, written) = interrupted(&["service", "scale", "web=1", "db=1"], "[]");
     assert_eq!((code, written.len()), (0, 2), "{text}");
     // One signal ends all waits of the command.
