@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(test)]
+mod command_reference;
 mod config;
 mod daemon;
 mod devices;

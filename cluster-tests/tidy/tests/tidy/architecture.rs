@@ -414,6 +414,28 @@ fn unsafe_code_is_forbidden_away_from_the_kernel() {
 }
 
 #[test]
+fn a_crate_whose_unit_tests_are_not_built_has_none() {
+    let metadata = metadata();
+    let targets = members(&metadata)
+        .into_iter()
+        .flat_map(|package| list(package, "targets"));
+    let untested = targets.filter(|target| target["kind"][0] == "lib" && target["test"] == false);
+    let untested =
+        Vec::from_iter(untested.filter_map(|target| Path::new(text(target, "src_path")).parent()));
+    let mut wrong = Vec::new();
+    for (path, content) in sources() {
+        let has_tests = content.contains("#[test]") || content.contains("#[tokio::test");
+        if has_tests && untested.iter().any(|src| path.starts_with(src)) {
+            wrong.push(path);
+        }
+    }
+    assert!(
+        wrong.is_empty(),
+        "these tests never run; move them to tests/: {wrong:#?}"
+    );
+}
+
+#[test]
 fn the_engine_knows_containers_and_no_tasks() {
     let words = [
         "TaskId",
