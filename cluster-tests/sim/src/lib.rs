@@ -23,6 +23,8 @@ mod log;
 mod manager;
 mod moves;
 mod network;
+#[cfg(test)]
+mod pacing;
 mod plans;
 mod rng;
 mod schedules;

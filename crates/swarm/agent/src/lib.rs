@@ -5,8 +5,8 @@
 //!                        <--reports--                                       |
 //!                                                              worker (pure) + journal
 //! ```
-//! The [`worker`] makes the decisions and the other modules execute them. The agent leaves all container handling to
-//! the [`Executor`]. Tasks keep running when the session is lost or the agent stops.
+//! The [`worker`] and the [`search`] make the decisions and the other modules execute them. The agent leaves all container
+//! handling to the [`Executor`]. Tasks keep running when the session is lost or the agent stops.
 #![forbid(unsafe_code)]
 
 mod actions;
@@ -17,6 +17,7 @@ mod heartbeats;
 mod journal;
 mod link;
 mod logs;
+pub mod search;
 mod session;
 mod status;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::examining::Examining;
 use crate::executor::Executor;
 use crate::heartbeats::Heartbeats;
 use crate::logs::Subscriptions;
+use crate::search::{Input, Output, Search};
 use crate::session::{self, Connector, Resume, Session, SessionError, message};
 use crate::status::{AgentStatus, Leave};
 use crate::uplink::Uplink;
@@ -12,30 +13,21 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use model::network::Facts;
-use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
 use wire::facts::Summary;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 
-/// Initial backoff after no session could be opened.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum backoff, which bounds how late a node notices that a leader is back.
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// Default heartbeat period: a quarter of the 2 s after which a node counts as silent.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 /// Minimum heartbeat period, whatever the leader requests.
 const HEARTBEAT_FLOOR: Duration = Duration::from_millis(20);
-/// How long managers must refuse this node before it counts as removed. A newly elected leader may not know of a node
-/// that has just joined, and removal is irreversible.
-const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
 /// Maximum wait for this node's turn at another manager, whatever the leader requests.
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(60);
-/// Maximum managers to try concurrently. A cluster seldom has more than seven.
-const MAX_ATTEMPTS: usize = 16;
 
 pub(crate) struct Link {
     pub(crate) connector: Arc<dyn Connector>,
@@ -64,24 +56,6 @@ type SentDuration = Option<wire::pb::objects::Duration>;
 /// The leader's address, if a manager that is not the leader supplied it.
 type Hint = Option<String>;
 
-/// In a large swarm, nodes take turns at a new leader. Between its turns, a node keeps asking its last leader, because
-/// only its own session may have ended.
-struct Turn {
-    /// It is forgotten when it says that it no longer leads.
-    last_leader: Option<String>,
-    /// When the last session ended.
-    lost_at: Instant,
-    at: Instant,
-    /// The time from one turn of a node to its next, so that managers get attempts at an even rate even if all fail.
-    window: Duration,
-}
-
-impl Turn {
-    fn is_last_leader(&self, addr: &str) -> bool {
-        self.last_leader.as_deref() == Some(addr)
-    }
-}
-
 /// A stopped agent must not leave its connection open.
 impl Drop for Link {
     fn drop(&mut self) {
@@ -92,167 +66,102 @@ impl Drop for Link {
 impl Link {
     /// Runs until it is dropped or the driver stops.
     pub(crate) async fn run(self) {
-        let mut pause = BACKOFF_MIN;
+        let origin = Instant::now();
         let mut hint: Hint = None;
-        let mut refused_since = None;
-        let mut turn = Turn {
-            last_leader: None,
-            lost_at: Instant::now(),
-            at: Instant::now(),
-            window: Duration::ZERO,
-        };
+        let mut search = Search::default();
         // Facts change only in a session, so one summary serves all attempts to open the next.
         let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
         let mut known = summary();
         // After leaving, another session would mark this node as up again.
         while !self.events.is_closed() && !self.status.borrow().left {
-            match self
-                .find_leader(hint.take(), known.as_ref(), &mut turn, &mut refused_since)
-                .await
-            {
-                Some(session) => {
-                    refused_since = None;
-                    pause = BACKOFF_MIN;
-                    (hint, turn) = self.keep(session, known).await;
+            let found = self
+                .find_leader(&mut search, origin, hint.take(), known.as_ref())
+                .await;
+            match found {
+                Ok(session) => {
+                    (hint, search) = self.keep(session, known, origin).await;
                     known = summary();
                 }
-                None => {
-                    // With a single manager, nothing has waited for the turn yet.
-                    tokio::time::sleep_until(turn.at.into()).await;
-                    turn.at = (turn.at + turn.window).max(Instant::now());
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(BACKOFF_MAX);
-                }
+                Err(next_at) => sleep_until(next_at).await,
             }
         }
     }
 
-    /// Tries all known managers. In a small swarm it does so concurrently, so that hosts that are down cause no delay.
+    /// Runs one round of the search, whose times count from `origin`. If it fails, returns when to begin the next.
     async fn find_leader(
         &self,
+        search: &mut Search,
+        origin: Instant,
         hint: Hint,
         facts: Option<&Summary>,
-        turn: &mut Turn,
-        refused_since: &mut Option<Instant>,
-    ) -> Option<Session> {
-        let mut asked = BTreeSet::new();
+    ) -> Result<Session, Instant> {
         let mut attempts = FuturesUnordered::new();
         let known = self.status.borrow().managers.clone();
         let mut heard = self.connector.hint();
         let announced = heard.borrow_and_update().clone();
-        let mut waiting = Vec::from_iter(hint.into_iter().chain(announced).chain(known));
-        waiting.sort_by_key(|addr| !turn.is_last_leader(addr));
-        let mut waiting = VecDeque::from(waiting);
+        let mut input = Input::Begin(hint.into_iter().chain(announced).chain(known).collect());
         let mut why = String::from("no manager is known");
-        let (mut refused, mut is_asking) = (None, false);
         loop {
-            // In a large swarm, the handshakes count for more than the delay, and the first manager names the leader.
-            while (turn.window.is_zero() || !is_asking)
-                && let Some(addr) = waiting.pop_front()
-            {
-                if asked.len() < MAX_ATTEMPTS && asked.insert(addr.clone()) {
-                    is_asking |= !turn.is_last_leader(&addr);
-                    attempts.push(self.ask(facts, turn, addr));
+            let mut wake = None;
+            for output in search.step(origin.elapsed(), input) {
+                match output {
+                    Output::Ask { addr, timeout } => attempts.push(self.ask(facts, addr, timeout)),
+                    Output::WakeAt(at) => wake = Some(origin + at),
+                    Output::RoundFailed {
+                        is_refused,
+                        next_at,
+                    } => {
+                        self.status.send_if_modified(|status| {
+                            let news = status.error != why || status.refused != is_refused;
+                            status.error = why;
+                            status.refused = is_refused;
+                            news
+                        });
+                        return Err(origin + next_at);
+                    }
                 }
             }
-            let result = tokio::select! {
-                result = attempts.next() => result,
-                // Attempts at addresses that are gone take seconds to fail.
+            input = tokio::select! {
+                Some((addr, result)) = attempts.next() => match result {
+                    Ok(session) => return Ok(session),
+                    Err(error) => {
+                        tracing::debug!(%error, "no session");
+                        why = error.to_string();
+                        Input::Failed(addr, error.into_failure())
+                    }
+                },
                 Ok(()) = heard.changed() => {
-                    if let Some(addr) = heard.borrow_and_update().clone() {
-                        waiting.push_front(addr);
-                        is_asking = false;
-                    }
-                    continue;
+                    let announced = heard.borrow_and_update().clone();
+                    announced.map_or(Input::Tick, Input::Announced)
                 }
+                () = sleep_until(wake.unwrap_or(origin)), if wake.is_some() => Input::Tick,
             };
-            let error = match result {
-                Some((_, Ok(session))) => return Some(session),
-                Some((is_last_leader, Err(error))) => {
-                    is_asking &= is_last_leader;
-                    if is_last_leader && matches!(error, SessionError::NotLeader { .. }) {
-                        turn.last_leader = None;
-                    }
-                    error
-                }
-                None => break,
-            };
-            tracing::debug!(%error, "no session");
-            match &error {
-                SessionError::NotLeader { leader, .. } => {
-                    refused = Some(false);
-                    if !leader.is_empty() {
-                        waiting.push_front(leader.clone());
-                    }
-                }
-                SessionError::Refused { .. } => refused = refused.or(Some(true)),
-                _ => {}
-            }
-            why = error.to_string();
         }
-        match refused {
-            Some(true) => *refused_since = refused_since.or(Some(Instant::now())),
-            Some(false) => *refused_since = None,
-            None => {}
-        }
-        let refused = refused_since.is_some_and(|since| since.elapsed() >= REFUSAL_PERIOD);
-        self.status.send_if_modified(|status| {
-            let news = status.error != why || status.refused != refused;
-            status.error = why;
-            status.refused = refused;
-            news
-        });
-        None
     }
 
-    /// Also returns whether the manager is the last leader.
     fn ask(
         &self,
         facts: Option<&Summary>,
-        turn: &Turn,
         addr: String,
-    ) -> BoxFuture<'_, (bool, Result<Session, SessionError>)> {
+        timeout: Duration,
+    ) -> BoxFuture<'_, (String, Result<Session, SessionError>)> {
         let mut resume = self.resume.borrow().clone();
         resume.epoch = self.status.borrow().epoch;
         let facts = facts.map(Summary::message);
-        let is_last_leader = turn.is_last_leader(&addr);
-        let Turn {
-            lost_at,
-            at,
-            window,
-            ..
-        } = *turn;
-        let until_turn = move || at.saturating_duration_since(Instant::now());
         Box::pin(async move {
-            if !is_last_leader && !until_turn().is_zero() {
-                tokio::time::sleep(until_turn()).await;
-            }
-            loop {
-                let (connector, executor) = (&*self.connector, &*self.executor);
-                let attempt = session::open(
-                    connector,
-                    executor,
-                    resume.clone(),
-                    facts.clone(),
-                    addr.clone(),
-                    window,
-                );
-                // Each pause is as long as the loss so far, so the attempts of all nodes thin out.
-                match attempt.await {
-                    Err(
-                        SessionError::Connect { .. }
-                        | SessionError::Timeout { .. }
-                        | SessionError::Broken { .. },
-                    ) if lost_at.elapsed().max(BACKOFF_MIN) < until_turn() => {}
-                    result => return (is_last_leader, result),
-                }
-                tokio::time::sleep(lost_at.elapsed().max(BACKOFF_MIN)).await;
-            }
+            let (connector, executor) = (&*self.connector, &*self.executor);
+            let attempt = session::open(connector, executor, resume, facts, addr.clone(), timeout);
+            (addr, attempt.await)
         })
     }
 
-    /// Runs a session until it closes. Also returns this node's turn at the next leader.
-    async fn keep(&self, session: Session, known: Option<Summary>) -> (Hint, Turn) {
+    /// Runs a session until it closes. Also returns the search for the next leader.
+    async fn keep(
+        &self,
+        session: Session,
+        known: Option<Summary>,
+        origin: Instant,
+    ) -> (Hint, Search) {
         let Session {
             addr,
             channel,
@@ -331,14 +240,9 @@ impl Link {
         });
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(Event::Down).await;
-        let (lost_at, (delay, window)) = (Instant::now(), asked.turn);
-        let turn = Turn {
-            last_leader: Some(asked.leader),
-            lost_at,
-            at: lost_at + delay,
-            window,
-        };
-        (hint.filter(|leader| !leader.is_empty()), turn)
+        let (delay, window) = asked.turn;
+        let search = Search::after_session(origin.elapsed(), asked.leader, delay, window);
+        (hint.filter(|leader| !leader.is_empty()), search)
     }
 
     /// Handles a message. Returns the new leader's address (possibly empty) if this manager is no longer the leader.

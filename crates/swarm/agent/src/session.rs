@@ -1,6 +1,7 @@
 //! The handshake that opens a session with a manager.
 
 use crate::executor::Executor;
+use crate::search::{ATTEMPT_TIMEOUT, Failure};
 use crate::worker::Worker;
 use async_trait::async_trait;
 use http_body_util::BodyExt;
@@ -20,9 +21,6 @@ use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 use wire::pb::dispatcher::{self as pb, Welcome};
 
-/// Timeout for opening a session. A round trip or two and a TLS handshake take milliseconds, while a host that is down
-/// never responds.
-pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Capacity of the outbound queue. If it fills up, the leader is not reading and the session is closed. 256 is a
 /// minute of heartbeats.
 const OUTBOUND_QUEUE: usize = 256;
@@ -158,6 +156,19 @@ pub(crate) enum SessionError {
     Broken { addr: String, message: String },
 }
 
+impl SessionError {
+    pub(crate) fn into_failure(self) -> Failure {
+        match self {
+            Self::Connect { .. } | Self::Timeout { .. } | Self::Broken { .. } => Failure::NoAnswer,
+            Self::NotLeader { leader, .. } => {
+                Failure::NotLeader(Some(leader).filter(|it| !it.is_empty()))
+            }
+            Self::Refused { .. } => Failure::Refused,
+            Self::NeedsInventory { .. } | Self::Outdated { .. } => Failure::Restored,
+        }
+    }
+}
+
 /// Wraps a message for the stream.
 pub(crate) fn message(message: ToManager) -> pb::ToManager {
     pb::ToManager {
@@ -170,16 +181,15 @@ pub(crate) fn client(channel: Channel) -> DispatcherClient<Channel> {
     DispatcherClient::new(channel).max_decoding_message_size(MAX_MESSAGE)
 }
 
-/// Opens a session with the manager at `addr` if it is the leader. Others may be ahead for up to `window`.
+/// Opens a session with the manager at `addr` if it is the leader.
 pub(crate) async fn open(
     connector: &dyn Connector,
     executor: &dyn Executor,
     resume: Resume,
     facts: Option<pb::FactsSummary>,
     addr: String,
-    window: Duration,
+    limit: Duration,
 ) -> Result<Session, SessionError> {
-    let limit = ATTEMPT_TIMEOUT + window;
     let attempt = async {
         match handshake(connector, executor, &resume, facts.clone(), None, &addr).await {
             Err(SessionError::NeedsInventory { .. }) => {

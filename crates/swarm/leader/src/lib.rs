@@ -21,6 +21,7 @@ mod liveness;
 mod loops;
 mod members;
 pub mod moves;
+pub mod pacing;
 mod plan;
 mod rebalance;
 pub mod recovery;

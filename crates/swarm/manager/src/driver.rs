@@ -12,11 +12,12 @@ use handle::Command;
 pub(crate) use handle::{DriverHandle, ProposalError};
 
 use crate::clock::Clock;
-use crate::dispatcher::{Sessions, Swarm, probe_host};
+use crate::dispatcher::{Sessions, probe_host};
 use crate::machine::{AppliedEntry, Machine};
 use admission::Admission;
 use batch::{Batch, InFlight, Origin};
 use consensus::{Leadership, ProposeError, Raft};
+use leader::pacing::Swarm;
 use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::control::{ControlError, Written};
 use model::node::ManagerStatus;

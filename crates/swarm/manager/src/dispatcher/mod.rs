@@ -1,16 +1,12 @@
 //! Sessions between agents and the leader. Passes agent messages to the driver, and the leader's decisions to agents.
 
 mod claims;
-mod held;
 mod images;
-mod pace;
 mod probe;
 mod recovery;
 mod service;
 mod sessions;
-mod unsent;
 
-pub(crate) use pace::Swarm;
 pub(crate) use probe::probe_host;
 pub(crate) use service::DispatcherService;
 pub(crate) use sessions::{Capabilities, Sessions};

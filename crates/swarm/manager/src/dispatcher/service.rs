@@ -1,6 +1,5 @@
 //! The gRPC side of sessions.
 
-use super::pace::{Agent, Swarm};
 use super::sessions::{Capabilities, Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
@@ -8,6 +7,7 @@ use crate::driver::DriverHandle;
 use crate::logs::LogBroker;
 use crate::machine::Machine;
 use consensus::Raft;
+use leader::pacing::{Agent, Swarm};
 use leader::{Input, SessionId};
 use model::assignment::{HeldAssignments, Inventory};
 use model::node::Away;

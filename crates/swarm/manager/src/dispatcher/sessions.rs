@@ -1,13 +1,11 @@
-//! The sessions that are open on this manager.
+//! The sessions that are open on this manager. [`Pacer`] decides when their assignments and facts are sent.
 
-use super::held::{self, Budget};
-use super::pace::{Agent, Swarm};
-use super::unsent::{FactsBudget, UnsentFacts};
 use leader::SessionId;
+use leader::pacing::{self, Agent, Input, Output, Pacer, Swarm};
 use model::assignment::Assignments;
 use model::network::Facts;
 use model::{NodeId, Role};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -20,12 +18,6 @@ use wire::pb::dispatcher::{FactsSummary, Left, Managers, Pace, Reported, RoleCha
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
 const OUTBOUND_QUEUE: usize = 256;
-/// The pause between rounds of facts per open session, and its maximum. A change affects all hosts, and this limits the
-/// leader to 500 such messages a second. Changes during a pause are merged; an isolated change is sent immediately.
-const FACTS_PAUSE: Duration = Duration::from_millis(2);
-const MAX_FACTS_PAUSE: Duration = Duration::from_millis(250);
-/// How often held messages are sent, as far as the budget has grown.
-const HELD_PERIOD: Duration = Duration::from_millis(20);
 
 /// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -36,22 +28,25 @@ pub(crate) struct Sessions {
     inner: Mutex<Inner>,
 }
 
-#[derive(Default)]
 struct Inner {
     last: u64,
     open: BTreeMap<SessionId, Open>,
     managers: Vec<String>,
-    /// Whether any session may have unsent facts.
-    has_unsent: bool,
-    /// The earliest start of the next round of facts.
-    next_round: Option<Instant>,
-    /// The sessions that the current round has not reached yet.
-    round: Vec<SessionId>,
-    facts_budget: FactsBudget,
-    budget: Budget,
-    /// The sessions with held messages, in the order of their turns. A session may have been served out of turn.
-    holding: VecDeque<SessionId>,
-    swarm: Swarm,
+    pacer: Pacer,
+    /// The pacer's times count from here.
+    origin: Instant,
+}
+
+impl Default for Inner {
+    fn default() -> Inner {
+        Inner {
+            last: 0,
+            open: BTreeMap::new(),
+            managers: Vec::new(),
+            pacer: Pacer::default(),
+            origin: Instant::now(),
+        }
+    }
 }
 
 /// The capabilities that an agent reported at the start of its session.
@@ -68,11 +63,8 @@ pub(crate) struct Capabilities {
 struct Open {
     node: NodeId,
     capabilities: Capabilities,
-    agent: Agent,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
-    unsent: Option<UnsentFacts>,
-    held: Option<Assignments>,
     /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
     known: Option<FactsSummary>,
 }
@@ -87,6 +79,14 @@ pub(crate) struct Opened {
 pub(crate) fn message(message: Message) -> ToAgent {
     ToAgent {
         message: Some(message),
+    }
+}
+
+fn encode_pace(pace: pacing::Pace) -> Pace {
+    Pace {
+        heartbeat_period: Some(pace.period.into()),
+        reconnect_delay: Some(pace.delay.into()),
+        reconnect_window: Some(pace.window.into()),
     }
 }
 
@@ -105,11 +105,14 @@ impl Sessions {
         welcome: impl FnOnce(&[String], Pace) -> Message,
     ) -> Opened {
         let mut inner = self.lock();
-        inner.follow(swarm);
+        inner.step(Input::Swarm(swarm));
         inner.last += 1;
         let id = SessionId(inner.last);
         let (outbound, receiver) = mpsc::channel(OUTBOUND_QUEUE);
-        let first = message(welcome(&inner.managers, swarm.pace(agent, node)));
+        let first = message(welcome(
+            &inner.managers,
+            encode_pace(swarm.pace(agent, node)),
+        ));
         outbound
             .try_send(Ok(first))
             .expect("an empty queue has room for one message");
@@ -119,14 +122,12 @@ impl Sessions {
             Open {
                 node: node.clone(),
                 capabilities,
-                agent,
                 outbound,
                 closed: closed.clone(),
-                unsent: None,
-                held: None,
                 known,
             },
         );
+        inner.step(Input::Opened(id, node.clone(), agent));
         Opened {
             id,
             outbound: receiver,
@@ -150,78 +151,38 @@ impl Sessions {
 
     /// Tells the agents if their pace has changed. The caller holds the view, so that no older state follows a newer one.
     pub(crate) fn follow(&self, swarm: Swarm) {
-        self.lock().follow(swarm);
+        self.lock().step(Input::Swarm(swarm));
     }
 
     pub(crate) fn assign(&self, session: SessionId, assignments: Assignments) {
-        let mut inner = self.lock();
-        if assignments.complete {
-            inner.release(session);
-            inner.assign(session, &assignments);
-        } else {
-            inner.hold(session, assignments);
-        }
+        self.lock().step(Input::Assign(session, assignments));
     }
 
     /// Sends held messages as far as the budget allows. Returns when to call again if some are still held.
     pub(crate) fn send_held(&self, now: Instant) -> Option<Instant> {
-        let inner = &mut *self.lock();
-        while let Some(&session) = inner.holding.front() {
-            // Assignments whose facts must wait are left to the round that sends those.
-            let may_send_facts = inner.facts_budget.used_up(now).is_none();
-            let is_ready = |it: &Open| it.held.is_some() && (may_send_facts || it.unsent.is_none());
-            if inner.open.get(&session).is_some_and(is_ready) {
-                if !inner.budget.take(now, inner.open.len()) {
-                    break;
-                }
-                inner.release(session);
-            }
-            inner.holding.pop_front();
-        }
-        inner.holding.front().map(|_| now + HELD_PERIOD)
+        self.lock()
+            .repeat(now, |inner, now| inner.pacer.step(now, Input::SendHeld))
     }
 
     pub(crate) fn inform(&self, session: SessionId, facts: Facts) {
-        let mut inner = self.lock();
-        if let Some(open) = inner.open.get_mut(&session) {
-            open.unsent.get_or_insert_default().add(facts);
-            inner.has_unsent = true;
-        }
+        self.lock().step(Input::Inform(session, facts));
     }
 
     /// Sends pending facts if a round is due. Returns when to call again if some are still pending.
     pub(crate) fn send_facts(&self, now: Instant) -> Option<Instant> {
-        let mut inner = self.lock();
-        let is_due = inner.has_unsent && inner.next_round.is_none_or(|at| at <= now);
-        if is_due && inner.round.is_empty() {
-            // An agent that is behind gets one message once it has caught up, not one per round.
-            let reads = |open: &Open| open.outbound.capacity() == OUTBOUND_QUEUE;
-            let ready = inner
-                .open
-                .iter()
-                .filter(|(_, open)| open.unsent.is_some() && reads(open));
-            inner.round = ready.rev().map(|(id, _)| *id).collect();
-        }
-        if is_due {
-            while let Some(&session) = inner.round.last() {
-                if let Some(later) = inner.facts_budget.used_up(now) {
-                    return Some(later);
-                }
-                inner.round.pop();
-                // Its assignments may have been waiting for these facts.
-                inner.release(session);
-                inner.send_unsent(session);
-            }
-            inner.has_unsent = inner.open.values().any(|open| open.unsent.is_some());
-            let pause = FACTS_PAUSE * u32::try_from(inner.open.len()).unwrap_or(u32::MAX);
-            inner.next_round = Some(now + pause.min(MAX_FACTS_PAUSE));
-        }
-        inner.next_round.filter(|_| inner.has_unsent)
+        self.lock().repeat(now, |inner, now| {
+            let open = &inner.open;
+            let has_read = |session: SessionId| {
+                open.get(&session)
+                    .is_some_and(|it| it.outbound.capacity() == OUTBOUND_QUEUE)
+            };
+            inner.pacer.step(now, Input::SendFacts(&has_read))
+        })
     }
 
     /// Whether the last [`Sessions::send_facts`] ran out of its budget.
     pub(crate) fn are_facts_queued(&self) -> bool {
-        !self.lock().round.is_empty()
+        self.lock().pacer.are_facts_queued()
     }
 
     /// This is never held back, because an agent repeats a report that is not acknowledged.
@@ -231,8 +192,7 @@ impl Sessions {
 
     /// Sends the last message of a session and closes it.
     pub(crate) fn left(&self, session: SessionId) {
-        self.lock().release(session);
-        self.lock().send_unsent(session);
+        self.lock().step(Input::Flush(session));
         self.send(session, Message::Left(Left {}));
         self.close(session);
     }
@@ -262,8 +222,8 @@ impl Sessions {
 
     pub(crate) fn close_all(&self) {
         let mut inner = self.lock();
-        for (_, open) in std::mem::take(&mut inner.open) {
-            open.closed.cancel();
+        for session in Vec::from_iter(inner.open.keys().copied()) {
+            inner.close(session);
         }
     }
 
@@ -287,15 +247,44 @@ impl Sessions {
 }
 
 impl Inner {
-    fn follow(&mut self, swarm: Swarm) {
-        if std::mem::replace(&mut self.swarm, swarm) == swarm {
-            return;
+    fn step(&mut self, input: Input<'_>) {
+        let outputs = self.pacer.step(self.origin.elapsed(), input);
+        self.execute(outputs);
+    }
+
+    /// Repeats a step until it must wait. `now` stays the same while facts are paid for by the clock, so the time that
+    /// sending takes uses up the budget too, and the lock is not held for longer than one burst.
+    fn repeat(
+        &mut self,
+        now: Instant,
+        step: fn(&mut Inner, Duration) -> Vec<Output>,
+    ) -> Option<Instant> {
+        let now = now.saturating_duration_since(self.origin);
+        loop {
+            let outputs = step(self, now);
+            let at = self.execute(outputs)?;
+            if at > now {
+                return Some(self.origin + at);
+            }
         }
-        let current = self.open.iter().filter(|(_, it)| it.agent != Agent::Older);
-        let paces = current.map(|(session, it)| (*session, swarm.pace(it.agent, &it.node)));
-        for (session, pace) in Vec::from_iter(paces) {
-            self.send(session, Message::Pace(pace));
+    }
+
+    /// Returns when to repeat the step.
+    fn execute(&mut self, outputs: Vec<Output>) -> Option<Duration> {
+        let mut repeat_at = None;
+        for output in outputs {
+            match output {
+                Output::Pace(session, pace) => {
+                    self.send(session, Message::Pace(encode_pace(pace)));
+                }
+                Output::Assignments(session, assignments) => {
+                    self.send(session, Message::Assignments((&assignments).into()));
+                }
+                Output::Facts(session, facts) => self.send_facts(session, facts),
+                Output::RepeatAt(at) => repeat_at = Some(at),
+            }
         }
+        repeat_at
     }
 
     fn send(&mut self, session: SessionId, content: Message) -> bool {
@@ -313,41 +302,8 @@ impl Inner {
         false
     }
 
-    /// Adds to what the next [`Sessions::send_held`] sends.
-    fn hold(&mut self, session: SessionId, assignments: Assignments) {
+    fn send_facts(&mut self, session: SessionId, facts: Facts) {
         let Some(open) = self.open.get_mut(&session) else {
-            return;
-        };
-        match &mut open.held {
-            Some(earlier) => held::append(earlier, assignments),
-            None => {
-                open.held = Some(assignments);
-                self.holding.push_back(session);
-            }
-        }
-        if open.held.as_ref().is_some_and(held::is_full) {
-            self.release(session);
-        }
-    }
-
-    fn release(&mut self, session: SessionId) {
-        let open = self.open.get_mut(&session);
-        if let Some(assignments) = open.and_then(|open| open.held.take()) {
-            self.assign(session, &assignments);
-        }
-    }
-
-    fn assign(&mut self, session: SessionId, assignments: &Assignments) {
-        // Send the facts first, because a task needs its networks.
-        self.send_unsent(session);
-        self.send(session, Message::Assignments(assignments.into()));
-    }
-
-    fn send_unsent(&mut self, session: SessionId) {
-        let Some(open) = self.open.get_mut(&session) else {
-            return;
-        };
-        let Some(facts) = open.unsent.take().map(UnsentFacts::into_facts) else {
             return;
         };
         let facts = match open.known.take() {
@@ -355,13 +311,14 @@ impl Inner {
             None => (&facts).into(),
         };
         let count = facts.put.len() + facts.removed.len();
-        self.facts_budget.spend(Instant::now(), count);
+        self.step(Input::FactsSent(count));
         self.send(session, Message::Facts(facts));
     }
 
     fn close(&mut self, session: SessionId) {
         if let Some(open) = self.open.remove(&session) {
             open.closed.cancel();
+            self.step(Input::Closed(session));
         }
     }
 }
@@ -381,11 +338,14 @@ mod tests {
     fn an_agent_keeps_within_the_deadlines_of_a_swarm_that_shrinks() {
         let swarm = |nodes| Swarm {
             period: leader::HEARTBEAT_PERIOD * if nodes > 1000 { 2 } else { 1 },
-            window: super::super::pace::window(nodes, wire::log::formats::NEWEST),
+            window: pacing::window(nodes, wire::log::formats::NEWEST),
         };
         let sessions = Sessions::default();
         let mut agent = open(&sessions, swarm(5000));
-        let (mut pace, mut messages) = (swarm(5000).pace(Agent::Current, &"a".into()), 0);
+        let (mut pace, mut messages) = (
+            encode_pace(swarm(5000).pace(Agent::Current, &"a".into())),
+            0,
+        );
         for nodes in (1..5000).rev() {
             sessions.follow(swarm(nodes));
             while let Ok(Ok(next)) = agent.outbound.try_recv() {

@@ -3,7 +3,6 @@
 use model::network::{Fact, FactKey, Facts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The time that one fact uses up. It costs the leader a third of that, and a mass start on overlay networks has millions.
 const TIME_PER_FACT: Duration = Duration::from_micros(8);
@@ -16,20 +15,18 @@ const MAX_DEBT: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(super) struct FactsBudget {
     /// When the facts so far will have been paid for.
-    paid_at: Option<Instant>,
+    paid_at: Duration,
 }
 
 impl FactsBudget {
     /// When to send again, if the budget is used up.
-    pub(super) fn used_up(&self, now: Instant) -> Option<Instant> {
-        let paid_at = self.paid_at.filter(|at| *at > now + BURST)?;
-        Some(paid_at - BURST / 2)
+    pub(super) fn used_up(&self, now: Duration) -> Option<Duration> {
+        (self.paid_at > now + BURST).then(|| self.paid_at - BURST / 2)
     }
 
-    pub(super) fn spend(&mut self, now: Instant, facts: usize) {
+    pub(super) fn spend(&mut self, now: Duration, facts: usize) {
         let cost = TIME_PER_FACT * u32::try_from(facts).unwrap_or(u32::MAX);
-        let paid_at = self.paid_at.map_or(now, |at| at.max(now)) + cost;
-        self.paid_at = Some(paid_at.min(now + MAX_DEBT));
+        self.paid_at = (self.paid_at.max(now) + cost).min(now + MAX_DEBT);
     }
 }
 
@@ -112,7 +109,7 @@ mod tests {
 
     #[test]
     fn facts_beyond_the_budget_do_not_block_others_for_long() {
-        let (mut budget, now) = (FactsBudget::default(), Instant::now());
+        let (mut budget, now) = (FactsBudget::default(), Duration::ZERO);
         budget.spend(now, 10_000_000);
         assert!(budget.used_up(now).is_some());
         assert_eq!(budget.used_up(now + MAX_DEBT), None);

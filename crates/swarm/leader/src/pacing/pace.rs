@@ -1,11 +1,10 @@
 //! How often each agent sends heartbeats, and how long it lets others go first at a new leader. Both follow the number
 //! of nodes, as the deadlines of this leader and of the next one do.
 
-use leader::{PROMPT_SESSIONS, TIME_PER_SESSION};
+use crate::{HEARTBEAT_PERIOD, Limits, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 use model::NodeId;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
-use wire::pb::dispatcher as pb;
 
 /// The time between the turns of two agents at a new leader: a few times the cost of a handshake and of comparing the
 /// node's tasks. If all came at once, the leader would serve nothing else for a while.
@@ -22,15 +21,16 @@ const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(2500);
 
 /// What the replicated state means for sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Swarm {
-    pub(super) period: Duration,
+pub struct Swarm {
+    /// The interval between heartbeats.
+    pub period: Duration,
     /// The time in which each node has one turn.
-    pub(super) window: Duration,
+    pub window: Duration,
 }
 
 /// Which heartbeat period an agent gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Agent {
+pub enum Agent {
     /// The agent of the leader's own node.
     Own,
     /// It follows changes of the period.
@@ -39,12 +39,24 @@ pub(crate) enum Agent {
     Older,
 }
 
+/// What one agent is told.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pace {
+    /// The interval between its heartbeats.
+    pub period: Duration,
+    /// How long it lets others go first at a new leader.
+    pub delay: Duration,
+    /// The time from one of its turns to the next.
+    pub window: Duration,
+}
+
 impl Swarm {
-    pub(crate) fn of(view: &store::Store, limits: &leader::Limits) -> Swarm {
-        let period = leader::heartbeat_period(view, limits);
+    /// Reads it from the replicated state.
+    pub fn of(view: &store::Store, limits: &Limits) -> Swarm {
+        let period = heartbeat_period(view, limits);
         Swarm {
             period: match view.format() < FORMAT_WITH_TURNS {
-                true => period.min(leader::HEARTBEAT_PERIOD),
+                true => period.min(HEARTBEAT_PERIOD),
                 false => period,
             },
             window: window(view.nodes().len(), view.format()),
@@ -52,25 +64,26 @@ impl Swarm {
     }
 
     /// A node's place in the window depends only on its ID, so the turns stay spread however the sessions were opened.
-    pub(super) fn pace(&self, agent: Agent, node: &NodeId) -> pb::Pace {
+    pub fn pace(&self, agent: Agent, node: &NodeId) -> Pace {
         let mut hasher = DefaultHasher::new();
         node.hash(&mut hasher);
         let place = hasher.finish() as f64 / u64::MAX as f64;
         let period = match agent {
             Agent::Own => OWN_HEARTBEAT_PERIOD,
             Agent::Current => self.period,
-            Agent::Older => self.period.min(leader::HEARTBEAT_PERIOD),
+            Agent::Older => self.period.min(HEARTBEAT_PERIOD),
         };
-        pb::Pace {
-            heartbeat_period: Some(period.into()),
-            reconnect_delay: Some(self.window.mul_f64(place).into()),
-            reconnect_window: Some(self.window.into()),
+        Pace {
+            period,
+            delay: self.window.mul_f64(place),
+            window: self.window,
         }
     }
 }
 
-/// The turns are rounded down to two significant bits, because each change is a message to all nodes.
-pub(super) fn window(nodes: usize, format: u32) -> Duration {
+/// The time for the turns of all nodes. They are rounded down to two significant bits, because each change is a message
+/// to all nodes.
+pub fn window(nodes: usize, format: u32) -> Duration {
     let turns = nodes.saturating_sub(PROMPT_SESSIONS);
     if turns == 0 || format < FORMAT_WITH_TURNS {
         return Duration::ZERO;
@@ -93,9 +106,8 @@ mod tests {
         let mut quarters = [0; 4];
         for node in 0..1000 {
             let pace = swarm.pace(Agent::Older, &node.to_string().into());
-            assert_eq!(pace.heartbeat_period, Some(leader::HEARTBEAT_PERIOD.into()));
-            let delay = Duration::try_from(pace.reconnect_delay.unwrap()).unwrap();
-            quarters[(delay.div_duration_f64(swarm.window) * 4.0) as usize] += 1;
+            assert_eq!(pace.period, HEARTBEAT_PERIOD);
+            quarters[(pace.delay.div_duration_f64(swarm.window) * 4.0) as usize] += 1;
         }
         assert!(quarters.iter().all(|it| *it > 150), "{quarters:?}");
     }

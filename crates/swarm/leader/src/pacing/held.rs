@@ -3,7 +3,6 @@
 
 use model::assignment::{AssignmentChange, Assignments};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The time that one message uses up: 500 a second in the long run, as for facts.
 const TIME_PER_MESSAGE: Duration = Duration::from_millis(2);
@@ -19,17 +18,17 @@ const MAX_SECRET_OR_CONFIG_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Budget {
     /// When the messages so far will have been paid for.
-    paid_at: Option<Instant>,
+    paid_at: Duration,
 }
 
 impl Budget {
     /// Pays for one message, if the budget allows it.
-    pub(super) fn take(&mut self, now: Instant, sessions: usize) -> bool {
+    pub(super) fn take(&mut self, now: Duration, sessions: usize) -> bool {
         let burst = u32::try_from(BURST + 2 * sessions).unwrap_or(u32::MAX);
-        let paid_at = self.paid_at.map_or(now, |at| at.max(now));
+        let paid_at = self.paid_at.max(now);
         let is_allowed = paid_at < now + TIME_PER_MESSAGE * burst;
         if is_allowed {
-            self.paid_at = Some(paid_at + TIME_PER_MESSAGE);
+            self.paid_at = paid_at + TIME_PER_MESSAGE;
         }
         is_allowed
     }

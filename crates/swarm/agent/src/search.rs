@@ -1,0 +1,243 @@
+//! Decides which managers an agent without a session asks, and when. In a small swarm it asks all at once, so that hosts
+//! that are down cause no delay. In a large swarm, nodes take turns at a new leader. Between its turns, a node keeps
+//! asking its last leader, because only its own session may have ended.
+//!
+//! [`Search::step`] is pure, and the same code in production and in the simulator. Times count from the agent's start.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// Timeout for opening a session. A round trip or two and a TLS handshake take milliseconds, while a host that is down
+/// never responds.
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Initial backoff after no session could be opened.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// Maximum backoff, which bounds how late a node notices that a leader is back.
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// How long managers must refuse this node before it counts as removed. A newly elected leader may not know of a node
+/// that has just joined, and removal is irreversible.
+const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
+/// Maximum managers to try in one round. A cluster seldom has more than seven.
+const MAX_ATTEMPTS: usize = 16;
+
+/// An event that the search handles.
+#[derive(Debug)]
+pub enum Input {
+    /// A round begins with these addresses, the likeliest leader first.
+    Begin(Vec<String>),
+    /// The node has heard of a manager at this address during a round.
+    Announced(String),
+    /// The attempt at this address has failed.
+    Failed(String, Failure),
+    /// The time of an [`Output::WakeAt`] has come.
+    Tick,
+}
+
+/// Why an attempt has failed.
+#[derive(Debug)]
+pub enum Failure {
+    /// The connection failed or timed out.
+    NoAnswer,
+    /// The manager is not the leader. It may have named the leader's address.
+    NotLeader(Option<String>),
+    /// The manager does not accept this node.
+    Refused,
+    /// The manager and the node disagree about a restore of the swarm.
+    Restored,
+}
+
+/// An action for the agent. The search ends with the first attempt that succeeds.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Try to open a session.
+    Ask {
+        /// The manager's address.
+        addr: String,
+        /// When to give up. It covers the nodes that may be ahead of this one.
+        timeout: Duration,
+    },
+    /// Send [`Input::Tick`] at this time. It holds until the next step.
+    WakeAt(Duration),
+    /// All attempts of the round have failed.
+    RoundFailed {
+        /// Whether the node counts as removed from the swarm.
+        is_refused: bool,
+        /// When to begin the next round.
+        next_at: Duration,
+    },
+}
+
+/// The search for the leader, from the agent's start or the end of a session until the next session.
+#[derive(Debug, Default)]
+pub struct Search {
+    /// It is forgotten when it says that it no longer leads.
+    last_leader: Option<String>,
+    /// When the last session ended.
+    lost_at: Duration,
+    turn_at: Duration,
+    /// The time from one turn of a node to its next, so that managers get attempts at an even rate even if all fail.
+    window: Duration,
+    /// The pause after the last round.
+    backoff: Duration,
+    refused_since: Option<Duration>,
+    round: Round,
+}
+
+/// Asks each manager once.
+#[derive(Debug, Default)]
+struct Round {
+    waiting: VecDeque<String>,
+    asked: BTreeSet<String>,
+    attempts: Vec<Attempt>,
+    /// Whether the answer of a manager other than the last leader is awaited.
+    is_asking: bool,
+    /// A manager that redirects the node outweighs any that refuse it.
+    is_refused: Option<bool>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    addr: String,
+    is_last_leader: bool,
+    /// `None` while it runs.
+    starts_at: Option<Duration>,
+}
+
+impl Search {
+    /// Follows a session with `leader` that ended `now`. The node's first turn is after `delay`.
+    pub fn after_session(
+        now: Duration,
+        leader: String,
+        delay: Duration,
+        window: Duration,
+    ) -> Search {
+        Search {
+            last_leader: Some(leader),
+            lost_at: now,
+            turn_at: now + delay,
+            window,
+            ..Search::default()
+        }
+    }
+
+    /// Handles one input. Until the round has failed, an attempt is running or the outputs have a wake-up time.
+    pub fn step(&mut self, now: Duration, input: Input) -> Vec<Output> {
+        match input {
+            Input::Begin(mut addrs) => {
+                addrs.sort_by_key(|addr| self.last_leader.as_ref() != Some(addr));
+                self.round = Round {
+                    waiting: addrs.into(),
+                    ..Round::default()
+                };
+            }
+            // Attempts at addresses that are gone take seconds to fail, so this one does not wait for them.
+            Input::Announced(addr) => {
+                self.round.waiting.push_front(addr);
+                self.round.is_asking = false;
+            }
+            Input::Failed(addr, failure) => self.failed(now, &addr, failure),
+            Input::Tick => {}
+        }
+        self.plan_attempts(now);
+        if self.round.attempts.is_empty() {
+            return vec![self.end_round(now)];
+        }
+        let mut out = Vec::new();
+        for attempt in &mut self.round.attempts {
+            if attempt.starts_at.take_if(|at| *at <= now).is_some() {
+                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + self.window);
+                out.push(Output::Ask { addr, timeout });
+            }
+        }
+        let starts = self.round.attempts.iter().filter_map(|it| it.starts_at);
+        out.extend(starts.min().map(Output::WakeAt));
+        out
+    }
+
+    fn plan_attempts(&mut self, now: Duration) {
+        let round = &mut self.round;
+        // In a large swarm, the handshakes count for more than the delay, and the first manager names the leader.
+        while (self.window.is_zero() || !round.is_asking)
+            && let Some(addr) = round.waiting.pop_front()
+        {
+            if round.asked.len() < MAX_ATTEMPTS && round.asked.insert(addr.clone()) {
+                let is_last_leader = self.last_leader.as_ref() == Some(&addr);
+                round.is_asking |= !is_last_leader;
+                round.attempts.push(Attempt {
+                    addr,
+                    is_last_leader,
+                    starts_at: Some(if is_last_leader { now } else { self.turn_at }),
+                });
+            }
+        }
+    }
+
+    fn failed(&mut self, now: Duration, addr: &str, failure: Failure) {
+        let round = &mut self.round;
+        let Some(index) = round.attempts.iter().position(|it| it.addr == addr) else {
+            return;
+        };
+        // Each pause is as long as the loss so far, so the attempts of all nodes thin out.
+        let retry_at = now + now.saturating_sub(self.lost_at).max(BACKOFF_MIN);
+        if matches!(failure, Failure::NoAnswer) && retry_at < self.turn_at {
+            round.attempts[index].starts_at = Some(retry_at);
+            return;
+        }
+        let is_last_leader = round.attempts.remove(index).is_last_leader;
+        round.is_asking &= is_last_leader;
+        match failure {
+            Failure::NotLeader(leader) => {
+                if is_last_leader {
+                    self.last_leader = None;
+                }
+                round.is_refused = Some(false);
+                if let Some(leader) = leader {
+                    round.waiting.push_front(leader);
+                }
+            }
+            Failure::Refused => round.is_refused = round.is_refused.or(Some(true)),
+            Failure::NoAnswer | Failure::Restored => {}
+        }
+    }
+
+    fn end_round(&mut self, now: Duration) -> Output {
+        match self.round.is_refused {
+            Some(true) => self.refused_since = self.refused_since.or(Some(now)),
+            Some(false) => self.refused_since = None,
+            None => {}
+        }
+        // With a single manager, nothing has waited for the turn yet.
+        let ends_at = self.turn_at.max(now);
+        self.turn_at = (self.turn_at + self.window).max(ends_at);
+        self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        Output::RoundFailed {
+            is_refused: self
+                .refused_since
+                .is_some_and(|at| at + REFUSAL_PERIOD <= now),
+            next_at: ends_at + self.backoff,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ask(addr: &str) -> Output {
+        let (addr, timeout) = (addr.to_owned(), ATTEMPT_TIMEOUT);
+        Output::Ask { addr, timeout }
+    }
+
+    #[test]
+    fn an_unreachable_manager_does_not_delay_finding_the_leader() {
+        let (now, addrs) = (Duration::ZERO, ["silent", "follower", "other"]);
+        let after_session = Search::after_session(now, "silent".into(), now, Duration::ZERO);
+        for mut search in [Search::default(), after_session] {
+            let begin = Input::Begin(addrs.map(String::from).into());
+            assert_eq!(search.step(now, begin), addrs.map(ask));
+            let redirect = Failure::NotLeader(Some("leader".into()));
+            let failed = Input::Failed("follower".into(), redirect);
+            assert_eq!(search.step(now, failed), [ask("leader")]);
+        }
+    }
+}
