@@ -83,6 +83,16 @@ impl From<ControlError> for ApiError {
     }
 }
 
+impl From<backend::Error> for ApiError {
+    fn from(error: backend::Error) -> ApiError {
+        match error {
+            backend::Error::Status(status, text) => ApiError::new(status, text),
+            backend::Error::Control(error) => error.into(),
+            backend::Error::Container(error) => error.into(),
+        }
+    }
+}
+
 impl From<FindError> for ApiError {
     fn from(error: FindError) -> ApiError {
         let status = match error {

@@ -6,13 +6,11 @@
 
 mod address;
 mod auth;
-pub mod backend;
 mod body;
 mod build;
 mod container;
 mod convert;
 mod error;
-pub mod events;
 mod filter;
 mod frame;
 mod hijack;
@@ -34,6 +32,7 @@ mod scope;
 mod server;
 mod version;
 
+pub use backend::{self, ENGINE_VERSION, events};
 pub use build::Builds;
 pub use error::ApiError;
 pub use host_audit::HostAudit;
@@ -41,6 +40,3 @@ pub use peer::Peer;
 pub use pins::Lookups;
 pub use quota::{Quota, Share};
 pub use server::{Api, serve, serve_connections, serve_users};
-
-/// Starling's own version: that of the engine component in `/version`, and of the `Server` header.
-pub const ENGINE_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -83,9 +83,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("api-types", &["notation"]),
     ("compose", &["notation", "api-types"]),
     (
+        "backend",
+        &["metrics", "api-types", "model", "images", "engine"],
+    ),
+    (
         "api",
         &[
-            "metrics",
+            "backend",
             "api-types",
             "notation",
             "model",
@@ -195,7 +199,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "engine",
             "executor",
             "api-types",
-            "api",
+            "backend",
         ],
     ),
 ];

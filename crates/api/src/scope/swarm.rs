@@ -1,7 +1,6 @@
 //! The swarm, as a deployer sees it. An object of another stack looks like one that does not exist.
 
-use crate::ApiError;
-use crate::backend::{Init, Join, Local, Restore, SignedUser, Swarm};
+use crate::backend::{Error, Init, Join, Local, Restore, SignedUser, Swarm};
 use api_types::backup::Restored;
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
@@ -176,8 +175,8 @@ impl Swarm for Scoped {
         self.refuse()
     }
 
-    async fn unlock(&self, _: &str) -> Result<(), ApiError> {
-        Ok(self.refuse()?)
+    async fn unlock(&self, _: &str) -> Result<(), Error> {
+        self.refuse().map_err(Error::Control)
     }
 
     /// The key has no effect until the leader accepts it.

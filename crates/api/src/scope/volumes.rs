@@ -1,9 +1,9 @@
 //! This host's volumes, as a deployer sees them.
 
-use crate::ApiError;
-use crate::backend::{ListedVolume, Volumes, WantedVolume};
+use crate::backend::{Error, ListedVolume, Volumes, WantedVolume};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
+use http::StatusCode;
 use model::Actor;
 use std::sync::Arc;
 
@@ -22,18 +22,17 @@ impl Scoped {
             .then_some(volume)
     }
 
-    fn refusal(&self) -> ApiError {
-        access::denied(
+    fn refusal(&self) -> Error {
+        Error::Control(access::denied(
             &self.actor,
             "only an admin may create and remove a host's volumes",
-        )
-        .into()
+        ))
     }
 }
 
 #[async_trait]
 impl Volumes for Scoped {
-    async fn list(&self) -> Result<Vec<ListedVolume>, ApiError> {
+    async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
         let shown = |ListedVolume { volume, in_use }| {
             self.shown(volume)
                 .map(|volume| ListedVolume { volume, in_use })
@@ -47,20 +46,22 @@ impl Volumes for Scoped {
             .collect())
     }
 
-    async fn inspect(&self, name: &str) -> Result<Volume, ApiError> {
+    async fn inspect(&self, name: &str) -> Result<Volume, Error> {
         let volume = self.shown(self.all.inspect(name).await?);
-        volume.ok_or_else(|| ApiError::not_found(format!("get {name}: no such volume")))
+        volume.ok_or_else(|| {
+            Error::Status(StatusCode::NOT_FOUND, format!("get {name}: no such volume"))
+        })
     }
 
-    async fn create(&self, _: VolumeCreateRequest) -> Result<Volume, ApiError> {
+    async fn create(&self, _: VolumeCreateRequest) -> Result<Volume, Error> {
         Err(self.refusal())
     }
 
-    async fn remove(&self, _: &str, _: bool) -> Result<(), ApiError> {
+    async fn remove(&self, _: &str, _: bool) -> Result<(), Error> {
         Err(self.refusal())
     }
 
-    async fn prune(&self, _: WantedVolume) -> Result<VolumePruneResponse, ApiError> {
+    async fn prune(&self, _: WantedVolume) -> Result<VolumePruneResponse, Error> {
         Err(self.refusal())
     }
 }

@@ -1,11 +1,11 @@
 //! In-memory backends. They store objects, check versions and names as the real store does, and record the requests
 //! that they receive.
 
+use api::Api;
 use api::backend::{
-    Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedVolume,
+    Error, Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedVolume,
 };
 use api::events::EventHub;
-use api::{Api, ApiError};
 use api_types::swarm::TlsInfo;
 use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
@@ -530,7 +530,7 @@ impl Swarm for Fake {
     async fn leave(&self, _: bool) -> Result<(), ControlError> {
         Ok(())
     }
-    async fn unlock(&self, _: &str) -> Result<(), ApiError> {
+    async fn unlock(&self, _: &str) -> Result<(), Error> {
         unreachable!("this manager is never locked")
     }
     fn new_unlock_key(&self) -> model::cluster::UnlockKey {
@@ -606,13 +606,13 @@ impl Swarm for Fake {
     }
 }
 
-fn no_volume(name: &str) -> ApiError {
-    ApiError::not_found(format!("get {name}: no such volume"))
+fn no_volume(name: &str) -> Error {
+    Error::Status(StatusCode::NOT_FOUND, format!("get {name}: no such volume"))
 }
 
 #[async_trait]
 impl Volumes for Fake {
-    async fn list(&self) -> Result<Vec<ListedVolume>, ApiError> {
+    async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
         let panics = self.state().panics;
         assert!(!panics, "hunter2");
         let state = self.state();
@@ -622,14 +622,14 @@ impl Volumes for Fake {
         });
         Ok(listed.collect())
     }
-    async fn inspect(&self, name: &str) -> Result<Volume, ApiError> {
+    async fn inspect(&self, name: &str) -> Result<Volume, Error> {
         self.state()
             .volumes
             .get(name)
             .cloned()
             .ok_or_else(|| no_volume(name))
     }
-    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, ApiError> {
+    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error> {
         let volume = Volume {
             name: request.name.clone(),
             driver: "local".into(),
@@ -640,11 +640,11 @@ impl Volumes for Fake {
         self.state().volumes.insert(request.name, volume.clone());
         Ok(volume)
     }
-    async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError> {
+    async fn remove(&self, name: &str, force: bool) -> Result<(), Error> {
         if name == "used" {
-            return Err(ApiError::new(
+            return Err(Error::Status(
                 StatusCode::CONFLICT,
-                "remove used: volume is in use",
+                "remove used: volume is in use".into(),
             ));
         }
         let removed = self.state().volumes.remove(name);
@@ -653,7 +653,7 @@ impl Volumes for Fake {
         }
         Ok(())
     }
-    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError> {
+    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, Error> {
         let mut state = self.state();
         let gone: Vec<_> = state
             .volumes

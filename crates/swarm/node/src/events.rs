@@ -1,7 +1,7 @@
 //! Converts container and cluster changes to API events.
 
 use super::host::unix_nanos;
-use api::events::{
+use backend::events::{
     EventHub, TaskChange, event, of_network, of_node, of_secret_or_config, of_service,
 };
 use engine::{ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};

@@ -4,7 +4,7 @@ use crate::Swarm;
 use crate::host::{Host, unix_nanos};
 use crate::membership::Parts;
 use agent::AgentStatus;
-use api::events::{EventHub, of_removal};
+use backend::events::{EventHub, of_removal};
 use engine::Engine;
 use images::ImageId;
 use manager::Connector;

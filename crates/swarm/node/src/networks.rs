@@ -11,7 +11,7 @@ use super::host::Host;
 use super::sockets::SocketHolder;
 use agent::{ExecError, ProgressFn};
 use anyhow::Context;
-use api::events::EventHub;
+use backend::events::EventHub;
 use engine::Engine;
 use futures_util::future::BoxFuture;
 use isolation::lock;

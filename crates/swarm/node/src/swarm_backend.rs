@@ -5,10 +5,10 @@ use crate::address;
 use crate::host::Host;
 use crate::membership::leave_nothing;
 use crate::swarm;
-use api::backend::{self, Init, Join, Local};
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
+use backend::{Init, Join, Local};
 use executor::Tasks;
 use futures_util::stream::BoxStream;
 use model::cluster::{LabelledToken, RootCa};
@@ -192,7 +192,7 @@ impl backend::Swarm for SwarmBackend {
             .unwrap_or_else(|error| Err(ControlError::Unavailable(error.to_string())))
     }
 
-    async fn unlock(&self, key: &str) -> Result<(), api::ApiError> {
+    async fn unlock(&self, key: &str) -> Result<(), backend::Error> {
         use http::StatusCode;
         use swarm::UnlockError;
         self.swarm.unlock(key).await.map_err(|error| {
@@ -202,7 +202,7 @@ impl backend::Swarm for SwarmBackend {
                 UnlockError::WrongKey { .. } => StatusCode::UNAUTHORIZED,
                 UnlockError::Failed(_) => StatusCode::SERVICE_UNAVAILABLE,
             };
-            api::ApiError::new(status, error.to_string())
+            backend::Error::Status(status, error.to_string())
         })
     }
 

@@ -2,11 +2,10 @@
 
 use crate::Swarm;
 use crate::claims::Claims;
-use api::ApiError;
-use api::backend::{ListedVolume, Volumes, WantedVolume};
 use api_types::Timestamp;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
+use backend::{Error, ListedVolume, Volumes, WantedVolume};
 use engine::{Engine, LOCAL_DRIVER, Phase, RemoveError, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
 use notation::error::with_causes;
@@ -15,14 +14,14 @@ use notation::error::with_causes;
 pub struct EngineVolumes(pub Engine, pub Swarm);
 
 /// Converts to an API error whose text includes all causes.
-fn refused(error: VolumeError) -> ApiError {
+fn refused(error: VolumeError) -> Error {
     let status = match &error {
         VolumeError::NotFound(_) | VolumeError::Driver(_) => StatusCode::NOT_FOUND,
         VolumeError::InUse { .. } => StatusCode::CONFLICT,
         VolumeError::Invalid(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    ApiError::new(status, with_causes(&error))
+    Error::Status(status, with_causes(&error))
 }
 
 /// Docker prints maps that are empty as `null`.
@@ -45,7 +44,7 @@ fn shown(volume: &engine::Volume) -> Volume {
 
 #[async_trait]
 impl Volumes for EngineVolumes {
-    async fn list(&self) -> Result<Vec<ListedVolume>, ApiError> {
+    async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
         let listed = |view: VolumeView| ListedVolume {
             volume: shown(&view.volume),
             in_use: !view.users.is_empty(),
@@ -53,12 +52,12 @@ impl Volumes for EngineVolumes {
         Ok(self.0.volumes().into_iter().map(listed).collect())
     }
 
-    async fn inspect(&self, name: &str) -> Result<Volume, ApiError> {
+    async fn inspect(&self, name: &str) -> Result<Volume, Error> {
         let found = self.0.volume(name);
         found.map(|view| shown(&view.volume)).map_err(refused)
     }
 
-    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, ApiError> {
+    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error> {
         let request = VolumeRequest {
             name: request.name,
             driver: request.driver,
@@ -69,14 +68,14 @@ impl Volumes for EngineVolumes {
         made.map(|view| shown(&view.volume)).map_err(refused)
     }
 
-    async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError> {
+    async fn remove(&self, name: &str, force: bool) -> Result<(), Error> {
         let engine = &self.0;
         // If the volume is in use or does not exist, the engine returns Docker's error.
         if let Ok(view) = engine.volume(name)
             && self.is_unused(&view)
         {
             let conflict =
-                |why: String| ApiError::new(StatusCode::CONFLICT, format!("remove {name}: {why}"));
+                |why: String| Error::Status(StatusCode::CONFLICT, format!("remove {name}: {why}"));
             let claims = Claims::ask(&self.1).await;
             claims
                 .release(engine, name, force)
@@ -85,14 +84,14 @@ impl Volumes for EngineVolumes {
             for id in &view.users {
                 match engine.remove(id, false).await {
                     Ok(()) | Err(RemoveError::Find(_)) => {}
-                    Err(error) => return Err(error.into()),
+                    Err(error) => return Err(Error::Container(error)),
                 }
             }
         }
         engine.remove_volume(name, force).await.map_err(refused)
     }
 
-    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError> {
+    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, Error> {
         let (claims, engine) = (Claims::ask(&self.1).await, self.0.clone());
         let (keep, kept) = std::sync::mpsc::channel();
         let wanted = move |volume: &engine::Volume| {

@@ -99,7 +99,7 @@ fn encode(snapshot: &Snapshot, stale: bool) -> Option<Vec<u8>> {
         cluster_id: snapshot.cluster.as_ref()?.id.to_string(),
         index: snapshot.index,
         created_at: notation::time::format(unix_nanos() / NANOS_PER_SECOND, 0),
-        version: api::ENGINE_VERSION.into(),
+        version: backend::ENGINE_VERSION.into(),
         state_format: snapshot.format.max(wire::log::formats::OLDEST),
         stale,
         nodes: snapshot.nodes.len(),

@@ -1,7 +1,7 @@
 //! This node's swarm status, from local information only.
 
 use super::{Phase, Swarm};
-use api::backend::LocalState;
+use backend::LocalState;
 use model::cluster::LabelledToken;
 use model::{Cluster, NodeId, Role};
 use pki::JoinToken;

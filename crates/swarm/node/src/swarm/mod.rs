@@ -26,7 +26,7 @@ mod route;
 mod state;
 mod user_port;
 
-pub use api::backend::LocalState;
+pub use backend::LocalState;
 pub use ca_client::{enroll, until_outdated};
 pub use error::SwarmError;
 pub use force_new_cluster::{Addresses, Recover};

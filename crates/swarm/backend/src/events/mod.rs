@@ -84,7 +84,7 @@ impl Ring {
 
 /// Which past events a subscriber requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replay {
+pub enum Replay {
     /// No past events.
     Nothing,
     /// All retained events.
@@ -97,13 +97,13 @@ pub(crate) enum Replay {
 
 /// The error for an index whose following events are no longer retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EventsExpired {
+pub struct EventsExpired {
     /// The index after which events are retained, or `None` if this host knows no index.
-    pub(crate) kept_after: Option<u64>,
+    pub kept_after: Option<u64>,
 }
 
 /// The retained events in time order, and a receiver for new ones.
-pub(crate) type Subscription = (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>);
+pub type Subscription = (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>);
 
 impl Default for EventHub {
     fn default() -> Self {
@@ -164,7 +164,7 @@ impl EventHub {
     }
 
     /// Returns a token that is canceled when this manager next misses cluster events.
-    pub(crate) fn next_gap(&self) -> CancellationToken {
+    pub fn next_gap(&self) -> CancellationToken {
         let kept = isolation::lock(&self.0.kept);
         kept.gap.clone()
     }
@@ -180,11 +180,7 @@ impl EventHub {
     }
 
     /// Returns the retained events and a receiver for new ones. Task events are included only if `tasks` is set.
-    pub(crate) fn subscribe(
-        &self,
-        past: Replay,
-        tasks: bool,
-    ) -> Result<Subscription, EventsExpired> {
+    pub fn subscribe(&self, past: Replay, tasks: bool) -> Result<Subscription, EventsExpired> {
         let kept = isolation::lock(&self.0.kept);
         let rings = [Some(&kept.swarm), tasks.then_some(&kept.tasks)];
         let rings: Vec<_> = rings.into_iter().flatten().collect();
@@ -229,9 +225,9 @@ impl EventHub {
 }
 
 /// The type of task events, which Docker's clients do not know.
-pub(crate) const TASK: &str = "task";
+pub const TASK: &str = "task";
 /// The type of the events that repeat this host's audit records. Only admins get them, and only on request.
-pub(crate) const AUDIT: &str = "audit";
+pub const AUDIT: &str = "audit";
 
 /// An event with everything that Docker prints. `scope` is `local` or `swarm`; `at` is in Unix nanoseconds.
 pub fn event(

@@ -1,6 +1,13 @@
-//! The API's backends: the cluster, this host's volumes, and information about this host.
+//! The HTTP API's backends: the cluster, this host's volumes, information about this host, and events.
+//!
+//! `node` implements what `api` calls. Neither depends on the other, so they compile in parallel.
+#![forbid(unsafe_code)]
 
-use crate::ApiError;
+mod error;
+pub mod events;
+
+pub use error::Error;
+
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
 use api_types::system;
@@ -15,6 +22,9 @@ use model::task::GenericResource;
 use model::{Actor, NodeId};
 use std::sync::Arc;
 use tokio::io::DuplexStream;
+
+/// Starling's own version: that of the engine component in `/version`, and of the `Server` header.
+pub const ENGINE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// This host's access to a swarm, whether or not it is a member of one.
 #[async_trait]
@@ -33,7 +43,7 @@ pub trait Swarm: Send + Sync + 'static {
     /// Leaves the cluster.
     async fn leave(&self, force: bool) -> Result<(), ControlError>;
     /// Starts this manager, if it is locked and this is its key.
-    async fn unlock(&self, key: &str) -> Result<(), ApiError>;
+    async fn unlock(&self, key: &str) -> Result<(), Error>;
     /// Generates an unlock key for the cluster's spec.
     fn new_unlock_key(&self) -> UnlockKey;
     /// Notes that a client is being sent the unlock key, and returns its fingerprint.
@@ -52,7 +62,7 @@ pub trait Swarm: Send + Sync + 'static {
         selector: LogSelector,
         options: LogOptions,
     ) -> Result<BoxStream<'static, Result<LogMessage, String>>, ControlError>;
-    /// Connects to the API of a node, which treats this host as a [`crate::Peer::Manager`].
+    /// Connects to the API of a node, which treats this host as a manager.
     async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError>;
     /// The join tokens of workers and of managers.
     fn join_tokens(&self, cluster: &Cluster) -> (String, String);
@@ -197,16 +207,16 @@ impl LocalState {
 #[async_trait]
 pub trait Volumes: Send + Sync + 'static {
     /// All volumes, by name.
-    async fn list(&self) -> Result<Vec<ListedVolume>, ApiError>;
+    async fn list(&self) -> Result<Vec<ListedVolume>, Error>;
     /// The volume of this name; 404 with Docker's `get NAME: no such volume`.
-    async fn inspect(&self, name: &str) -> Result<Volume, ApiError>;
+    async fn inspect(&self, name: &str) -> Result<Volume, Error>;
     /// Creates a volume, or returns the existing one of that name. A volume without a name gets a generated one and
     /// Docker's label for anonymous volumes. Fails with 400 for an invalid name or option.
-    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, ApiError>;
+    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error>;
     /// Removes a volume and its files. Fails with 404 if it is missing (unless `force`), and 409 if it is in use.
-    async fn remove(&self, name: &str, force: bool) -> Result<(), ApiError>;
+    async fn remove(&self, name: &str, force: bool) -> Result<(), Error>;
     /// Removes the unused volumes that `wanted` selects.
-    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, ApiError>;
+    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, Error>;
 }
 
 /// A volume in a list.
