@@ -1,4 +1,4 @@
-//! The stacks of `docs/https.md`, with real Traefik, and Pebble as the ACME server. Needs root.
+//! The stacks of `docs/guides/https.md`, with real Traefik, and Pebble as the ACME server. Needs root.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use test_support::not_checked;
 
-const PAGE: &str = include_str!("../../../docs/https.md");
+const PAGE: &str = include_str!("../../../docs/guides/https.md");
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients");
 const PEBBLE: &str = "/usr/bin/pebble";
 const WWW: &str = "www.example.com";

@@ -70,7 +70,7 @@ fn the_readme_s_examples_run() -> Result<()> {
 fn the_first_guide_s_examples_run() -> Result<()> {
     let cluster = start(2)?;
     let mut token = String::new();
-    for example in examples(include_str!("../../../docs/first-cluster.md")) {
+    for example in examples(include_str!("../../../docs/start/first-cluster.md")) {
         let mut hosts = HOSTS.iter();
         let on = hosts.find(|(name, ..)| example.starts_with(&format!("# On {name}\n")));
         let (.., host) = on.with_context(|| format!("no host is named in {example}"))?;

@@ -1,4 +1,4 @@
-//! A real Docker swarm on two hosts moves to a Starling swarm on the same hosts, as docs/migrating.md describes. Needs
+//! A real Docker swarm on two hosts moves to a Starling swarm on the same hosts, as docs/guides/migrating.md describes. Needs
 //! root.
 
 use std::fs;
@@ -178,8 +178,9 @@ impl Move {
             &[],
         )?;
         // Docker drops forwarded packets unless forwarding was on before its start.
-        let manual =
-            fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/migrating.md"))?;
+        let manual = fs::read_to_string(
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/migrating.md"),
+        )?;
         let rules = manual.lines().find(|line| line.contains("iptables -I"));
         let rules = rules.context("the manual has no firewall rules")?;
         for host in self.cluster.hosts() {

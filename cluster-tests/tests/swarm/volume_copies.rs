@@ -29,7 +29,7 @@ fn listed(manager: &Host, words: &str) -> Result<String> {
 
 /// The commands of the manual's section, with `archive` as their file.
 fn manual(section: &str, archive: &str) -> Result<Vec<String>> {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/volumes.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/concepts/volumes.md");
     let page = fs::read_to_string(page)?;
     let (_, rest) = page.split_once(section).context("no such section")?;
     let example = rest.split("```").nth(1).context("no example")?;

@@ -1,7 +1,7 @@
 //! Builds images: executes a Dockerfile's plan and maintains the build cache.
 //!
 //! [`Builder::solve`] creates the layers, and [`Builder::export`] writes them to the outputs. The client is a
-//! [`Session`] and listens to [`Progress`]; this crate does not know the transport. `docs/builds.md` is the user's manual.
+//! [`Session`] and listens to [`Progress`]; this crate does not know the transport. `docs/reference/builds.md` is the user's manual.
 #![forbid(unsafe_code)]
 
 mod attributes;

@@ -77,7 +77,7 @@ fn every_command_that_a_message_or_the_troubleshooting_page_quotes_is_known() {
             commands.extend(found.map(|it| (it.to_owned(), file.clone())));
         }
     }
-    let file = root.join("docs/troubleshooting.md");
+    let file = root.join("docs/guides/troubleshooting.md");
     let page = fs::read_to_string(&file).unwrap();
     let blocks = page.lines().filter_map(|it| it.strip_prefix("starling "));
     let inline = [quoted(&page, '`', "starling "), quoted(&page, '`', "")].concat();

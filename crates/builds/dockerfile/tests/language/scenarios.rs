@@ -62,7 +62,7 @@ fn each_scenario_matches_its_transcript() {
 fn the_manual_names_a_scenario_for_each_instruction_and_flag() {
     let (all, manual) = (
         all(),
-        include_str!("../../../../../docs/dockerfile-reference.md"),
+        include_str!("../../../../../docs/reference/dockerfile.md"),
     );
     let rows: Vec<Vec<&str>> = manual
         .lines()

@@ -3,7 +3,7 @@
 use compose::containers::{self, Found, UpOptions};
 use compose::*;
 
-const MANUAL: &str = include_str!("../../../../../docs/compose-reference.md");
+const MANUAL: &str = include_str!("../../../../../docs/reference/compose-keys.md");
 /// The base file that the examples are merged over.
 const BASE: &str = "
 services:
