@@ -4,20 +4,23 @@ mod found;
 mod query;
 
 use crate::DecodeError;
-use crate::convert::enums::Enumeration;
-use crate::convert::maybe;
+use crate::convert::Wire;
+use crate::convert::rules::{Required, Rule};
 use crate::error::need;
 use crate::pb::control::{self as pb, write_request};
 use model::control::{ControlError, Write, WriteRequest, Written};
+use model::{NodeId, ServiceId, TaskId};
 use std::sync::Arc;
+
+const SECRET_OR_CONFIG_SPEC: Required = Required("the spec of a secret or config");
 
 impl From<&WriteRequest> for pb::WriteRequest {
     fn from(request: &WriteRequest) -> Self {
         pb::WriteRequest {
-            id: Some(request.id.into()),
+            id: Some(request.id.to_wire()),
             actor: Some(request.actor.as_ref().into()),
             write: Some(write_write(&request.write)),
-            retry_after: request.retry_after.map(Into::into),
+            retry_after: request.retry_after.to_wire(),
         }
     }
 }
@@ -27,9 +30,9 @@ impl TryFrom<pb::WriteRequest> for WriteRequest {
     fn try_from(request: pb::WriteRequest) -> Result<Self, DecodeError> {
         Ok(WriteRequest {
             write: read_write(request.write)?,
-            actor: Arc::new(maybe(request.actor)?.unwrap_or_else(model::Actor::root)),
-            id: need("the id of a request", request.id)?.into(),
-            retry_after: request.retry_after.map(Into::into),
+            actor: Arc::new(Option::from_wire(request.actor)?.unwrap_or_else(model::Actor::root)),
+            id: Required("the id of a request").read(request.id)?,
+            retry_after: Wire::from_wire(request.retry_after)?,
         })
     }
 }
@@ -39,223 +42,59 @@ pub fn encoded_len(request: &pb::WriteRequest) -> usize {
     prost::Message::encoded_len(request)
 }
 
-fn ids<Id: ToString>(ids: &[Id]) -> pb::Ids {
-    pb::Ids {
-        ids: ids.iter().map(ToString::to_string).collect(),
+oneof! {
+    Write = write_request::Write;
+    messages {
+        UpdateService = UpdateService(pb::UpdateService) { id, version, spec: Required("the spec of a service") }
+        RollbackService = RollbackService(pb::RollbackService) { id, version, to }
+        PromoteService = PromoteService(pb::PromoteService) { id, version }
+        Record = Record(pb::Record) { action, object }
+        CreateSecretOrConfig = CreateSecretOrConfig(pb::CreateSecretOrConfig) { kind, spec: SECRET_OR_CONFIG_SPEC }
+        UpdateSecretOrConfig = UpdateSecretOrConfig(pb::UpdateSecretOrConfig) {
+            id, kind, version, spec: SECRET_OR_CONFIG_SPEC,
+        }
+        RemoveSecretOrConfig = RemoveSecretOrConfig(pb::RemoveSecretOrConfig) { id, kind }
+        UpdateNode = UpdateNode(pb::UpdateNode) { id, version, spec: Required("the spec of a node") }
+        RemoveNode = RemoveNode(pb::RemoveNode) { id, force }
+        UpdateCluster = UpdateCluster(pb::UpdateCluster) {
+            version, spec: Required("the spec of the cluster"), rotate_worker_token, rotate_manager_token,
+        }
+        RotateCa = RotateCa(pb::RotateCa) {
+            version, change: Required("a change of the CA (or it is unknown)"), skip_absent,
+        }
+        CreateToken = CreateToken(pb::CreateToken) { name, role, labels }
+        ClaimVolume = ClaimVolume(pb::ClaimVolume) { volume, node, mark, replace }
+        ReleaseUnused = ReleaseUnused(pb::ReleaseUnused) { volume, node, force }
+        MoveVolume = MoveVolume(pb::MoveVolume) { volume, target, avoid }
+    }
+    values {
+        CreateService.0 = CreateService,
+        RemoveService.0 = RemoveService,
+        RestartTasks.0 = RestartTasks,
+        Rebalance.0 = Rebalance,
+        CreateNetwork.0 = CreateNetwork,
+        RemoveNetwork.0 = RemoveNetwork,
+        Backup.0 = Backup,
+        User.0 = User,
+        RemoveToken.name = RemoveToken,
+        ReleaseClaim.0 = ReleaseClaim,
+        CancelMove.0 = CancelMove,
     }
 }
 
-fn read_ids<Id: From<String>>(ids: pb::Ids) -> Vec<Id> {
-    ids.ids.into_iter().map(Into::into).collect()
+wrappers! {
+    Vec<NodeId> = pb::Ids { ids }
+    Vec<ServiceId> = pb::Ids { ids }
+    Vec<TaskId> = pb::Ids { ids }
 }
 
-/// Encodes a write. The match is exhaustive, so a new kind of write does not compile until it is added here.
+/// Encodes a write.
 pub(crate) fn write_write(write: &Write) -> write_request::Write {
-    use write_request::Write as Kind;
-    match write {
-        Write::CreateService(spec) => Kind::CreateService(spec.as_ref().into()),
-        Write::UpdateService { id, version, spec } => Kind::UpdateService(pb::UpdateService {
-            id: id.as_str().into(),
-            version: *version,
-            spec: Some(spec.as_ref().into()),
-        }),
-        Write::RollbackService { id, version, to } => Kind::RollbackService(pb::RollbackService {
-            id: id.as_str().into(),
-            version: *version,
-            to: *to,
-        }),
-        Write::PromoteService { id, version } => Kind::PromoteService(pb::PromoteService {
-            id: id.as_str().into(),
-            version: *version,
-        }),
-        Write::RemoveService(id) => Kind::RemoveService(id.as_str().into()),
-        Write::RestartTasks(tasks) => Kind::RestartTasks(ids(tasks)),
-        Write::Rebalance(services) => Kind::Rebalance(ids(services)),
-        Write::Record { action, object } => Kind::Record(pb::Record {
-            action: action.clone(),
-            object: object.clone(),
-        }),
-        Write::CreateSecretOrConfig { kind, spec } => {
-            Kind::CreateSecretOrConfig(pb::CreateSecretOrConfig {
-                kind: kind.to_wire(),
-                spec: Some(spec.as_ref().into()),
-            })
-        }
-        Write::CreateNetwork(spec) => Kind::CreateNetwork(spec.as_ref().into()),
-        Write::RemoveNetwork(id) => Kind::RemoveNetwork(id.as_str().into()),
-        Write::UpdateSecretOrConfig {
-            id,
-            kind,
-            version,
-            spec,
-        } => Kind::UpdateSecretOrConfig(pb::UpdateSecretOrConfig {
-            id: id.as_str().into(),
-            kind: kind.to_wire(),
-            version: *version,
-            spec: Some(spec.as_ref().into()),
-        }),
-        Write::RemoveSecretOrConfig { id, kind } => {
-            Kind::RemoveSecretOrConfig(pb::RemoveSecretOrConfig {
-                id: id.as_str().into(),
-                kind: kind.to_wire(),
-            })
-        }
-        Write::UpdateNode { id, version, spec } => Kind::UpdateNode(pb::UpdateNode {
-            id: id.as_str().into(),
-            version: *version,
-            spec: Some(spec.into()),
-        }),
-        Write::RemoveNode { id, force } => Kind::RemoveNode(pb::RemoveNode {
-            id: id.as_str().into(),
-            force: *force,
-        }),
-        Write::UpdateCluster {
-            version,
-            spec,
-            rotate_worker_token,
-            rotate_manager_token,
-        } => Kind::UpdateCluster(pb::UpdateCluster {
-            version: *version,
-            spec: Some(spec.into()),
-            rotate_worker_token: *rotate_worker_token,
-            rotate_manager_token: *rotate_manager_token,
-        }),
-        Write::RotateCa {
-            version,
-            change,
-            skip_absent,
-        } => Kind::RotateCa(pb::RotateCa {
-            version: *version,
-            change: Some(change.into()),
-            skip_absent: *skip_absent,
-        }),
-        Write::Backup(change) => Kind::Backup(change.into()),
-        Write::CreateToken { name, role, labels } => Kind::CreateToken(pb::CreateToken {
-            name: name.clone(),
-            role: role.to_wire(),
-            labels: labels.clone(),
-        }),
-        Write::ClaimVolume {
-            volume,
-            node,
-            mark,
-            replace,
-        } => Kind::ClaimVolume(pb::ClaimVolume {
-            volume: volume.clone(),
-            node: node.to_string(),
-            mark: mark.to_string(),
-            replace: *replace,
-        }),
-        Write::ReleaseUnused {
-            volume,
-            node,
-            force,
-        } => Kind::ReleaseUnused(pb::ReleaseUnused {
-            volume: volume.clone(),
-            node: node.to_string(),
-            force: *force,
-        }),
-        Write::User(write) => Kind::User(write.as_ref().into()),
-        Write::RemoveToken { name } => Kind::RemoveToken(name.clone()),
-        Write::ReleaseClaim(volume) => Kind::ReleaseClaim(volume.clone()),
-        Write::MoveVolume {
-            volume,
-            target,
-            avoid,
-        } => Kind::MoveVolume(pb::MoveVolume {
-            volume: volume.clone(),
-            target: target.as_ref().map(ToString::to_string),
-            avoid: avoid.iter().map(ToString::to_string).collect(),
-        }),
-        Write::CancelMove(volume) => Kind::CancelMove(volume.clone()),
-    }
+    write.to_wire()
 }
 
 fn read_write(write: Option<write_request::Write>) -> Result<Write, DecodeError> {
-    use write_request::Write as Kind;
-    Ok(match need("what to write (or it is unknown)", write)? {
-        Kind::CreateService(spec) => Write::CreateService(Arc::new(spec.try_into()?)),
-        Kind::UpdateService(update) => Write::UpdateService {
-            id: update.id.into(),
-            version: update.version,
-            spec: Arc::new(need("the spec of a service", update.spec)?.try_into()?),
-        },
-        Kind::RollbackService(rollback) => Write::RollbackService {
-            id: rollback.id.into(),
-            version: rollback.version,
-            to: rollback.to,
-        },
-        Kind::PromoteService(promote) => Write::PromoteService {
-            id: promote.id.into(),
-            version: promote.version,
-        },
-        Kind::RemoveService(id) => Write::RemoveService(id.into()),
-        Kind::RestartTasks(tasks) => Write::RestartTasks(read_ids(tasks)),
-        Kind::Rebalance(services) => Write::Rebalance(read_ids(services)),
-        Kind::Record(pb::Record { action, object }) => Write::Record { action, object },
-        Kind::CreateSecretOrConfig(create) => Write::CreateSecretOrConfig {
-            kind: Enumeration::from_wire(create.kind)?,
-            spec: Arc::new(need("the spec of a secret or config", create.spec)?.into()),
-        },
-        Kind::CreateNetwork(spec) => Write::CreateNetwork(Arc::new(spec.try_into()?)),
-        Kind::RemoveNetwork(id) => Write::RemoveNetwork(id.into()),
-        Kind::UpdateSecretOrConfig(update) => Write::UpdateSecretOrConfig {
-            id: update.id.into(),
-            kind: Enumeration::from_wire(update.kind)?,
-            version: update.version,
-            spec: Arc::new(need("the spec of a secret or config", update.spec)?.into()),
-        },
-        Kind::RemoveSecretOrConfig(remove) => Write::RemoveSecretOrConfig {
-            id: remove.id.into(),
-            kind: Enumeration::from_wire(remove.kind)?,
-        },
-        Kind::UpdateNode(update) => Write::UpdateNode {
-            id: update.id.into(),
-            version: update.version,
-            spec: need("the spec of a node", update.spec)?.try_into()?,
-        },
-        Kind::RemoveNode(remove) => Write::RemoveNode {
-            id: remove.id.into(),
-            force: remove.force,
-        },
-        Kind::UpdateCluster(update) => Write::UpdateCluster {
-            version: update.version,
-            spec: need("the spec of the cluster", update.spec)?.try_into()?,
-            rotate_worker_token: update.rotate_worker_token,
-            rotate_manager_token: update.rotate_manager_token,
-        },
-        Kind::RotateCa(rotate) => Write::RotateCa {
-            version: rotate.version,
-            change: need("a change of the CA (or it is unknown)", rotate.change)?.try_into()?,
-            skip_absent: rotate.skip_absent,
-        },
-        Kind::Backup(change) => Write::Backup(change.try_into()?),
-        Kind::CreateToken(create) => Write::CreateToken {
-            name: create.name,
-            role: Enumeration::from_wire(create.role)?,
-            labels: create.labels,
-        },
-        Kind::ClaimVolume(it) => Write::ClaimVolume {
-            volume: it.volume,
-            node: it.node.into(),
-            mark: it.mark.into(),
-            replace: it.replace,
-        },
-        Kind::ReleaseUnused(it) => Write::ReleaseUnused {
-            volume: it.volume,
-            node: it.node.into(),
-            force: it.force,
-        },
-        Kind::User(write) => Write::User(Box::new(write.try_into()?)),
-        Kind::RemoveToken(name) => Write::RemoveToken { name },
-        Kind::ReleaseClaim(volume) => Write::ReleaseClaim(volume),
-        Kind::MoveVolume(it) => Write::MoveVolume {
-            volume: it.volume,
-            target: it.target.map(Into::into),
-            avoid: it.avoid.into_iter().map(Into::into).collect(),
-        },
-        Kind::CancelMove(volume) => Write::CancelMove(volume),
-    })
+    Required("what to write (or it is unknown)").read(write)
 }
 
 impl From<&Result<Written, ControlError>> for pb::WriteReply {

@@ -1,9 +1,7 @@
 //! Sessions of agents: assignments and reports to and from the model.
 
 use crate::DecodeError;
-use crate::convert::claim::{read_claims, write_claims};
-use crate::convert::each;
-use crate::convert::enums::Enumeration;
+use crate::convert::Wire;
 pub use crate::convert::network::port_or_none;
 use crate::error::need;
 use crate::pb::dispatcher as pb;
@@ -40,12 +38,12 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             ),
             slot: task.slot,
             desired: task.desired.to_wire(),
-            generic: task.generic.iter().map(Into::into).collect(),
-            registry_auth: task.registry_auth.as_ref().map(Into::into),
-            attachments: task.attachments.iter().map(Into::into).collect(),
-            ports: task.ports.iter().map(Into::into).collect(),
-            claims: write_claims(&task.claims),
-            default_log_driver: task.default_log_driver.as_deref().map(Into::into),
+            generic: task.generic.to_wire(),
+            registry_auth: task.registry_auth.to_wire(),
+            attachments: task.attachments.to_wire(),
+            ports: task.ports.to_wire(),
+            claims: task.claims.to_wire(),
+            default_log_driver: task.default_log_driver.to_wire(),
         }),
         AssignmentChange::SetDesired(id, desired) => Kind::SetDesired(pb::SetDesired {
             id: id.as_str().into(),
@@ -88,17 +86,17 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 service_labels: template.service_labels,
                 slot: task.slot,
                 spec: template.spec,
-                desired: Enumeration::from_wire(task.desired)?,
-                generic: each(task.generic)?,
-                registry_auth: task.registry_auth.map(Into::into),
-                attachments: each(task.attachments)?,
-                ports: each(task.ports)?,
-                claims: read_claims(task.claims)?,
-                default_log_driver: task.default_log_driver.map(|it| Box::new(it.into())),
+                desired: Wire::from_wire(task.desired)?,
+                generic: Wire::from_wire(task.generic)?,
+                registry_auth: Wire::from_wire(task.registry_auth)?,
+                attachments: Wire::from_wire(task.attachments)?,
+                ports: Wire::from_wire(task.ports)?,
+                claims: Wire::from_wire(task.claims)?,
+                default_log_driver: Wire::from_wire(task.default_log_driver)?,
             })
         }
         Kind::SetDesired(set) => {
-            AssignmentChange::SetDesired(set.id.into(), Enumeration::from_wire(set.desired)?)
+            AssignmentChange::SetDesired(set.id.into(), Wire::from_wire(set.desired)?)
         }
         Kind::Remove(id) => AssignmentChange::Remove(id.into()),
         Kind::PutSecretOrConfig(secret_or_config) => {
@@ -167,8 +165,7 @@ impl From<&HeldAssignments> for pb::HeldAssignments {
 impl TryFrom<pb::HeldAssignments> for HeldAssignments {
     type Error = DecodeError;
     fn try_from(held: pb::HeldAssignments) -> Result<Self, DecodeError> {
-        let task =
-            |task: pb::SetDesired| Ok((task.id.into(), Enumeration::from_wire(task.desired)?));
+        let task = |task: pb::SetDesired| Ok((task.id.into(), Wire::from_wire(task.desired)?));
         let tasks = held.tasks.into_iter().map(task);
         Ok(HeldAssignments {
             tasks: tasks.collect::<Result<_, DecodeError>>()?,
@@ -191,7 +188,7 @@ pub fn role(role: Role) -> i32 {
 /// # Errors
 /// Fails if the role is unknown.
 pub fn read_role(role: i32) -> Result<Role, DecodeError> {
-    Enumeration::from_wire(role)
+    Wire::from_wire(role)
 }
 
 /// Encodes a report with this sequence number.

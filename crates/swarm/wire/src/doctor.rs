@@ -1,13 +1,13 @@
 //! Connectivity probes between hosts, for `swarm doctor`.
 
 use crate::DecodeError;
-use crate::convert::network::port_number;
+use crate::convert::Wire;
+use crate::convert::rules::{Rule, Text};
 use crate::pb::{control, dispatcher as pb};
 use model::Timestamp;
 use model::doctor::{
-    Decrypted, Diagnosis, Examination, Finding, Heard, Problem, Reached, Symptoms, Tunnels,
+    Decrypted, Diagnosis, Examination, Finding, Heard, Problem, Symptoms, Tunnels,
 };
-use std::str::FromStr;
 
 impl From<&Examination> for pb::Examine {
     fn from(examination: &Examination) -> Self {
@@ -37,33 +37,17 @@ impl TryFrom<pb::Examine> for Examination {
         Ok(Examination {
             number: examine.number,
             place,
-            hosts: all("the address of a host", &examine.hosts)?,
-            data_port: port_number(examine.data_port)?,
+            hosts: Text("the address of a host").read(examine.hosts)?,
+            data_port: Wire::from_wire(examine.data_port)?,
             encrypted: examine.encrypted,
-            connect: all("an address with a port", &examine.connect)?,
+            connect: Text("an address with a port").read(examine.connect)?,
         })
     }
-}
-
-fn all<T: FromStr>(what: &'static str, texts: &[String]) -> Result<Vec<T>, DecodeError> {
-    let read = |text: &String| {
-        text.parse().map_err(|_| DecodeError::Text {
-            what,
-            text: text.clone(),
-        })
-    };
-    texts.iter().map(read).collect()
 }
 
 /// Encodes a host's results for the examination with this number.
 pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
     let (no_tunnels, tunnels) = parts(symptoms.tunnels);
-    let heard = |heard: &Heard| pb::Heard {
-        small: heard.small,
-        summed: heard.summed,
-        large: heard.large,
-        stream: heard.stream,
-    };
     let silent = symptoms.silent_resolvers.iter();
     let problem = |problem: Problem| pb::Problem {
         severe: problem.severe,
@@ -79,10 +63,10 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
         no_tunnels,
         device: tunnels.device,
         mtu: tunnels.mtu,
-        heard: tunnels.heard.iter().map(heard).collect(),
+        heard: tunnels.heard.to_wire(),
         has_encrypted: symptoms.encrypted.is_some(),
         encrypted: symptoms.encrypted.unwrap_or_default(),
-        connections: symptoms.connections.into_iter().map(to_wire).collect(),
+        connections: symptoms.connections.to_wire(),
         resolvers: u32::try_from(symptoms.resolvers).unwrap_or(u32::MAX),
         silent_resolvers: silent.map(ToString::to_string).collect(),
         tells_problems: symptoms.problems.is_some(),
@@ -111,44 +95,16 @@ fn whole<T>(why_not: String, seen: T) -> Result<T, String> {
     }
 }
 
-fn to_wire(reached: Reached) -> i32 {
-    let reached = match reached {
-        Reached::Answered => pb::Reached::Answered,
-        Reached::Refused => pb::Reached::Refused,
-        Reached::Silent => pb::Reached::Silent,
-    };
-    reached.into()
-}
-
-fn from_wire(value: i32) -> Result<Reached, DecodeError> {
-    match pb::Reached::try_from(value) {
-        Ok(pb::Reached::Answered) => Ok(Reached::Answered),
-        Ok(pb::Reached::Refused) => Ok(Reached::Refused),
-        Ok(pb::Reached::Silent) => Ok(Reached::Silent),
-        _ => Err(DecodeError::UnknownEnum {
-            what: "the outcome of a connection",
-            value,
-        }),
-    }
-}
-
 /// Decodes a host's results.
 ///
 /// # Errors
 /// Fails if the message contains a value that this version does not understand.
 pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
-    let heard = |heard: &pb::Heard| Heard {
-        small: heard.small,
-        summed: heard.summed,
-        large: heard.large,
-        stream: heard.stream,
-    };
     let tunnels = Tunnels {
         device: examined.device,
         mtu: examined.mtu,
-        heard: examined.heard.iter().map(heard).collect(),
+        heard: Wire::from_wire(examined.heard)?,
     };
-    let connections = examined.connections.into_iter();
     let silent = examined.silent_resolvers.into_iter();
     let problems = examined.problems.into_iter().map(|problem| Problem {
         severe: problem.severe,
@@ -162,7 +118,7 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
         clock: Timestamp(examined.clock),
         tunnels: whole(examined.no_tunnels, tunnels),
         encrypted: examined.has_encrypted.then_some(examined.encrypted),
-        connections: connections.map(from_wire).collect::<Result<_, _>>()?,
+        connections: Wire::from_wire(examined.connections)?,
         resolvers: examined.resolvers as usize,
         silent_resolvers: silent.map(Into::into).collect(),
         problems: examined.tells_problems.then(|| problems.collect()),
@@ -173,47 +129,16 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
     })
 }
 
-impl From<&Diagnosis> for control::Diagnosis {
-    fn from(diagnosis: &Diagnosis) -> Self {
-        let finding = |finding: &Finding| control::Finding {
-            severe: finding.severe,
-            check: finding.check.clone(),
-            from: finding.from.clone(),
-            to: finding.to.clone(),
-            problem: finding.problem.clone(),
-            remedy: finding.remedy.clone(),
-        };
-        control::Diagnosis {
-            hosts: diagnosis.hosts.clone(),
-            checked: diagnosis.checked.clone(),
-            findings: diagnosis.findings.iter().map(finding).collect(),
-            unchecked: diagnosis.unchecked.clone(),
-        }
-    }
-}
-
-impl From<control::Diagnosis> for Diagnosis {
-    fn from(diagnosis: control::Diagnosis) -> Self {
-        let finding = |finding: control::Finding| Finding {
-            severe: finding.severe,
-            check: finding.check,
-            from: finding.from,
-            to: finding.to,
-            problem: finding.problem,
-            remedy: finding.remedy,
-        };
-        Diagnosis {
-            hosts: diagnosis.hosts,
-            checked: diagnosis.checked,
-            findings: diagnosis.findings.into_iter().map(finding).collect(),
-            unchecked: diagnosis.unchecked,
-        }
-    }
+messages! {
+    Heard = pb::Heard { small, summed, large, stream }
+    Diagnosis = control::Diagnosis { hosts, checked, findings, unchecked }
+    Finding = control::Finding { severe, check, from, to, problem, remedy }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::doctor::Reached;
 
     #[test]
     fn examinations_round_trip() {
@@ -289,6 +214,6 @@ mod tests {
             unchecked: vec!["h3".into()],
         };
         let message = control::Diagnosis::from(&diagnosis);
-        assert_eq!(Diagnosis::from(message), diagnosis);
+        assert_eq!(Diagnosis::try_from(message), Ok(diagnosis));
     }
 }

@@ -5,24 +5,12 @@ mod summary;
 pub use summary::{Summary, resume};
 
 use crate::DecodeError;
-use crate::convert::each;
-use crate::convert::enums::Enumeration;
-use crate::convert::network::{parse, read_tunnel_key, write_tunnel_key};
-use crate::error::need;
+use crate::convert::Wire;
+use crate::convert::network::ADDRESS;
+use crate::convert::rules::Required;
 use crate::pb::dispatcher as pb;
 use model::network::{Fact, FactKey, Facts, MemberFact, ServiceFact};
 use prost::Message as _;
-use std::net::IpAddr;
-use std::sync::Arc;
-
-fn write_addresses(addresses: &[IpAddr]) -> Vec<String> {
-    addresses.iter().map(ToString::to_string).collect()
-}
-
-fn read_addresses(addresses: &[String]) -> Result<Vec<IpAddr>, DecodeError> {
-    let addresses = addresses.iter();
-    addresses.map(|a| parse("an address", a)).collect()
-}
 
 /// The format of facts on disk: length-delimited messages, first the full set and then changes.
 const FORMAT: u8 = 2;
@@ -66,7 +54,7 @@ impl From<&Facts> for pb::Facts {
         pb::Facts {
             index: facts.index,
             complete: facts.complete,
-            put: facts.put.iter().map(Into::into).collect(),
+            put: facts.put.to_wire(),
             removed: facts.removed.iter().map(Into::into).collect(),
             replaced: None,
         }
@@ -76,17 +64,12 @@ impl From<&Facts> for pb::Facts {
 impl TryFrom<pb::Facts> for Facts {
     type Error = DecodeError;
     fn try_from(facts: pb::Facts) -> Result<Self, DecodeError> {
+        // Skip the kinds of fact that only later versions know.
+        let known = facts.put.into_iter().filter(|put| put.fact.is_some());
         Ok(Facts {
             index: facts.index,
             complete: facts.complete,
-            // Skip the kinds of fact that only later versions know.
-            put: each(
-                facts
-                    .put
-                    .into_iter()
-                    .filter(|put| put.fact.is_some())
-                    .collect(),
-            )?,
+            put: known.map(Fact::from_wire).collect::<Result<_, _>>()?,
             removed: facts.removed.into_iter().filter_map(read_key).collect(),
         })
     }
@@ -117,64 +100,22 @@ fn read_key(key: pb::FactKey) -> Option<FactKey> {
     })
 }
 
-impl From<&Fact> for pb::Fact {
-    fn from(fact: &Fact) -> Self {
-        use pb::fact::Fact as Kind;
-        let fact = match fact {
-            Fact::Network(network) => Kind::Network(network.as_ref().into()),
-            Fact::Service(service) => Kind::Service(pb::ServiceFact {
-                service: service.service.as_str().into(),
-                network: service.network.as_str().into(),
-                names: service.names.clone(),
-                mode: service.mode.to_wire(),
-                addresses: write_addresses(&service.addresses),
-                ports: service.ports.iter().map(Into::into).collect(),
-            }),
-            Fact::Member(member) => Kind::Member(pb::MemberFact {
-                task: member.task.as_str().into(),
-                network: member.network.as_str().into(),
-                service: member.service.as_str().into(),
-                names: member.names.clone(),
-                addresses: write_addresses(&member.addresses),
-                node: member.node.as_str().into(),
-                host: member.host.to_string(),
-                sends_from_host: member.sends_from_host,
-                serves: member.serves,
-                tunnel_key: write_tunnel_key(member.tunnel_key),
-            }),
-        };
-        pb::Fact { fact: Some(fact) }
+messages! {
+    ServiceFact = pb::ServiceFact { service, network, names, addresses: ADDRESS, mode, ports }
+    MemberFact = pb::MemberFact {
+        task, network, service, names, addresses: ADDRESS, node, host: ADDRESS, sends_from_host, serves, tunnel_key,
     }
 }
 
-impl TryFrom<pb::Fact> for Fact {
-    type Error = DecodeError;
-    fn try_from(fact: pb::Fact) -> Result<Self, DecodeError> {
-        use pb::fact::Fact as Kind;
-        Ok(match need("a fact (or it is unknown)", fact.fact)? {
-            Kind::Network(network) => Fact::Network(Arc::new(network.try_into()?)),
-            Kind::Service(service) => Fact::Service(Arc::new(ServiceFact {
-                addresses: read_addresses(&service.addresses)?,
-                service: service.service.into(),
-                network: service.network.into(),
-                names: service.names,
-                mode: Enumeration::from_wire(service.mode)?,
-                ports: each(service.ports)?,
-            })),
-            Kind::Member(member) => Fact::Member(Arc::new(MemberFact {
-                addresses: read_addresses(&member.addresses)?,
-                host: parse("an address", &member.host)?,
-                sends_from_host: member.sends_from_host,
-                task: member.task.into(),
-                network: member.network.into(),
-                service: member.service.into(),
-                names: member.names,
-                node: member.node.into(),
-                serves: member.serves,
-                tunnel_key: read_tunnel_key(&member.tunnel_key)?,
-            })),
-        })
-    }
+wrappers! {
+    Fact = pb::Fact { fact: Required("a fact (or it is unknown)") }
+}
+
+exported!(Fact = pb::Fact);
+
+oneof! {
+    Fact = pb::fact::Fact;
+    values { Network.0 = Network, Service.0 = Service, Member.0 = Member }
 }
 
 #[cfg(test)]

@@ -5,8 +5,11 @@
 //! bytes, because maps are ordered.
 #![forbid(unsafe_code)]
 
-pub mod control;
+// First, because the other modules use its macros.
+#[macro_use]
 mod convert;
+
+pub mod control;
 pub mod dispatcher;
 pub mod doctor;
 mod error;

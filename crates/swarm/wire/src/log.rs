@@ -4,11 +4,9 @@ mod change;
 pub mod formats;
 
 use crate::DecodeError;
-use crate::convert::audit::{read_audit, write_audit};
-use crate::convert::claim::{read_claims, write_claims};
-use crate::convert::each;
-use crate::error::need;
-use crate::pb::log as pb;
+use crate::convert::Wire;
+use crate::convert::rules::Required;
+use crate::pb::log::{self as pb, applied_request::Written as Created};
 use crate::template::{Reader, Writer};
 use model::change::RequestId;
 use model::control::Written;
@@ -70,7 +68,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
     check_format("log entry", entry.format)?;
     Ok(Entry {
         batch: entry.batch,
-        proposals: each(entry.proposals)?,
+        proposals: Wire::from_wire(entry.proposals)?,
     })
 }
 
@@ -97,30 +95,18 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
     let message = pb::Snapshot {
         format: snapshot.format.max(formats::OLDEST),
         index: snapshot.index,
-        cluster: snapshot.cluster.as_deref().map(Into::into),
-        services: snapshot
-            .services
-            .iter()
-            .map(|s| s.as_ref().into())
-            .collect(),
-        nodes: snapshot.nodes.iter().map(|n| n.as_ref().into()).collect(),
+        cluster: snapshot.cluster.to_wire(),
+        services: snapshot.services.to_wire(),
+        nodes: snapshot.nodes.to_wire(),
         templates: templates.finish(),
         tasks: Vec::new(),
-        secrets_and_configs: snapshot
-            .secrets_and_configs
-            .iter()
-            .map(|p| p.as_ref().into())
-            .collect(),
-        networks: snapshot
-            .networks
-            .iter()
-            .map(|n| n.as_ref().into())
-            .collect(),
-        claims: write_claims(&snapshot.claims),
-        requests: snapshot.requests.iter().map(Into::into).collect(),
-        audit: write_audit(&snapshot.audit),
-        failures: snapshot.failures.iter().map(Into::into).collect(),
-        removed: snapshot.removed.iter().map(Into::into).collect(),
+        secrets_and_configs: snapshot.secrets_and_configs.to_wire(),
+        networks: snapshot.networks.to_wire(),
+        claims: snapshot.claims.to_wire(),
+        requests: snapshot.requests.to_wire(),
+        audit: snapshot.audit.to_wire(),
+        failures: snapshot.failures.to_wire(),
+        removed: snapshot.removed.to_wire(),
         time: Some(snapshot.time.0),
         raised_format: snapshot.format,
     };
@@ -135,146 +121,63 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, DecodeError> {
     let message = pb::Snapshot::decode(bytes)?;
     check_format("snapshot", message.format)?;
-    let services = message
-        .services
-        .into_iter()
-        .map(|s| Service::try_from(s).map(Arc::new))
-        .collect::<Result<Vec<_>, _>>()?;
+    let services: Vec<Arc<Service>> = Wire::from_wire(message.services)?;
     let mut templates = Reader::new(message.templates)?;
     templates.share_with(&services);
     let tasks = message.tasks.into_iter();
     let tasks = tasks.map(|t| templates.task(t).map(Arc::new));
-    let nodes = message.nodes.into_iter();
-    let nodes = nodes.map(|n| model::Node::try_from(n).map(Arc::new));
-    let secrets_and_configs = message.secrets_and_configs.into_iter();
-    let secrets_and_configs =
-        secrets_and_configs.map(|p| model::SecretOrConfig::try_from(p).map(Arc::new));
-    let networks = message.networks.into_iter();
-    let networks = networks.map(|n| model::Network::try_from(n).map(Arc::new));
     Ok(Snapshot {
         index: message.index,
-        cluster: crate::convert::maybe(message.cluster)?.map(Arc::new),
+        cluster: Wire::from_wire(message.cluster)?,
         services,
         tasks: tasks.collect::<Result<_, _>>()?,
-        nodes: nodes.collect::<Result<_, _>>()?,
-        secrets_and_configs: secrets_and_configs.collect::<Result<_, _>>()?,
-        networks: networks.collect::<Result<_, _>>()?,
-        claims: read_claims(message.claims)?,
-        requests: each(message.requests)?,
-        audit: read_audit(message.audit),
-        failures: message.failures.into_iter().map(Into::into).collect(),
-        removed: message.removed.into_iter().map(Into::into).collect(),
+        nodes: Wire::from_wire(message.nodes)?,
+        secrets_and_configs: Wire::from_wire(message.secrets_and_configs)?,
+        networks: Wire::from_wire(message.networks)?,
+        claims: Wire::from_wire(message.claims)?,
+        requests: Wire::from_wire(message.requests)?,
+        audit: Wire::from_wire(message.audit)?,
+        failures: Wire::from_wire(message.failures)?,
+        removed: Wire::from_wire(message.removed)?,
         time: message.time.map(Timestamp).unwrap_or_default(),
         format: message.raised_format,
     })
 }
 
-impl From<&AppliedRequest> for pb::AppliedRequest {
-    fn from(request: &AppliedRequest) -> Self {
-        use pb::applied_request::Written as Kind;
-        pb::AppliedRequest {
-            id: Some(request.id.into()),
-            written: match &request.written {
-                Written::Done => None,
-                Written::Service(id) => Some(Kind::Service(id.as_str().into())),
-                Written::SecretOrConfig(id) => Some(Kind::SecretOrConfig(id.as_str().into())),
-                Written::Network(id) => Some(Kind::Network(id.as_str().into())),
-            },
-        }
-    }
+messages! {
+    Proposal = pb::Proposal { request, at, changes }
+    AppliedRequest = pb::AppliedRequest { id: Required("the id of a request"), written }
+    RemovedNode = pb::RemovedNode { node, until }
+    NodeFailures = pb::NodeFailures { service, spec_version, node, at }
 }
 
-impl TryFrom<pb::AppliedRequest> for AppliedRequest {
-    type Error = DecodeError;
-    fn try_from(request: pb::AppliedRequest) -> Result<Self, DecodeError> {
-        use pb::applied_request::Written as Kind;
-        Ok(AppliedRequest {
-            id: need("the id of a request", request.id)?.into(),
-            written: match request.written {
-                None => Written::Done,
-                Some(Kind::Service(id)) => Written::Service(id.into()),
-                Some(Kind::SecretOrConfig(id)) => Written::SecretOrConfig(id.into()),
-                Some(Kind::Network(id)) => Written::Network(id.into()),
-            },
+impl Wire<Option<Created>> for Written {
+    fn to_wire(&self) -> Option<Created> {
+        match self {
+            Written::Done => None,
+            Written::Service(id) => Some(Created::Service(id.to_wire())),
+            Written::SecretOrConfig(id) => Some(Created::SecretOrConfig(id.to_wire())),
+            Written::Network(id) => Some(Created::Network(id.to_wire())),
+        }
+    }
+    fn from_wire(created: Option<Created>) -> Result<Self, DecodeError> {
+        Ok(match created {
+            None => Written::Done,
+            Some(Created::Service(id)) => Written::Service(id.into()),
+            Some(Created::SecretOrConfig(id)) => Written::SecretOrConfig(id.into()),
+            Some(Created::Network(id)) => Written::Network(id.into()),
         })
     }
 }
 
-impl From<&RemovedNode> for pb::RemovedNode {
-    fn from(removed: &RemovedNode) -> Self {
-        pb::RemovedNode {
-            node: removed.node.as_str().into(),
-            until: removed.until.0,
-        }
-    }
-}
-
-impl From<pb::RemovedNode> for RemovedNode {
-    fn from(removed: pb::RemovedNode) -> Self {
-        RemovedNode {
-            node: removed.node.into(),
-            until: Timestamp(removed.until),
-        }
-    }
-}
-
-impl From<&NodeFailures> for pb::NodeFailures {
-    fn from(failures: &NodeFailures) -> Self {
-        pb::NodeFailures {
-            service: failures.service.as_str().into(),
-            spec_version: failures.spec_version,
-            node: failures.node.as_str().into(),
-            at: failures.at.iter().map(|at| at.0).collect(),
-        }
-    }
-}
-
-impl From<pb::NodeFailures> for NodeFailures {
-    fn from(failures: pb::NodeFailures) -> Self {
-        NodeFailures {
-            service: failures.service.into(),
-            spec_version: failures.spec_version,
-            node: failures.node.into(),
-            at: failures.at.into_iter().map(Timestamp).collect(),
-        }
-    }
-}
-
-impl From<RequestId> for pb::RequestId {
-    fn from(id: RequestId) -> Self {
-        let bytes = id.0.to_be_bytes();
-        let (high, low) = bytes.split_at(8);
-        let half = |bytes: &[u8]| bytes.iter().fold(0, |n, b| n << 8 | u64::from(*b));
+impl Wire<pb::RequestId> for RequestId {
+    fn to_wire(&self) -> pb::RequestId {
         pb::RequestId {
-            high: half(high),
-            low: half(low),
+            high: (self.0 >> 64) as u64,
+            low: self.0 as u64,
         }
     }
-}
-
-impl From<pb::RequestId> for RequestId {
-    fn from(id: pb::RequestId) -> Self {
-        RequestId(u128::from(id.high) << 64 | u128::from(id.low))
-    }
-}
-
-impl From<&Proposal> for pb::Proposal {
-    fn from(proposal: &Proposal) -> Self {
-        pb::Proposal {
-            request: proposal.request.map(Into::into),
-            at: proposal.at.0,
-            changes: proposal.changes.iter().map(Into::into).collect(),
-        }
-    }
-}
-
-impl TryFrom<pb::Proposal> for Proposal {
-    type Error = DecodeError;
-    fn try_from(proposal: pb::Proposal) -> Result<Self, DecodeError> {
-        Ok(Proposal {
-            request: proposal.request.map(Into::into),
-            at: Timestamp(proposal.at),
-            changes: each(proposal.changes)?,
-        })
+    fn from_wire(id: pb::RequestId) -> Result<Self, DecodeError> {
+        Ok(RequestId(u128::from(id.high) << 64 | u128::from(id.low)))
     }
 }

@@ -1,7 +1,7 @@
 //! Logs of tasks.
 
 use crate::DecodeError;
-use crate::convert::enums::Enumeration;
+use crate::convert::Wire;
 use crate::pb::dispatcher::LogFrame;
 use crate::pb::{logs as pb, objects};
 use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
@@ -83,7 +83,7 @@ impl TryFrom<pb::Message> for LogMessage {
             task: message.task.into(),
             service: message.service.into(),
             node: message.node.into(),
-            stream: Enumeration::from_wire(message.stream)?,
+            stream: Wire::from_wire(message.stream)?,
             time: Timestamp(message.time),
             data: message.data.into(),
         })
@@ -126,5 +126,5 @@ pub fn is_mark(frame: &LogFrame) -> bool {
 /// # Errors
 /// Fails if the stream is unknown.
 pub fn frame_stream(frame: &LogFrame) -> Result<LogStream, DecodeError> {
-    Enumeration::from_wire(frame.stream)
+    Wire::from_wire(frame.stream)
 }

@@ -1,104 +1,38 @@
 //! Moves of volumes: their state and changes, the orders and the reports.
 
 use crate::DecodeError;
-use crate::convert::each;
-use crate::convert::enums::Enumeration;
+use crate::convert::Wire;
+use crate::convert::rules::{OrDefault, Rule};
 use crate::error::need;
 use crate::pb::objects::{self, move_change};
 use crate::pb::volume_moves::{self as pb, order, report};
+use model::MoveId;
 use model::moves::{
     Image, Leftover, Move, MoveChange, News, Order, Orders, Pass, Progress, Report, Source,
 };
-use model::{MoveId, Timestamp};
 use std::sync::Arc;
 
-fn write_progress(progress: Progress) -> Option<objects::MoveProgress> {
-    Some(objects::MoveProgress {
-        received: progress.bytes,
-        total: progress.total,
-        checked: progress.checked,
-    })
-}
-
-fn read_progress(progress: Option<objects::MoveProgress>) -> Progress {
-    let progress = progress.unwrap_or_default();
-    Progress {
-        bytes: progress.received,
-        total: progress.total,
-        checked: progress.checked,
-    }
+messages! {
+    Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error }
+    Progress = objects::MoveProgress { bytes = received, total, checked }
+    Leftover = objects::MoveLeftover { id, node, host, mark }
+    Orders = pb::Orders { index, orders }
+    Image = pb::Image { reference, id, registry_auth }
 }
 
 fn write_pass(volume: &str, pass: Pass, progress: Progress, copied: bool) -> objects::PassProgress {
     objects::PassProgress {
         volume: volume.into(),
         pass: pass.to_wire(),
-        progress: write_progress(progress),
+        progress: Some(progress.to_wire()),
         copied,
     }
 }
 
-impl From<&Move> for objects::VolumeMove {
-    fn from(it: &Move) -> Self {
-        objects::VolumeMove {
-            id: it.id.to_string(),
-            target: it.target.to_string(),
-            from: it.from.clone(),
-            to: it.to.clone(),
-            phase: it.phase.to_wire(),
-            progress: write_progress(it.progress),
-            copied: it.copied,
-            since: it.since.0,
-            stopped_at: it.stopped_at.map(|at| at.0),
-            error: it.error.clone(),
-        }
-    }
-}
-
-impl TryFrom<objects::VolumeMove> for Move {
-    type Error = DecodeError;
-    fn try_from(it: objects::VolumeMove) -> Result<Self, DecodeError> {
-        Ok(Move {
-            id: it.id.into(),
-            target: it.target.into(),
-            from: it.from,
-            to: it.to,
-            phase: Enumeration::from_wire(it.phase)?,
-            progress: read_progress(it.progress),
-            copied: it.copied,
-            since: Timestamp(it.since),
-            stopped_at: it.stopped_at.map(Timestamp),
-            error: it.error,
-        })
-    }
-}
-
-impl From<&Leftover> for objects::MoveLeftover {
-    fn from(it: &Leftover) -> Self {
-        objects::MoveLeftover {
-            id: it.id.to_string(),
-            node: it.node.to_string(),
-            host: it.host.clone(),
-            mark: it.mark.clone(),
-        }
-    }
-}
-
-impl From<objects::MoveLeftover> for Leftover {
-    fn from(it: objects::MoveLeftover) -> Self {
-        Leftover {
-            id: it.id.into(),
-            node: it.node.into(),
-            host: it.host,
-            mark: it.mark,
-        }
-    }
-}
-
-impl From<&MoveChange> for objects::MoveChange {
-    fn from(change: &MoveChange) -> Self {
+impl Wire<objects::MoveChange> for MoveChange {
+    fn to_wire(&self) -> objects::MoveChange {
         use move_change::Kind;
-        let (id, kind) = match change {
+        let (id, kind) = match self {
             MoveChange::Begin {
                 id,
                 volumes,
@@ -128,11 +62,7 @@ impl From<&MoveChange> for objects::MoveChange {
             kind: Some(kind),
         }
     }
-}
-
-impl TryFrom<objects::MoveChange> for MoveChange {
-    type Error = DecodeError;
-    fn try_from(change: objects::MoveChange) -> Result<Self, DecodeError> {
+    fn from_wire(change: objects::MoveChange) -> Result<Self, DecodeError> {
         use move_change::Kind;
         let id = MoveId::from(change.id);
         Ok(match need("the step of a move", change.kind)? {
@@ -144,13 +74,13 @@ impl TryFrom<objects::MoveChange> for MoveChange {
             Kind::Progress(it) => MoveChange::Progress {
                 id,
                 volume: it.volume,
-                pass: Enumeration::from_wire(it.pass)?,
-                progress: read_progress(it.progress),
+                pass: Wire::from_wire(it.pass)?,
+                progress: OrDefault.read(it.progress)?,
                 copied: it.copied,
             },
             Kind::Enter(it) => MoveChange::Enter {
                 id,
-                phase: Enumeration::from_wire(it.phase)?,
+                phase: Wire::from_wire(it.phase)?,
                 error: it.error,
             },
             Kind::Forget(volume) => MoveChange::Forget { id, volume },
@@ -158,102 +88,71 @@ impl TryFrom<objects::MoveChange> for MoveChange {
     }
 }
 
-impl From<&Orders> for pb::Orders {
-    fn from(orders: &Orders) -> Self {
-        pb::Orders {
-            index: orders.index,
-            orders: orders.orders.iter().map(write_order).collect(),
+impl Wire<pb::Order> for Order {
+    fn to_wire(&self) -> pb::Order {
+        use order::Kind;
+        let (id, volume, kind) = match self {
+            Order::Send {
+                id,
+                claim,
+                target,
+                pass,
+            } => {
+                let send = pb::SendOrder {
+                    claim: Some(claim.as_ref().into()),
+                    target: target.to_string(),
+                    pass: pass.to_wire(),
+                };
+                (id.as_str(), &claim.volume, Kind::Send(send))
+            }
+            Order::Receive {
+                id,
+                volume,
+                source,
+                pass,
+                images,
+            } => {
+                let receive = pb::ReceiveOrder {
+                    source: source.node.to_string(),
+                    hostname: source.hostname.clone(),
+                    addr: source.addr.map(|it| it.to_string()).unwrap_or_default(),
+                    pass: pass.to_wire(),
+                    images: images.to_wire(),
+                };
+                (id.as_str(), volume, Kind::Receive(receive))
+            }
+            Order::Own { volume, mark, .. } => ("", volume, Kind::Own(mark.clone())),
+            Order::Discard { id, volume } => (id.as_str(), volume, Kind::Discard(true)),
+            Order::Retire {
+                id,
+                volume,
+                mark,
+                name,
+            } => {
+                let (mark, name) = (mark.clone(), name.clone());
+                let retire = pb::RetireOrder { mark, name };
+                (id.as_str(), volume, Kind::Retire(retire))
+            }
+        };
+        pb::Order {
+            id: id.into(),
+            volume: volume.clone(),
+            kind: Some(kind),
+            follows: match self {
+                Order::Own { follows, .. } => follows.clone(),
+                _ => Vec::new(),
+            },
         }
     }
-}
-
-impl TryFrom<pb::Orders> for Orders {
-    type Error = DecodeError;
-    fn try_from(orders: pb::Orders) -> Result<Self, DecodeError> {
-        Ok(Orders {
-            index: orders.index,
-            orders: each(orders.orders)?,
-        })
-    }
-}
-
-fn write_order(order: &Order) -> pb::Order {
-    use order::Kind;
-    let (id, volume, kind) = match order {
-        Order::Send {
-            id,
-            claim,
-            target,
-            pass,
-        } => {
-            let send = pb::SendOrder {
-                claim: Some(claim.as_ref().into()),
-                target: target.to_string(),
-                pass: pass.to_wire(),
-            };
-            (id.as_str(), &claim.volume, Kind::Send(send))
-        }
-        Order::Receive {
-            id,
-            volume,
-            source,
-            pass,
-            images,
-        } => {
-            let image = |image: &Image| pb::Image {
-                reference: image.reference.clone(),
-                id: image.id.clone(),
-                registry_auth: image.registry_auth.as_ref().map(Into::into),
-            };
-            let receive = pb::ReceiveOrder {
-                source: source.node.to_string(),
-                hostname: source.hostname.clone(),
-                addr: source.addr.map(|it| it.to_string()).unwrap_or_default(),
-                pass: pass.to_wire(),
-                images: images.iter().map(image).collect(),
-            };
-            (id.as_str(), volume, Kind::Receive(receive))
-        }
-        Order::Own { volume, mark, .. } => ("", volume, Kind::Own(mark.clone())),
-        Order::Discard { id, volume } => (id.as_str(), volume, Kind::Discard(true)),
-        Order::Retire {
-            id,
-            volume,
-            mark,
-            name,
-        } => {
-            let (mark, name) = (mark.clone(), name.clone());
-            let retire = pb::RetireOrder { mark, name };
-            (id.as_str(), volume, Kind::Retire(retire))
-        }
-    };
-    pb::Order {
-        id: id.into(),
-        volume: volume.clone(),
-        kind: Some(kind),
-        follows: match order {
-            Order::Own { follows, .. } => follows.clone(),
-            _ => Vec::new(),
-        },
-    }
-}
-
-impl TryFrom<pb::Order> for Order {
-    type Error = DecodeError;
-    fn try_from(order: pb::Order) -> Result<Self, DecodeError> {
+    fn from_wire(order: pb::Order) -> Result<Self, DecodeError> {
         use order::Kind;
         let (id, volume) = (MoveId::from(order.id), order.volume);
-        let image = |image: pb::Image| Image {
-            reference: image.reference,
-            id: image.id,
-            registry_auth: image.registry_auth.map(Into::into),
-        };
         Ok(match need("the order for a move", order.kind)? {
             Kind::Send(it) => Order::Send {
                 id,
                 claim: Arc::new(need("the claim of a move", it.claim)?.try_into()?),
                 target: it.target.into(),
-                pass: Enumeration::from_wire(it.pass)?,
+                pass: Wire::from_wire(it.pass)?,
             },
             Kind::Receive(it) => Order::Receive {
                 id,
@@ -263,8 +162,8 @@ impl TryFrom<pb::Order> for Order {
                     hostname: it.hostname,
                     addr: it.addr.parse().ok(),
                 },
-                pass: Enumeration::from_wire(it.pass)?,
-                images: it.images.into_iter().map(image).collect(),
+                pass: Wire::from_wire(it.pass)?,
+                images: Wire::from_wire(it.images)?,
             },
             Kind::Own(mark) => Order::Own {
                 volume,
@@ -307,7 +206,7 @@ impl TryFrom<pb::Report> for Report {
     fn try_from(report: pb::Report) -> Result<Self, DecodeError> {
         let news = match need("the news of a move", report.news)? {
             report::News::Progress(it) => {
-                let (pass, progress) = (Pass::from_wire(it.pass)?, read_progress(it.progress));
+                let (pass, progress) = (Pass::from_wire(it.pass)?, OrDefault.read(it.progress)?);
                 match it.copied {
                     true => News::Copied { pass, progress },
                     false => News::Progress { pass, progress },

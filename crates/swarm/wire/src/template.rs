@@ -2,8 +2,7 @@
 //! of these once, in a table, and reading it restores the sharing: ten thousand tasks cost one spec.
 
 use crate::DecodeError;
-use crate::convert::enums::Enumeration;
-use crate::convert::{each, maybe};
+use crate::convert::Wire;
 use crate::error::need;
 use crate::pb::objects as pb;
 use model::{Labels, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp};
@@ -61,7 +60,7 @@ impl<'a> Writer<'a> {
     pub(crate) fn task(&mut self, task: &'a Task) -> pb::Task {
         pb::Task {
             id: task.id.as_str().into(),
-            meta: Some(task.meta.into()),
+            meta: Some(task.meta.to_wire()),
             template: self.position(
                 &task.service,
                 &task.service_name,
@@ -70,20 +69,20 @@ impl<'a> Writer<'a> {
             ),
             slot: task.slot,
             spec_version: task.spec_version,
-            endpoint: task.endpoint.as_ref().map(Into::into),
-            node: task.node.as_ref().map(|n| n.as_str().into()),
-            generic: task.generic.iter().map(Into::into).collect(),
+            endpoint: task.endpoint.to_wire(),
+            node: task.node.to_wire(),
+            generic: task.generic.to_wire(),
             job_iteration: task.job_iteration,
-            replace: task.replace.map(Enumeration::to_wire),
+            replace: task.replace.to_wire(),
             desired: task.desired.to_wire(),
-            start_after: task.start_after.map(|at| at.0),
-            restarts: task.restarts.iter().map(|at| at.0).collect(),
+            start_after: task.start_after.to_wire(),
+            restarts: task.restarts.to_wire(),
             status: Some((&task.status).into()),
-            running_at: task.running_at.map(|at| at.0),
+            running_at: task.running_at.to_wire(),
             failure_counted: task.failure_counted,
-            stop_delayed_at: task.stop_delayed_at.map(|at| at.0),
-            attachments: task.attachments.iter().map(Into::into).collect(),
-            predecessor: task.predecessor.as_ref().map(|id| id.as_str().into()),
+            stop_delayed_at: task.stop_delayed_at.to_wire(),
+            attachments: task.attachments.to_wire(),
+            predecessor: task.predecessor.to_wire(),
         }
     }
 
@@ -143,27 +142,27 @@ impl Reader {
         let template = self.get(task.template)?;
         Ok(Task {
             id: TaskId::from(task.id),
-            meta: need("the metadata of a task", task.meta)?.into(),
+            meta: need("the metadata of a task", task.meta)?.try_into()?,
             service: template.service,
             slot: task.slot,
             spec: template.spec,
             spec_version: task.spec_version,
             service_name: template.service_name,
             service_labels: template.service_labels,
-            endpoint: maybe(task.endpoint)?,
-            node: task.node.map(Into::into),
-            generic: each(task.generic)?,
+            endpoint: Wire::from_wire(task.endpoint)?,
+            node: Wire::from_wire(task.node)?,
+            generic: Wire::from_wire(task.generic)?,
             job_iteration: task.job_iteration,
-            replace: task.replace.map(Enumeration::from_wire).transpose()?,
-            desired: Enumeration::from_wire(task.desired)?,
+            replace: Wire::from_wire(task.replace)?,
+            desired: Wire::from_wire(task.desired)?,
             start_after: task.start_after.map(Timestamp),
-            restarts: task.restarts.into_iter().map(Timestamp).collect(),
+            restarts: Wire::from_wire(task.restarts)?,
             status: need("the status of a task", task.status)?.try_into()?,
             running_at: task.running_at.map(Timestamp),
             failure_counted: task.failure_counted,
             stop_delayed_at: task.stop_delayed_at.map(Timestamp),
-            attachments: each(task.attachments)?,
-            predecessor: task.predecessor.map(Into::into),
+            attachments: Wire::from_wire(task.attachments)?,
+            predecessor: Wire::from_wire(task.predecessor)?,
         })
     }
 }

@@ -160,9 +160,10 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
         if !self.here.machine.view().has(Feature::Copies) {
             return Err(Status::unimplemented("some managers do not know copies"));
         }
+        let copies = Copies::try_from(request.into_inner());
         let copies = Copies {
             is_reported: true,
-            ..request.into_inner().into()
+            ..copies.map_err(|error| Status::invalid_argument(error.to_string()))?
         };
         let change = leader::copies::report(&self.here.machine.view(), &node, &copies);
         self.commit(change).await

@@ -1,9 +1,8 @@
 //! Queries.
 
-use super::{ids, read_ids, read_write, write_write};
+use super::{read_write, write_write};
 use crate::DecodeError;
-use crate::convert::enums::Enumeration;
-use crate::convert::maybe;
+use crate::convert::Wire;
 use crate::error::need;
 use crate::pb::control::{self as pb, query_request, task_selector};
 use model::control::{Query, Selector, TaskSelector};
@@ -59,7 +58,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             },
             Kind::Audit(pb::All {}) => Query::Audit,
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
-                Enumeration::from_wire(query.kind)?,
+                Wire::from_wire(query.kind)?,
                 need("the selector of secrets or configs", query.selector)?.try_into()?,
             ),
             Kind::Networks(selector) => Query::Networks(selector.try_into()?),
@@ -67,7 +66,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Images(query) => Query::Images(query.id),
             Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
             Kind::Plan(request) => {
-                let actor = maybe(request.actor)?.unwrap_or_else(model::Actor::root);
+                let actor = Option::from_wire(request.actor)?.unwrap_or_else(model::Actor::root);
                 Query::Plan(actor.into(), Box::new(read_write(request.write)?))
             }
         })
@@ -119,8 +118,8 @@ impl From<&TaskSelector> for pb::TaskSelector {
             }
             TaskSelector::Reference(reference) => Kind::Reference(reference.clone()),
             TaskSelector::Id(id) => Kind::Id(id.to_string()),
-            TaskSelector::Services(services) => Kind::Services(ids(services)),
-            TaskSelector::Nodes(nodes) => Kind::Nodes(ids(nodes)),
+            TaskSelector::Services(services) => Kind::Services(services.to_wire()),
+            TaskSelector::Nodes(nodes) => Kind::Nodes(nodes.to_wire()),
         };
         pb::TaskSelector {
             selector: Some(kind),
@@ -143,8 +142,8 @@ impl TryFrom<pb::TaskSelector> for TaskSelector {
                 },
                 Kind::Reference(reference) => TaskSelector::Reference(reference),
                 Kind::Id(id) => TaskSelector::Id(id.into()),
-                Kind::Services(services) => TaskSelector::Services(read_ids(services)),
-                Kind::Nodes(nodes) => TaskSelector::Nodes(read_ids(nodes)),
+                Kind::Services(services) => TaskSelector::Services(Wire::from_wire(services)?),
+                Kind::Nodes(nodes) => TaskSelector::Nodes(Wire::from_wire(nodes)?),
             },
         )
     }

@@ -1,20 +1,13 @@
 //! Enumerations. Each value is named on both sides: a new one on either side does not compile or is refused.
 
+use super::Wire;
 use crate::DecodeError;
 use crate::pb::objects as pb;
 
-/// A model enum that is encoded as a number.
-pub(crate) trait Enumeration: Sized {
-    /// Encodes the value.
-    fn to_wire(self) -> i32;
-    /// Decodes a number. Fails if it is unknown.
-    fn from_wire(value: i32) -> Result<Self, DecodeError>;
-}
-
 macro_rules! enumerations {
     ($($what:literal: $model:ty, $pb:ty { $($ours:ident = $theirs:ident),+ $(,)? })+) => {$(
-        impl Enumeration for $model {
-            fn to_wire(self) -> i32 {
+        impl Wire<i32> for $model {
+            fn to_wire(&self) -> i32 {
                 match self {
                     $(<$model>::$ours => <$pb>::$theirs as i32,)+
                 }
@@ -88,5 +81,8 @@ enumerations! {
     }
     "the protocol of a port": model::network::Protocol, pb::Protocol { Tcp = Tcp, Udp = Udp, Sctp = Sctp }
     "the publish mode of a port": model::network::PublishMode, pb::PublishMode { Ingress = Ingress, Host = Host }
+    "the outcome of a connection": model::doctor::Reached, crate::pb::dispatcher::Reached {
+        Answered = Answered, Refused = Refused, Silent = Silent,
+    }
     "the stream of a log line": model::logs::LogStream, pb::LogStream { Stdout = Stdout, Stderr = Stderr }
 }
