@@ -1,4 +1,4 @@
-//! Errors as HTTP responses: a status and Docker's `{"message": …}`.
+//! Errors as HTTP responses: a status and Docker's `{"message": …}`, to which `code` and `field` are added.
 
 use crate::body::{Body, json_bytes};
 use api_types::ErrorResponse;
@@ -6,6 +6,8 @@ use engine::FindError;
 use http::{HeaderValue, Response, StatusCode, header};
 use images::ErrorKind;
 use model::control::ControlError;
+use model::reason::{Code, Field};
+use model::validate::Invalid;
 
 /// An error that becomes an HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,6 +17,10 @@ pub struct ApiError {
     pub status: StatusCode,
     /// What was wrong and what to do.
     pub message: String,
+    /// Why the request failed, where the status does not tell.
+    pub code: Option<Code>,
+    /// The field of the request that is wrong.
+    pub field: Option<Field>,
 }
 
 impl ApiError {
@@ -23,8 +29,21 @@ impl ApiError {
         ApiError {
             status,
             message: message.into(),
+            code: None,
+            field: None,
         }
     }
+
+    pub(crate) fn with_code(mut self, code: Code) -> ApiError {
+        self.code = Some(code);
+        self
+    }
+
+    pub(crate) fn about(mut self, field: impl Into<Option<Field>>) -> ApiError {
+        self.field = field.into();
+        self
+    }
+
     /// 400.
     pub fn bad_request(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, message)
@@ -48,6 +67,8 @@ impl ApiError {
     pub(crate) fn response(&self) -> Response<Body> {
         let mut response = Response::new(json_bytes(&ErrorResponse {
             message: self.message.clone(),
+            code: self.code.map_or("", Code::name).into(),
+            field: self.field.map_or("", Field::name).into(),
         }));
         *response.status_mut() = self.status;
         response.headers_mut().insert(
@@ -64,7 +85,7 @@ impl From<ControlError> for ApiError {
         let text = error.to_string();
         let rpc =
             |status, code| ApiError::new(status, format!("rpc error: code = {code} desc = {text}"));
-        match error {
+        let response = match error {
             ControlError::InvalidArgument(_) => rpc(StatusCode::BAD_REQUEST, "InvalidArgument"),
             // Docker looks objects up itself, so this text has no wrapper there.
             ControlError::NotFound(_) => ApiError::not_found(text),
@@ -79,7 +100,14 @@ impl From<ControlError> for ApiError {
             }
             ControlError::Internal(_) => ApiError::internal(text),
             ControlError::NotManager(_) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text),
-        }
+        };
+        response.with_code(error.code())
+    }
+}
+
+impl From<Invalid> for ApiError {
+    fn from(Invalid(text, field): Invalid) -> ApiError {
+        ApiError::from(ControlError::InvalidArgument(text)).about(field)
     }
 }
 
@@ -107,7 +135,7 @@ impl From<FindError> for ApiError {
 /// The status of an error of the image store.
 pub(crate) fn image_error(kind: ErrorKind, text: String) -> ApiError {
     let status = match kind {
-        ErrorKind::NotFound => StatusCode::NOT_FOUND,
+        ErrorKind::NotFound => return ApiError::not_found(text).with_code(Code::NoSuchImage),
         ErrorKind::InvalidArgument => StatusCode::BAD_REQUEST,
         ErrorKind::Conflict => StatusCode::CONFLICT,
         ErrorKind::Unauthorized => StatusCode::UNAUTHORIZED,

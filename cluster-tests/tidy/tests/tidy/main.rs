@@ -2,6 +2,7 @@
 
 mod architecture;
 mod dependencies;
+mod messages;
 mod promises;
 mod prose;
 mod support;

@@ -50,8 +50,10 @@ fn refuse_unbuilt(options: &[(bool, &str)]) -> Result<(), ApiError> {
 }
 
 fn unsigned(name: &str, number: i64) -> Result<u64, ApiError> {
-    u64::try_from(number)
-        .or_else(|_| invalid(format!("invalid {name} {number}: it cannot be negative")))
+    u64::try_from(number).map_err(|_| {
+        let text = format!("invalid {name} {number}: it cannot be negative");
+        ApiError::bad_request(text).about(model::reason::Field::named(name))
+    })
 }
 
 pub(crate) fn signed(number: impl TryInto<i64>) -> i64 {

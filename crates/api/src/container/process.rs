@@ -59,7 +59,8 @@ fn read_health(asked: &json::HealthConfig) -> Result<HealthConfig, ApiError> {
         timeout: time("Timeout", asked.timeout)?,
         start_period: time("StartPeriod", asked.start_period)?,
         start_interval: time("StartInterval", asked.start_interval)?,
-        retries: unsigned("Retries in Healthcheck", asked.retries)?,
+        retries: unsigned("Retries in Healthcheck", asked.retries)
+            .map_err(|it| it.about(model::reason::Field::HealthRetries))?,
     })
 }
 

@@ -9,6 +9,7 @@ use api_types::starling::Change;
 use model::SecretOrConfigId;
 use model::container::{Device, MONITOR_SOCKET_LABEL};
 use model::dependency::{Condition, Dependency};
+use model::reason::Field;
 use model::secret_or_config::SecretEnv;
 use model::service::{HostWait, Revision, RevisionCause, STOP_DELAY_LABEL, Service, ServiceSpec};
 use std::sync::Arc;
@@ -96,7 +97,8 @@ fn dependency(asked: json::ServiceDependency) -> Result<Dependency, ApiError> {
         return Err(invalid(format!(
             "Starling.DependsOn: the condition must be started, healthy or completed, not {:?}",
             asked.condition
-        )));
+        ))
+        .about(Field::DependsOn));
     };
     let service = asked.service;
     Ok(Dependency { service, condition })

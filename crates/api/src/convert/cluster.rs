@@ -7,6 +7,7 @@ use api_types::starling::{Change, StarlingSwarm, StarlingSwarmSpec, Token};
 use api_types::swarm as json;
 use api_types::{Driver, Version};
 use model::cluster::{Cluster, ClusterSpec, NetworkDefaults, SUBNET_SIZE};
+use model::reason::Field;
 
 /// The cluster as clients see it, without its tokens.
 pub(crate) fn cluster_info(cluster: &Cluster, tls: json::TlsInfo) -> json::ClusterInfo {
@@ -124,6 +125,7 @@ pub(crate) fn network_defaults(request: &json::InitRequest) -> Result<NetworkDef
         data_port: port.map_err(|_| {
             let port = request.data_path_port;
             invalid(format!("invalid DataPathPort {port}: it is above 65535"))
+                .about(Field::DataPathPort)
         })?,
     };
     Ok(defaults)

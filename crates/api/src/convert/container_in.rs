@@ -11,6 +11,7 @@ use model::container::{
     AppArmorMode, ContainerSpec, DnsConfig, Healthcheck, Privileges, SeccompOption, SelinuxContext,
     Ulimit,
 };
+use model::reason::Field;
 use model::secret_or_config::{ConfigRef, FileTarget, SecretRef};
 
 const FIELD: &str = "TaskTemplate.ContainerSpec";
@@ -22,7 +23,8 @@ pub(super) fn container_spec(spec: json::ContainerSpec) -> Result<ContainerSpec,
         return Err(invalid(format!(
             "ContainerSpec: {:?} is not a valid repository/tag: {error}",
             spec.image
-        )));
+        ))
+        .about(Field::Image));
     }
     if !matches!(spec.isolation.as_str(), "" | "default") {
         return Err(ApiError::bad_request(format!(
@@ -91,8 +93,10 @@ fn healthcheck(check: json_container::HealthConfig) -> Result<Healthcheck, ApiEr
         timeout: time(check.timeout, "Timeout")?,
         start_period: time(check.start_period, "StartPeriod")?,
         start_interval: time(check.start_interval, "StartInterval")?,
-        retries: u64::try_from(check.retries)
-            .map_err(|_| invalid("ContainerSpec: Retries in HealthConfig cannot be negative"))?,
+        retries: u64::try_from(check.retries).map_err(|_| {
+            invalid("ContainerSpec: Retries in HealthConfig cannot be negative")
+                .about(Field::TaskHealthRetries)
+        })?,
         test: check.test,
     })
 }

@@ -36,6 +36,7 @@ pub(crate) use tolerate::tolerate;
 use crate::ApiError;
 use model::Labels;
 use model::control::ControlError;
+use model::reason::Field;
 use std::time::Duration;
 
 /// Nanoseconds as Go sends them, which must not be negative.
@@ -44,6 +45,7 @@ fn duration(nanos: i64, field: &str) -> Result<Duration, ApiError> {
         invalid(format!(
             "{field}: a duration cannot be negative ({nanos} ns)"
         ))
+        .about(Field::named(field))
     })?;
     Ok(Duration::from_nanos(nanos))
 }

@@ -5,6 +5,7 @@ use crate::ApiError;
 use api_types::Driver;
 use api_types::mount as json;
 use model::container::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeOptions};
+use model::reason::Field;
 
 pub(super) fn read(asked: json::Mount) -> Result<Mount, ApiError> {
     let refuse_foreign_options = |options: [bool; 2]| {
@@ -43,7 +44,8 @@ pub(super) fn read(asked: json::Mount) -> Result<Mount, ApiError> {
         other => {
             return Err(ApiError::bad_request(format!(
                 "invalid MountType: {other:?}: use bind, volume or tmpfs"
-            )));
+            ))
+            .about(Field::MountType));
         }
     };
     Ok(Mount {

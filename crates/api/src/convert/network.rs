@@ -195,7 +195,8 @@ pub(super) fn port(asked: PortConfig) -> Result<Port, ApiError> {
                         "invalid HostIP {text:?}: it is not a valid IP address"
                     ))
                 })?;
-                unless(address.is_ipv6(), "HostIP of IPv6")?;
+                unless(address.is_ipv6(), "HostIP of IPv6")
+                    .map_err(|it| it.about(model::reason::Field::HostIp))?;
                 Some(address).filter(|address| !address.is_unspecified())
             }
         },

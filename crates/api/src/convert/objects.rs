@@ -200,6 +200,7 @@ pub(crate) fn task(task: &Task) -> json_task::Task {
             state: status.state.name().into(),
             message: status.message.clone(),
             err: status.error.clone(),
+            reason: String::new(),
             container_status: status
                 .container
                 .as_ref()

@@ -80,5 +80,6 @@ pub(super) fn update_status(service: &Service) -> Option<UpdateStatus> {
         started_at: at,
         completed_at: at,
         message: "the job runs on its schedule".into(),
+        reason: String::new(),
     })
 }

@@ -7,6 +7,7 @@ use api_types::service as json;
 use api_types::task as json_task;
 use api_types::{Driver, Version};
 use model::Service;
+use model::reason::Reason;
 use model::service::{
     EndpointMode, EndpointSpec, FailureAction, Mode, ServiceSpec, UpdateConfig, UpdateOrder,
     UpdateState, UpdateStatus,
@@ -72,6 +73,7 @@ fn update_status(status: &UpdateStatus) -> json::UpdateStatus {
         started_at: status.started_at.map(timestamp),
         completed_at: status.completed_at.filter(|_| is_over).map(timestamp),
         message: status.message.clone(),
+        reason: status.waits_for().map_or("", Reason::name).into(),
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, 
 /// Queries with a timeout. The results are part of other responses, which must not wait for a leaderless cluster.
 async fn query_with_timeout(api: &Api, query: Query) -> Result<Found, ControlError> {
     let answer = tokio::time::timeout(CLUSTER_WAIT, api.swarm.query(query)).await;
-    answer.unwrap_or_else(|_| Err(ControlError::Unavailable(ControlError::NO_LEADER.into())))
+    answer.unwrap_or_else(|_| Err(ControlError::no_leader()))
 }
 
 /// The claims, and the nodes that have claims or copies.

@@ -28,7 +28,7 @@ pub(super) async fn all_findings(api: &Api) -> Result<Vec<Finding>, ControlError
 
 async fn services(api: &Api, query: Query) -> Result<Vec<Arc<Service>>, ControlError> {
     let found = tokio::time::timeout(CLUSTER_WAIT, api.swarm.query(query)).await;
-    let found = found.map_err(|_| ControlError::Unavailable(ControlError::NO_LEADER.into()))??;
+    let found = found.map_err(|_| ControlError::no_leader())??;
     Ok(found.services)
 }
 

@@ -51,7 +51,9 @@ pub(crate) async fn refuse(call: Call) -> Result<Response<Body>, ApiError> {
         }
         ["plugins", name @ ..] if !name.is_empty() => return Err(no_plugin(name)),
         [area, ..] if !DOCKER_AREAS.contains(area) => {
-            return Err(ApiError::not_found("page not found"));
+            return Err(
+                ApiError::not_found("page not found").with_code(model::reason::Code::NoSuchRoute)
+            );
         }
         _ => {}
     }

@@ -237,7 +237,8 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             format!("network with name {name} already exists"),
-        ));
+        )
+        .with_code(model::reason::Code::AlreadyExists));
     }
     let dry_run = call.query.boolean("dryRun")?;
     if dry_run && asked.driver != OVERLAY {

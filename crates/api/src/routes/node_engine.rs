@@ -47,7 +47,9 @@ impl Target {
 }
 
 pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
-    let target = Target::of(&call.uri).ok_or_else(|| ApiError::not_found("page not found"))?;
+    let target = Target::of(&call.uri).ok_or_else(|| {
+        ApiError::not_found("page not found").with_code(model::reason::Code::NoSuchRoute)
+    })?;
     let (api, client) = (&call.api, call.upgrade);
     let node = nodes::find(api, &target.node).await?.node;
     let mut headers = call.headers;

@@ -8,7 +8,7 @@ use api_types::service as json_service;
 use api_types::starling::Difference;
 use api_types::swarm_images::RESOLVE_IMAGE;
 use http::{Response, StatusCode};
-use model::control::{ControlError, Query, Selector, Write, Written};
+use model::control::{Query, Selector, Write, Written};
 use model::plan::WritePlan;
 use model::replicas::Replicas;
 use model::{Service, ServiceId, ServiceSpec, Task};
@@ -180,7 +180,7 @@ pub(super) fn validate(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<()
     }
     model::validate::service(spec)
         .and_then(|()| model::validate::size(spec, stored))
-        .map_err(|error| ControlError::InvalidArgument(error.to_string()).into())
+        .map_err(ApiError::from)
 }
 
 /// Responds to a dry run.

@@ -95,7 +95,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError>
             "Token must not be given: the manager generates it",
         ));
     }
-    model::validate::token(&asked.name, &asked.labels).map_err(wrong)?;
+    model::validate::token(&asked.name, &asked.labels)?;
     let write = Write::CreateToken {
         name: asked.name.clone(),
         role: convert::role(&asked.role)?,
@@ -124,10 +124,6 @@ pub(crate) async fn remove_token(call: Call, name: &str) -> Result<Response<Body
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-fn wrong(error: model::validate::Invalid) -> ControlError {
-    ControlError::InvalidArgument(error.0)
-}
-
 pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     let mut request: InitRequest = read_json(&call.headers, call.body).await?;
     request.spec.encryption_config.auto_lock_managers |= request.auto_lock_managers;
@@ -144,7 +140,7 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     let mut spec = convert::cluster_spec(request.spec.clone(), &defaults)?;
     let autolock = request.spec.encryption_config.auto_lock_managers;
     set_autolock(&call.api, &mut spec, autolock, false);
-    model::validate::cluster(&spec).map_err(wrong)?;
+    model::validate::cluster(&spec)?;
     let root = swarm_ca::own_root(&request.spec.ca_config)?;
     let force_rotate = request.spec.ca_config.force_rotate;
     // A recovered cluster keeps its settings. The request overrides only the ones that it sets.
@@ -188,7 +184,7 @@ async fn adjust(api: &Api, mut requested: Spec) -> Result<(), ApiError> {
     if spec == current.spec {
         return Ok(());
     }
-    model::validate::cluster(&spec).map_err(wrong)?;
+    model::validate::cluster(&spec)?;
     let write = Write::UpdateCluster {
         version: current.meta.version,
         spec,
@@ -261,7 +257,7 @@ pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
     if keeps_labels {
         spec.labels.clone_from(&current.spec.labels);
     }
-    model::validate::cluster(&spec).map_err(wrong)?;
+    model::validate::cluster(&spec)?;
     let change = swarm_ca::requested(&call.api, &current, &ca_config)?;
     let skips = skip_absent && current.trust.rotation.is_some();
     if let Some(change) = change.or(skips.then_some(CaChange::Continue)) {

@@ -7,6 +7,7 @@ use api_types::network::{NetworkAttachment, SwarmNetwork};
 use api_types::task::Task;
 use http::Response;
 use model::control::{FoundTask, Query, Selector, TaskSelector};
+use model::reason::Reason;
 use model::{NodeId, ServiceId, TaskState};
 use std::collections::BTreeMap;
 
@@ -78,10 +79,16 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
                     .is_none_or(|nodes| task.node.as_ref().is_some_and(|n| nodes.contains(n)))
                 && up_to_date.is_none_or(|wanted| wanted == f.up_to_date)
         })
-        .map(|f| convert::task(&f.task))
+        .map(with_reason)
         .collect();
     name_networks(&call.api, &mut tasks).await?;
     Ok(json(&tasks))
+}
+
+fn with_reason(found: &FoundTask) -> Task {
+    let mut task = convert::task(&found.task);
+    task.status.reason = found.reason.map_or("", Reason::name).into();
+    task
 }
 
 async fn services(call: &Call, references: Vec<&str>) -> Result<Option<Vec<ServiceId>>, ApiError> {
@@ -114,7 +121,7 @@ async fn nodes(call: &Call, references: Vec<&str>) -> Result<Option<Vec<NodeId>>
 
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let found = find(&call.api, id).await?;
-    let mut tasks = [convert::task(&found.task)];
+    let mut tasks = [with_reason(&found)];
     name_networks(&call.api, &mut tasks).await?;
     let [task] = tasks;
     Ok(json(&task))

@@ -28,6 +28,7 @@ async fn produce_events(server: &crate::Server, fake: &Fake, hub: &api::events::
         started_at: None,
         completed_at: None,
         message: String::new(),
+        reason: None,
         total_slots: 0,
         failures: 0,
         replaced_at: None,

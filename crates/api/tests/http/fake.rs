@@ -207,6 +207,7 @@ impl Fake {
             attachments: Vec::new(),
         };
         self.state().tasks.push(FoundTask {
+            reason: None,
             task: Arc::new(task),
             up_to_date: slot != 2,
         });

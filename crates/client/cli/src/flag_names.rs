@@ -2,44 +2,47 @@
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use notation::reason::Field;
 
-/// Each row has the daemon's words for a field, a fragment that the error must also contain, and the replacement. A row
+/// Each row has a field, the daemon's words for it, and their replacement. A row
 /// applies only if the first flag of its replacement was typed. Rows apply in order.
 #[rustfmt::skip]
-const FIELDS: &[(&str, &str, &str)] = &[
+const FIELDS: &[(Field, &str, &str)] = &[
     // service create, service update
-    ("ContainerSpec", "duplicate mount point", "--mount"),
-    ("ContainerSpec", "is not a valid group", "--group"),
-    ("ContainerSpec", "is not a valid repository", "--image"),
-    ("ContainerSpec: Retries in HealthConfig", "", "--health-retries"),
-    ("EndpointSpec", "dnsrr mode", "--endpoint-mode"),
-    ("EndpointSpec", "", "--publish"),
-    ("HostIP of IPv6", "", "--publish with an IPv6 address"),
-    ("MaxConcurrent and TotalCompletions", "", "--max-concurrent and --replicas"),
-    ("MaxConcurrent", "at least", "--max-concurrent"),
-    ("MountType", "", "--mount type"),
-    ("Starling.AutoRebalance", "", "--auto-rebalance"),
-    ("Starling.DependsOn", "", "--depends-on"),
-    ("Starling.Devices", "", "--device"),
-    ("Starling.ProgressDeadline must be at least 1s, or null", "", "--progress-deadline must be at least 1s, or 0s"),
-    ("Starling.ProgressDeadline", "", "--progress-deadline"),
-    ("Starling.Schedule.Cron", "", "--schedule"),
-    ("Starling.Schedule.TimeZone", "", "--schedule-timezone"),
-    ("Starling.Schedule.Timeout", "", "--schedule-timeout"),
-    ("Starling.Schedule.Window", "", "--schedule-window"),
-    ("Starling.Schedule", "Starling.Schedule ", "--schedule"),
-    ("Starling.SecretEnv", "", "--secret-env"),
-    ("Starling.UpdateCanary", "", "--update-canary"),
-    ("TaskTemplate.ContainerSpec.StopGracePeriod", "", "--stop-grace-period"),
-    ("TaskTemplate.LogDriver", "", "--log-driver"),
-    ("TaskTemplate.LogDriver", "over TLS", "--log-opt for"),
+    (Field::Mounts, "ContainerSpec", "--mount"),
+    (Field::Groups, "ContainerSpec", "--group"),
+    (Field::Image, "ContainerSpec", "--image"),
+    (Field::TaskHealthRetries, "ContainerSpec: Retries in HealthConfig", "--health-retries"),
+    (Field::EndpointMode, "EndpointSpec", "--endpoint-mode"),
+    (Field::EndpointMode, "EndpointSpec", "--publish"),
+    (Field::Ports, "EndpointSpec", "--publish"),
+    (Field::HostIp, "HostIP of IPv6", "--publish with an IPv6 address"),
+    (Field::Job, "MaxConcurrent and TotalCompletions", "--max-concurrent and --replicas"),
+    (Field::MaxConcurrent, "MaxConcurrent", "--max-concurrent"),
+    (Field::MountType, "MountType", "--mount type"),
+    (Field::AutoRebalance, "Starling.AutoRebalance", "--auto-rebalance"),
+    (Field::DependsOn, "Starling.DependsOn", "--depends-on"),
+    (Field::Devices, "Starling.Devices", "--device"),
+    (Field::ProgressDeadline, "Starling.ProgressDeadline must be at least 1s, or null", "--progress-deadline must be at least 1s, or 0s"),
+    (Field::ProgressDeadline, "Starling.ProgressDeadline", "--progress-deadline"),
+    (Field::Cron, "Starling.Schedule.Cron", "--schedule"),
+    (Field::TimeZone, "Starling.Schedule.TimeZone", "--schedule-timezone"),
+    (Field::ScheduleTimeout, "Starling.Schedule.Timeout", "--schedule-timeout"),
+    (Field::ScheduleWindow, "Starling.Schedule.Window", "--schedule-window"),
+    (Field::Schedule, "Starling.Schedule", "--schedule"),
+    (Field::SecretEnv, "Starling.SecretEnv", "--secret-env"),
+    (Field::UpdateCanary, "Starling.UpdateCanary", "--update-canary"),
+    (Field::StopGracePeriod, "TaskTemplate.ContainerSpec.StopGracePeriod", "--stop-grace-period"),
+    (Field::LogDriver, "TaskTemplate.LogDriver", "--log-driver"),
+    (Field::LogOptions, "TaskTemplate.LogDriver", "--log-driver"),
+    (Field::LogOptions, "TaskTemplate.LogDriver", "--log-opt for"),
     // run, create, update
-    ("CpuPeriod", "", "--cpu-period"),
-    ("CpuShares", "", "--cpu-shares"),
-    ("MemorySwappiness", "", "--memory-swappiness"),
-    ("Retries in Healthcheck", "", "--health-retries"),
+    (Field::CpuPeriod, "CpuPeriod", "--cpu-period"),
+    (Field::CpuShares, "CpuShares", "--cpu-shares"),
+    (Field::MemorySwappiness, "MemorySwappiness", "--memory-swappiness"),
+    (Field::HealthRetries, "Retries in Healthcheck", "--health-retries"),
     // swarm init, swarm update
-    ("DataPathPort", "", "--data-path-port"),
+    (Field::DataPathPort, "DataPathPort", "--data-path-port"),
 ];
 
 /// Returns the long names of the flags that were typed after the last subcommand.
@@ -54,14 +57,12 @@ pub(crate) fn typed(mut matches: &ArgMatches) -> Vec<String> {
 }
 
 /// Rewrites an error of the daemon to name the typed flag. `--device-add` counts as `--device`.
-pub(crate) fn name_flags(typed: &[String], mut message: String) -> String {
-    for (field, fragment, replacement) in FIELDS {
+pub(crate) fn name_flags(typed: &[String], field: Field, mut message: String) -> String {
+    for (_, words, replacement) in FIELDS.iter().filter(|row| row.0 == field) {
         let (flag, rest) = replacement.split_at(replacement.find(' ').unwrap_or(replacement.len()));
         let mut typed = typed.iter();
-        if let Some(flag) = typed.find(|it| matches!(it.strip_prefix(flag), Some("" | "-add")))
-            && message.contains(fragment)
-        {
-            message = message.replacen(field, &format!("{flag}{rest}"), 1);
+        if let Some(flag) = typed.find(|it| matches!(it.strip_prefix(flag), Some("" | "-add"))) {
+            message = message.replacen(words, &format!("{flag}{rest}"), 1);
         }
     }
     message
@@ -105,10 +106,22 @@ mod tests {
             let words = std::iter::once("starling").chain(line.split(' '));
             let matches = crate::command().try_get_matches_from(words).unwrap();
             assert_eq!(
-                name_flags(&typed(&matches), sent.to_owned()),
+                name_flags(
+                    &typed(&matches),
+                    notation::reason::released::field(sent).unwrap(),
+                    sent.to_owned()
+                ),
                 shown,
                 "{line}"
             );
         }
+    }
+
+    #[test]
+    fn the_field_chooses_the_flag() {
+        let typed = ["--mount".to_owned(), "--group".to_owned()];
+        let shown = |field| name_flags(&typed, field, "ContainerSpec: reworded".to_owned());
+        assert_eq!(shown(Field::Groups), "--group: reworded");
+        assert_eq!(shown(Field::Mounts), "--mount: reworded");
     }
 }

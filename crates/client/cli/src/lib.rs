@@ -396,7 +396,7 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     let typed = flag_names::typed(matches);
     session
         .client
-        .reword_errors(move |message| flag_names::name_flags(&typed, message));
+        .reword_errors(move |field, message| flag_names::name_flags(&typed, field, message));
     let console = &session.console;
     session
         .client

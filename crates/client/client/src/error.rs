@@ -10,6 +10,8 @@ pub enum Error {
     Api {
         /// The HTTP status.
         status: u16,
+        /// Why the request failed, if the status does not tell.
+        code: Option<notation::reason::Code>,
         /// The daemon's error message.
         message: String,
     },

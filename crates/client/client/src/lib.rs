@@ -28,6 +28,7 @@ use http_body_util::{BodyExt, Empty, Full, Limited, StreamBody};
 use hyper::body::{Frame as BodyFrame, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use notation::reason::Field;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use slow::SlowNotifier;
@@ -66,7 +67,7 @@ pub struct Client {
     /// Whether the credentials are only for image lookups, and must not be stored with services.
     lookup_only: Cell<bool>,
     slow: SlowNotifier,
-    reword: Box<dyn Fn(String) -> String>,
+    reword: Box<dyn Fn(Field, String) -> String>,
     /// The prefix of each path.
     prefix: String,
 }
@@ -82,7 +83,7 @@ impl Client {
             registry_auth: RefCell::new(None),
             lookup_only: Cell::new(false),
             slow: SlowNotifier::default(),
-            reword: Box::new(|message| message),
+            reword: Box::new(|_, message| message),
             prefix: String::new(),
         }
     }
@@ -92,8 +93,8 @@ impl Client {
         self.slow.set(Some(notify), is_interactive);
     }
 
-    /// Passes the daemon's error messages for plain requests through `reword`.
-    pub fn reword_errors(&mut self, reword: impl Fn(String) -> String + 'static) {
+    /// Passes the daemon's errors about a field of a plain request through `reword`.
+    pub fn reword_errors(&mut self, reword: impl Fn(Field, String) -> String + 'static) {
         self.reword = Box::new(reword);
     }
 
@@ -350,11 +351,18 @@ impl Client {
             let exchange = async {
                 let response = self.send(request).await?;
                 if !response.status().is_success() {
-                    let mut err = refusal(response).await;
-                    if let Error::Api { message, .. } = &mut err {
-                        *message = (self.reword)(std::mem::take(message));
+                    let status = response.status();
+                    let mut body = error_body(response).await;
+                    let code = body.known_code(status.as_u16());
+                    if let Some(field) = body.known_field() {
+                        body.message = (self.reword)(field, body.message);
                     }
-                    return Err(err);
+                    let (status, message) = (status.as_u16(), body.message);
+                    return Err(Error::Api {
+                        status,
+                        code,
+                        message,
+                    });
                 }
                 self.drain(response).await
             };
@@ -505,15 +513,25 @@ fn transport(err: hyper::Error) -> Error {
 }
 
 async fn refusal(response: Response<Incoming>) -> Error {
+    let status = response.status().as_u16();
+    let body = error_body(response).await;
+    Error::Api {
+        status,
+        code: body.known_code(status),
+        message: body.message,
+    }
+}
+
+async fn error_body(response: Response<Incoming>) -> ErrorResponse {
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES)
         .collect()
         .await
         .map(http_body_util::Collected::to_bytes)
         .unwrap_or_default();
-    Error::Api {
-        status: status.as_u16(),
+    ErrorResponse {
         message: refusal_text(status, &body),
+        ..api_types::from_json::<ErrorResponse>(&body).unwrap_or_default()
     }
 }
 

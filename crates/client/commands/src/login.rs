@@ -86,6 +86,7 @@ pub fn login<'a>(session: &'a mut Session, args: &'a LoginArgs) -> BoxedFuture<'
                 Err(Error::Api {
                     status: 401,
                     message,
+                    ..
                 }) if std::io::stdin().is_terminal() => {
                     session.console.line_err(format!(
                         "The stored credentials are no longer valid: {message}"

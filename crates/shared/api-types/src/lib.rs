@@ -10,6 +10,7 @@
 
 mod decode;
 mod macros;
+mod reason;
 mod zero;
 
 pub mod audit;
@@ -62,6 +63,10 @@ macros::go_json! {
     /// The body of every error response.
     pub struct ErrorResponse {
         message: String = "message",
+        /// Starling's addition: why the request failed. Read [`ErrorResponse::known_code`].
+        code: String = "code" omitempty,
+        /// Starling's addition: the field that is wrong. Read [`ErrorResponse::known_field`].
+        field: String = "field" omitempty,
     }
 
     /// The response to creating a swarm object.

@@ -86,6 +86,8 @@ go_json! {
         started_at: Option<Timestamp> = "StartedAt" omitempty,
         completed_at: Option<Timestamp> = "CompletedAt" omitempty,
         message: String = "Message" omitempty,
+        /// Starling's addition: why the update waits. Read [`UpdateStatus::waits_for`].
+        reason: String = "Reason" omitempty,
     }
 
     /// Counts of tasks, for lists.

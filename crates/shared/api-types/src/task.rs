@@ -37,6 +37,8 @@ go_json! {
         state: String = "State" omitempty,
         message: String = "Message" omitempty,
         err: String = "Err" omitempty,
+        /// Starling's addition: why the task waits. Read [`TaskStatus::waits_for`].
+        reason: String = "Reason" omitempty,
         container_status: Option<ContainerStatus> = "ContainerStatus" omitempty,
         port_status: PortStatus = "PortStatus",
     }

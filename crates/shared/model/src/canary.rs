@@ -3,9 +3,6 @@
 use crate::service::{RevisionCause, Service, ServiceSpec, UpdateState};
 use std::sync::Arc;
 
-/// The end of the update status of a service that depends on one whose canaries await promotion.
-pub const BEHIND_PROMOTION: &str = "an update awaits promotion";
-
 /// Marks a service whose spec has not been promoted. Which slots run that spec is derived from the tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Canary {

@@ -11,6 +11,7 @@ use crate::{
     NodeSpec, Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
     Service, ServiceId, ServiceSpec, Task, TaskId,
 };
+use notation::reason::{Code, Reason, released};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -313,6 +314,8 @@ pub struct FoundTask {
     pub task: Arc<Task>,
     /// Whether the task needs no replacement; see `orchestrator`'s dirty rule.
     pub up_to_date: bool,
+    /// Why the task waits. It is derived from the state, and leaders up to 0.3.0 omit it.
+    pub reason: Option<Reason>,
 }
 
 /// Why a request failed. The texts are for the user, and are Docker's where tools match them.
@@ -341,7 +344,7 @@ pub enum ControlError {
     OutOfSequence,
     /// There is no leader, or it was lost while the request was in flight. The request may have been applied.
     #[error("{0}")]
-    Unavailable(String),
+    Unavailable(Outage),
     /// This node is not a manager of a swarm.
     #[error("{0}")]
     NotManager(String),
@@ -350,9 +353,79 @@ pub enum ControlError {
     Internal(String),
 }
 
+/// Why the managers did not answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Outage {
+    /// Tells whether the request may have been applied.
+    pub code: Code,
+    /// The message for the user.
+    pub text: String,
+}
+
+impl Outage {
+    /// An outage that another node has reported. Nodes up to 0.3.0 send no `code`.
+    pub fn received(code: &str, text: String) -> Outage {
+        let code = match code {
+            "" => released::unavailable_code(&text),
+            name => Code::named(name).unwrap_or(Code::Unavailable),
+        };
+        Outage { code, text }
+    }
+}
+
+impl From<String> for Outage {
+    fn from(text: String) -> Outage {
+        let code = Code::Unavailable;
+        Outage { code, text }
+    }
+}
+
+impl From<&str> for Outage {
+    fn from(text: &str) -> Outage {
+        text.to_owned().into()
+    }
+}
+
 impl ControlError {
     /// Docker's message when the managers have no quorum.
     pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
+
+    /// An [`Outage`] with this code. Nodes up to 0.3.0 read the text instead, so it must stay as `released` knows it.
+    pub fn unavailable(code: Code, text: impl Into<String>) -> ControlError {
+        let text = text.into();
+        ControlError::Unavailable(Outage { code, text })
+    }
+
+    /// The managers have no quorum, and the request had no effect.
+    pub fn no_leader() -> ControlError {
+        ControlError::unavailable(Code::NoLeader, ControlError::NO_LEADER)
+    }
+
+    /// A follower's answer to a request that only the leader handles. The request had no effect.
+    pub fn not_leader() -> ControlError {
+        ControlError::unavailable(Code::NotLeader, "this manager does not lead")
+    }
+
     /// The answer to a retry that comes after the leader may have forgotten the request. It is not retried.
-    pub const FORGOTTEN: &str = "The leader's answer was lost, and too many writes have followed to tell whether the request was applied. Look before you try again.";
+    pub fn forgotten() -> ControlError {
+        let text = "The leader's answer was lost, and too many writes have followed to tell whether the request was applied. Look before you try again.";
+        ControlError::unavailable(Code::Forgotten, text)
+    }
+
+    /// The value by which callers decide.
+    pub fn code(&self) -> Code {
+        match self {
+            ControlError::InvalidArgument(_) => Code::InvalidArgument,
+            ControlError::NotFound(_) => Code::NotFound,
+            ControlError::AlreadyExists(_) => Code::AlreadyExists,
+            ControlError::FailedPrecondition(_) => Code::FailedPrecondition,
+            ControlError::PermissionDenied(_) => Code::PermissionDenied,
+            ControlError::Unimplemented(_) => Code::Unimplemented,
+            ControlError::OutOfSequence => Code::OutOfSequence,
+            ControlError::Unavailable(outage) => outage.code,
+            ControlError::NotManager(_) => Code::NotManager,
+            ControlError::Internal(_) => Code::Internal,
+        }
+    }
 }

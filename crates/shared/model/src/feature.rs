@@ -109,6 +109,7 @@ features! {
     Copies:           "copies of volumes",                    V0_4, Managers | OwnNode;
     FullDisks:        "nearly full disks",                    V0_4, Managers;
     OutdatedBackups:  "backups that predate the root CA",     V0_4, Managers;
+    Reasons:          "reasons of updates",                   V0_4, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -51,6 +51,7 @@ pub use feature::{Feature, Features};
 pub use id::{ClusterId, IdSource, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
 pub use network::{Network, NetworkSpec};
 pub use node::{Availability, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Role};
+pub use notation::reason;
 pub use secret_or_config::{SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec};
 pub use service::{Mode, Service, ServiceSpec, UpdateStatus};
 pub use task::{DesiredState, SlotKey, Task, TaskSpec, TaskState, TaskStatus};

@@ -5,6 +5,7 @@ use crate::dependency::{Dependency, Hold};
 use crate::network::{Endpoint, Port, PublishMode};
 use crate::schedule::{JobSchedule, ScheduleStatus};
 use crate::{Labels, Meta, ServiceId, TaskSpec, Timestamp};
+use notation::reason::{Reason, released};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -385,6 +386,8 @@ pub struct UpdateStatus {
     pub completed_at: Option<Timestamp>,
     /// A message for the user.
     pub message: String,
+    /// Why it waits. Log formats below 5 lack it, so read [`UpdateStatus::waits_for`].
+    pub reason: Option<Reason>,
     /// The number of slots to replace when the update started: the denominator of the failure ratio.
     pub total_slots: u64,
     /// Tasks of this update that failed before they ran or within the monitoring time.
@@ -393,6 +396,19 @@ pub struct UpdateStatus {
     pub replaced_at: Option<Timestamp>,
     /// When the update started or another slot last began to run the new spec. The progress deadline counts from then.
     pub progressed_at: Option<Timestamp>,
+}
+
+impl UpdateStatus {
+    /// Why the update waits, if it does.
+    pub fn waits_for(&self) -> Option<Reason> {
+        self.reason
+            .or_else(|| released::update_reason(&self.message))
+    }
+
+    /// Whether it waits for the promotion of a dependency's canaries.
+    pub fn is_behind_promotion(&self) -> bool {
+        self.waits_for() == Some(Reason::DependencyPromotion)
+    }
 }
 
 /// States of an update, as Docker's API names them.

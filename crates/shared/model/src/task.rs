@@ -532,7 +532,7 @@ impl TaskStatus {
 
     /// Whether the task's container has been started.
     pub fn had_process(&self) -> bool {
-        self.container.is_some() && !self.error.starts_with(Self::START_FAILED)
+        self.container.is_some() && !notation::reason::released::is_start_failure(&self.error)
     }
 
     /// A status with nothing but a state and a message.

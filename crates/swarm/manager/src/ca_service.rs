@@ -63,11 +63,8 @@ impl Ca for CaService {
                 Route::Local => {
                     self.catch_up().await?;
                     let issued = self.issue_here(request).await;
-                    issued.map_err(|error| match error {
-                        // Retrying is safe: the same request yields the same node.
-                        ControlError::Unavailable(text) => forward::no_answer(text),
-                        error => Failed::Final(error),
-                    })
+                    // Retrying is safe: the same request yields the same node.
+                    issued.map_err(Failed::from)
                 }
                 Route::Remote(_) if request.forwarded => again(),
                 Route::Remote(channel) => {
@@ -159,7 +156,7 @@ impl Ca for CaService {
 
 /// Rejects a forwarded call that reached a follower, so that it is not forwarded twice.
 fn again<T>() -> Result<T, Failed> {
-    Err(Failed::Again(forward::NOT_LEADING.into()))
+    Err(Failed::from(ControlError::not_leader()))
 }
 
 fn unusable(error: pki::CaError) -> ControlError {
@@ -182,7 +179,7 @@ impl CaService {
         let current = self.raft.read_barrier().await;
         current
             .map(drop)
-            .map_err(|error| Failed::Again(error.to_string()))
+            .map_err(|error| Failed::Again(error.to_string().into()))
     }
 
     /// The role and labels that a token grants. Always compares all secrets, even after a match.
@@ -256,7 +253,7 @@ impl CaService {
                 tracing::info!(%node, role = role.name(), "a node joined");
                 Ok(reply)
             }
-            Err(error) => Err(ControlError::Unavailable(error.to_string())),
+            Err(error) => Err(ControlError::Unavailable(error.to_string().into())),
         }
     }
 

@@ -275,7 +275,7 @@ impl Manager {
             };
             let proposed = self.inner.here.driver.propose(changes.clone()).await;
             proposed.map_err(|error| match error {
-                ProposalError::Lost => Failed::Again(error.to_string()),
+                ProposalError::Lost => Failed::Again(error.to_string().into()),
                 ProposalError::Refused(_) => Failed::Final(failed(error.to_string())),
             })
         };

@@ -37,9 +37,9 @@ pub(crate) struct MembershipService {
 pub(crate) fn member_error(error: MembershipError) -> Failed {
     match error {
         MembershipError::NotLeader { .. } | MembershipError::InProgress => {
-            Failed::Again(error.to_string())
+            Failed::Again(error.to_string().into())
         }
-        MembershipError::Unknown => Failed::Unknown(error.to_string()),
+        MembershipError::Unknown => Failed::Unknown(error.to_string().into()),
         MembershipError::WouldLoseQuorum { .. } => Failed::Final(ControlError::FailedPrecondition(
             format!("{QUORUM} ({error})"),
         )),
@@ -200,7 +200,7 @@ async fn send_address(channel: Channel, request: pb::ChangeAddressRequest) -> Re
 
 /// Rejects a forwarded call that reached a follower, so that it is not forwarded twice.
 fn not_leading() -> Failed {
-    Failed::Again(forward::NOT_LEADING.into())
+    Failed::from(ControlError::not_leader())
 }
 
 /// Checks that a node acts only for itself, unless it is a manager that forwards another node's call.

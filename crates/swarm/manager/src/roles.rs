@@ -108,7 +108,7 @@ async fn settle(here: &LocalControl, me: &NodeId, mismatch: &Mismatch) -> Result
     }
     let proposed = here.driver.propose(changes).await;
     proposed.map_err(|error| match error {
-        ProposalError::Lost => ControlError::Unavailable(error.to_string()),
+        ProposalError::Lost => ControlError::Unavailable(error.to_string().into()),
         ProposalError::Refused(_) => ControlError::FailedPrecondition(error.to_string()),
     })
 }

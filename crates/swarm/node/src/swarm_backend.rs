@@ -189,7 +189,7 @@ impl backend::Swarm for SwarmBackend {
             Ok::<_, ControlError>(())
         });
         left.await
-            .unwrap_or_else(|error| Err(ControlError::Unavailable(error.to_string())))
+            .unwrap_or_else(|error| Err(ControlError::Unavailable(error.to_string().into())))
     }
 
     async fn unlock(&self, key: &str) -> Result<(), backend::Error> {

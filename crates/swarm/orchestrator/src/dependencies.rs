@@ -3,10 +3,10 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Decision, global, jobs, schedule, slot};
-use model::canary::BEHIND_PROMOTION;
 use model::dependency::{Condition, Dependency};
+use model::reason::Reason;
 use model::service::{UpdateState, UpdateStatus};
-use model::{Change, Service, ServiceSpec, TaskState, Timestamp};
+use model::{Change, Feature, Service, ServiceSpec, TaskState, Timestamp};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use store::Store;
 /// Why a dependency is not met.
 enum Unmet {
     NotYet,
+    Promotion,
     Stuck(String),
 }
 
@@ -79,8 +80,17 @@ fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStat
         None => unmet.min_by_key(|(_, why)| matches!(why, Unmet::NotYet))?,
     };
     let waits = format!("waits for {} to be {}", on.service, on.condition.name());
+    let reason = match why {
+        Unmet::Promotion => Reason::DependencyPromotion,
+        Unmet::NotYet | Unmet::Stuck(_) => Reason::Dependency,
+    };
+    // While the log format lacks the reason, `released` reads it from these words.
     let (state, message) = match why {
         Unmet::NotYet => (UpdateState::Updating, waits),
+        Unmet::Promotion => (
+            UpdateState::Paused,
+            format!("{waits}: an update awaits promotion"),
+        ),
         Unmet::Stuck(why) => (UpdateState::Paused, format!("{waits}: {why}")),
     };
     let since = service.update_status.as_ref().and_then(|s| s.started_at);
@@ -89,6 +99,7 @@ fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStat
         started_at: since.or(Some(now)),
         completed_at: None,
         message,
+        reason: view.has(Feature::Reasons).then_some(reason),
         total_slots: 0,
         failures: 0,
         replaced_at: None,
@@ -132,8 +143,10 @@ fn check(now: Timestamp, view: &Store, on: &Dependency, is_scheduled: bool) -> R
         state,
         Some(UpdateState::Paused | UpdateState::RollbackPaused)
     );
-    let is_behind = |status: &UpdateStatus| status.message.ends_with(BEHIND_PROMOTION);
-    let is_behind = other.update_status.iter().any(is_behind);
+    let is_behind = other
+        .update_status
+        .iter()
+        .any(UpdateStatus::is_behind_promotion);
     // The plan is only used to read the slots; its decision is discarded.
     let (mut decision, mut moves, mut capacity) = Default::default();
     let plan = ServicePlan::new(now, view, other, &mut decision, &mut moves, &mut capacity);
@@ -145,7 +158,7 @@ fn check(now: Timestamp, view: &Store, on: &Dependency, is_scheduled: bool) -> R
         return Ok(());
     }
     if state == Some(UpdateState::AwaitingPromotion) || is_behind {
-        return stuck(BEHIND_PROMOTION);
+        return Err(Unmet::Promotion);
     }
     match (&other.hold, paused) {
         (Some(_), true) => return stuck("it waits for a service that has failed or is missing"),

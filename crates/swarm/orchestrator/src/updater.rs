@@ -97,6 +97,7 @@ fn initial_status(now: Timestamp, slots: usize) -> UpdateStatus {
         started_at: Some(now),
         completed_at: None,
         message: "update in progress".into(),
+        reason: None,
         total_slots: slots as u64,
         failures: 0,
         replaced_at: None,

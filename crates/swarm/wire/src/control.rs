@@ -8,7 +8,7 @@ use crate::convert::Wire;
 use crate::convert::rules::{Required, Rule};
 use crate::error::need;
 use crate::pb::control::{self as pb, write_request};
-use model::control::{ControlError, Write, WriteRequest, Written};
+use model::control::{ControlError, Outage, Write, WriteRequest, Written};
 use model::{NodeId, ServiceId, TaskId};
 use std::sync::Arc;
 
@@ -136,13 +136,14 @@ impl From<&ControlError> for pb::Error {
             ControlError::Unimplemented(text) => (Kind::Unimplemented, text.as_str()),
             ControlError::PermissionDenied(text) => (Kind::PermissionDenied, text.as_str()),
             ControlError::OutOfSequence => (Kind::OutOfSequence, ""),
-            ControlError::Unavailable(text) => (Kind::Unavailable, text.as_str()),
+            ControlError::Unavailable(why) => (Kind::Unavailable, why.text.as_str()),
             ControlError::NotManager(text) => (Kind::NotManager, text.as_str()),
             ControlError::Internal(text) => (Kind::Internal, text.as_str()),
         };
         pb::Error {
             kind: kind.into(),
             text: text.into(),
+            code: error.code().name().into(),
         }
     }
 }
@@ -160,7 +161,10 @@ impl TryFrom<pb::Error> for ControlError {
             Ok(Kind::Unimplemented) => Ok(ControlError::Unimplemented(text)),
             Ok(Kind::PermissionDenied) => Ok(ControlError::PermissionDenied(text)),
             Ok(Kind::OutOfSequence) => Ok(ControlError::OutOfSequence),
-            Ok(Kind::Unavailable) => Ok(ControlError::Unavailable(text)),
+            Ok(Kind::Unavailable) => Ok(ControlError::Unavailable(Outage::received(
+                &error.code,
+                text,
+            ))),
             Ok(Kind::NotManager) => Ok(ControlError::NotManager(text)),
             Ok(Kind::Internal) => Ok(ControlError::Internal(text)),
             Ok(Kind::Unspecified) | Err(_) => Err(DecodeError::UnknownEnum {

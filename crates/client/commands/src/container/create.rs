@@ -162,9 +162,9 @@ async fn pull_and_create(
         {
             // The missing object may also be a network or another container.
             Err(Error::Api {
-                status: 404,
-                message,
-            }) if pull == Pull::Missing && message.contains("image") => {
+                code: Some(notation::reason::Code::NoSuchImage),
+                ..
+            }) if pull == Pull::Missing => {
                 if !args.quiet {
                     session
                         .console

@@ -13,10 +13,8 @@ use console::session::Session;
 use console::{FAILURE, program};
 use std::time::Duration;
 
-/// Docker's exit codes for `run` when the container did not start. The last two match those of shells.
+/// Docker's exit code for `run` when the container did not start, unless a shell has a more exact one.
 const NOT_RUN: i32 = 125;
-const NOT_EXECUTABLE: i32 = 126;
-const NOT_FOUND: i32 = 127;
 /// How long a failed start waits for auto-removal to free the name. A start that was merely rejected removes nothing.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -68,12 +66,7 @@ pub(super) async fn run(session: &mut Session, args: &RunArgs) -> i32 {
     let Error::Api { message, .. } = err else {
         return NOT_RUN;
     };
-    let says = |words: [&str; 2]| words.iter().any(|words| message.contains(words));
-    match () {
-        () if says(["executable file not found", "no such file or directory"]) => NOT_FOUND,
-        () if says(["permission denied", "is a directory"]) => NOT_EXECUTABLE,
-        () => NOT_RUN,
-    }
+    notation::reason::released::shell_exit_code(&message).unwrap_or(NOT_RUN)
 }
 
 async fn create_and_start(session: &mut Session, args: &RunArgs) -> Result<i32> {

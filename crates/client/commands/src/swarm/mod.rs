@@ -14,6 +14,7 @@ use api_types::system::Info;
 use clap::{Args, Subcommand};
 use client::{BoxedFuture, Error, Result};
 use console::session::{Session, object};
+use notation::reason::released;
 use notation::units::parse_positive_duration;
 
 const DEFAULT_LISTEN_ADDRESS: &str = "0.0.0.0:2377";
@@ -389,13 +390,14 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
         .post_json("/swarm/init", &[], Some(&args.request()))
         .await;
     let node = match answer {
-        Err(Error::Api { status, message })
-            if (message.contains("could not choose an IP address to advertise")
-                || message.contains("could not find the system's IP address"))
-                && !message.contains(HINT) =>
-        {
+        Err(Error::Api {
+            status,
+            code,
+            message,
+        }) if released::lacks_address_hint(&message, HINT) => {
             return Err(Error::Api {
                 status,
+                code,
                 message: format!("{message} - {HINT}"),
             });
         }

@@ -97,7 +97,8 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
         Error::Api {
             status: 404,
             message,
-        } if message.ends_with("no such volume") => too_old("import"),
+            ..
+        } if notation::reason::released::is_missing_volume(message) => too_old("import"),
         _ => error,
     })?;
     let mut json = Vec::new();

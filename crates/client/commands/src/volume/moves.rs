@@ -9,6 +9,8 @@ use client::{Error, Result};
 use console::progress_lines::ProgressLines;
 use console::session::{Session, object};
 use console::wait::poll;
+use notation::reason::Code;
+use notation::reason::released::without_rpc_prefix;
 use notation::units::{format_duration, human_size};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,19 +52,18 @@ async fn begin(session: &Session, volume: &str, query: &[(&str, &str)]) -> Resul
     Ok(begun.id)
 }
 
-/// A refusal of the leader, without the prefix that Docker's clients expect.
-fn reason(message: &str) -> &str {
-    message.split_once(" desc = ").map_or(message, |(_, it)| it)
-}
-
 pub(crate) async fn run(session: &mut Session, args: &MoveArgs) -> Result<()> {
     let Some(node) = &args.node else {
         session.client.delete(&path(&args.name)?, &[]).await?;
         return session.console.line(&args.name);
     };
     let id = match begin(session, &args.name, &[("node", node)]).await {
-        Err(Error::Api { message, .. }) if message.contains("= FailedPrecondition") => {
-            let (volume, why) = (&args.name, reason(&message));
+        Err(Error::Api {
+            code: Some(Code::FailedPrecondition),
+            message,
+            ..
+        }) => {
+            let (volume, why) = (&args.name, without_rpc_prefix(&message));
             return Err(Error::Failed(format!(
                 "cannot move {volume} to {node}: {why}"
             )));
@@ -103,7 +104,7 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
             match begin(session, &volume, &avoid).await {
                 Ok(id) => drop(moves.insert(volume, id)),
                 Err(Error::Api { message, .. }) => {
-                    let failure = format!("cannot move {volume}: {}", reason(&message));
+                    let failure = format!("cannot move {volume}: {}", without_rpc_prefix(&message));
                     failures.insert(volume, failure);
                 }
                 Err(error) => return Err(error),
@@ -137,6 +138,7 @@ async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
     let answer: VolumeList = session.client.get("/volumes", &[WITH_CLAIMS]).await?;
     let unavailable = || Error::Api {
         status: 503,
+        code: None,
         message: "the volume claims are not available: the swarm has no leader".into(),
     };
     answer

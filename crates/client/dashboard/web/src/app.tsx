@@ -64,9 +64,9 @@ function pageOf([section = "", name, tab]: string[], cluster: Cluster): Componen
   }
 }
 
-function headline({ status, message }: ApiError): string {
+function headline({ status, code }: ApiError): string {
   if (status === NO_SERVER) return "Disconnected from the dashboard's server.";
-  if (message.includes("does not have a leader")) return "No quorum.";
+  if (code === "no-leader" || code === "leader-lost") return "No quorum.";
   if (status === TIMED_OUT) return "The cluster does not respond. It may have lost its quorum.";
   if (status === 403) return "The cluster refuses your user.";
   return status === 502 ? "Disconnected from the daemon." : "The cluster is not available.";

@@ -320,8 +320,13 @@ fn pack(file: &File, name: &Path) -> io::Result<Vec<u8>> {
 
 pub(super) fn about(name: &str) -> impl FnOnce(Error) -> Error {
     move |err| match err {
-        Error::Api { status, message } if !message.contains(name) => Error::Api {
+        Error::Api {
             status,
+            code,
+            message,
+        } if !message.contains(name) => Error::Api {
+            status,
+            code,
             message: format!("{name}: {message}"),
         },
         err => err,

@@ -114,9 +114,9 @@ impl Convergence<'_> {
                 {
                     // A concurrent command for this project created it first.
                     Err(Error::Api {
-                        status: 409,
-                        message,
-                    }) if message.contains("already exists") => Ok(()),
+                        code: Some(notation::reason::Code::AlreadyExists),
+                        ..
+                    }) => Ok(()),
                     made => made.map(drop).map_err(about(name)),
                 }
             })

@@ -249,6 +249,7 @@ impl<'a, 'b> Follower<'a, 'b> {
             Err(Error::Api {
                 status: 501,
                 message,
+                ..
             }) => self
                 .ctx
                 .progress

@@ -209,9 +209,7 @@ async fn parts<T: DeserializeOwned>(session: &Session, path: &str, stack: &str) 
 fn about(kind: &str, name: &str) -> impl FnOnce(Error) -> Error {
     move |err| match err {
         Error::Api { message, .. } => {
-            let why = message
-                .split_once(" desc = ")
-                .map_or(message.as_str(), |it| it.1);
+            let why = notation::reason::released::without_rpc_prefix(&message);
             Error::Failed(format!("{kind} {name}: {why}"))
         }
         other => other,

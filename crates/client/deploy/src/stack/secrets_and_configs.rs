@@ -1,6 +1,7 @@
 //! A stack's secrets and configs: finds the version that matches the files, and removes superseded versions.
 
 use client::{DRY_RUN, Error, Result};
+use notation::reason::released;
 use std::collections::BTreeSet;
 
 use api_types::secret_or_config::{Secret, SecretSpec};
@@ -12,9 +13,6 @@ use compose::stack::{Found, Kind, Stack, WantedSecretOrConfig};
 use super::{about, filtered, parts};
 use api_types::task::ended;
 use console::session::{Session, object};
-
-/// The daemon's error for an update that changes the content.
-const OTHER_CONTENT: &str = "only updates to Labels are allowed";
 
 /// A version to create or relabel.
 pub(super) struct Write {
@@ -94,7 +92,7 @@ async fn has_content(
         )
         .await
         {
-            Err(Error::Api { message, .. }) if message.ends_with(OTHER_CONTENT) => Ok(false),
+            Err(Error::Api { message, .. }) if released::is_other_content(&message) => Ok(false),
             answer => answer
                 .map(|()| true)
                 .map_err(about("secret", &version.spec.name)),

@@ -76,7 +76,7 @@ async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static
     // A held service resumes by itself, and a one-shot pauses its update simply by exiting.
     let is_paused = status.state.ends_with("paused")
         && !progress::awaits_promotion(service)
-        && !status.message.starts_with("waits for ")
+        && !status.is_held()
         && !progress::has_completed(session, &service.id).await?;
     Ok(is_paused.then_some("its update is paused"))
 }

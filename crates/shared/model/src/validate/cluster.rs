@@ -1,9 +1,10 @@
 //! The cluster, its nodes, its join tokens.
 
-use super::{Invalid, invalid, log_settings, name};
+use super::{Invalid, invalid, invalid_field, log_settings, name};
 use crate::cluster::{CLUSTER_NAME, ClusterSpec, NetworkDefaults};
 use crate::{Labels, NodeSpec};
 use ipnet::IpNet;
+use notation::reason::Field;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -49,11 +50,14 @@ const LONGEST_PREFIX: u8 = 29;
 fn networks(defaults: &NetworkDefaults) -> Result<(), Invalid> {
     let (port, size) = (defaults.data_port(), defaults.subnet_size());
     if !DATA_PORTS.contains(&port) {
-        return invalid(format!(
-            "invalid DataPathPort {port}: use a port from {} to {}",
-            DATA_PORTS.start(),
-            DATA_PORTS.end()
-        ));
+        return invalid_field(
+            Field::DataPathPort,
+            format!(
+                "invalid DataPathPort {port}: use a port from {} to {}",
+                DATA_PORTS.start(),
+                DATA_PORTS.end()
+            ),
+        );
     }
     if size > LONGEST_PREFIX {
         return invalid(format!(
@@ -97,7 +101,7 @@ pub fn node(spec: &NodeSpec) -> Result<(), Invalid> {
 /// # Errors
 /// Fails with a message for the user if the name or a label is invalid.
 pub fn token(token: &str, token_labels: &Labels) -> Result<(), Invalid> {
-    name::secret_or_config_name(token).map_err(|e| Invalid(format!("join token: {e}")))?;
+    name::secret_or_config_name(token).map_err(|e| Invalid(format!("join token: {e}"), None))?;
     labels("the join token", token_labels)
 }
 

@@ -1,7 +1,10 @@
 //! A container's specification.
 
-use super::{Invalid, cluster, files, first_duplicate, invalid, limits, mount, template};
+use super::{
+    Invalid, cluster, files, first_duplicate, invalid, invalid_field, limits, mount, template,
+};
 use crate::container::{ContainerSpec, Device, DnsConfig, Healthcheck, SeccompOption};
+use notation::reason::Field;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -72,9 +75,10 @@ fn words(spec: &ContainerSpec) -> Result<(), Invalid> {
         group.is_empty() || group.contains(|c: char| c == ':' || c.is_whitespace())
     };
     if let Some(group) = spec.groups.iter().find(is_group) {
-        return invalid(format!(
-            "ContainerSpec: {group:?} is not a valid group: use a name or a number"
-        ));
+        return invalid_field(
+            Field::Groups,
+            format!("ContainerSpec: {group:?} is not a valid group: use a name or a number"),
+        );
     }
     Ok(())
 }
@@ -126,7 +130,10 @@ fn healthcheck(check: &Healthcheck) -> Result<(), Invalid> {
         }
     }
     if i64::try_from(check.retries).is_err() {
-        return invalid("ContainerSpec: Retries in HealthConfig cannot be negative");
+        return invalid_field(
+            Field::TaskHealthRetries,
+            "ContainerSpec: Retries in HealthConfig cannot be negative",
+        );
     }
     match check.test.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] | ["NONE", ..] | ["CMD" | "CMD-SHELL", _, ..] => Ok(()),
@@ -142,9 +149,10 @@ fn devices(devices: &[Device]) -> Result<(), Invalid> {
     for device in devices {
         for path in [&device.host_path, &device.container_path] {
             if !path.starts_with('/') || path.contains('\0') || path.split('/').any(|p| p == "..") {
-                return invalid(format!(
-                    "Starling.Devices: {path:?} is not an absolute path"
-                ));
+                return invalid_field(
+                    Field::Devices,
+                    format!("Starling.Devices: {path:?} is not an absolute path"),
+                );
             }
         }
         let permissions = &device.permissions;
@@ -156,7 +164,10 @@ fn devices(devices: &[Device]) -> Result<(), Invalid> {
         }
     }
     match first_duplicate(devices.iter().map(|d| &d.container_path)) {
-        Some(path) => invalid(format!("Starling.Devices: {path} is given twice")),
+        Some(path) => invalid_field(
+            Field::Devices,
+            format!("Starling.Devices: {path} is given twice"),
+        ),
         None => Ok(()),
     }
 }

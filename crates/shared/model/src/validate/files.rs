@@ -1,9 +1,10 @@
 //! Secrets and configs in a container (`swarmkit/controlapi/service.go`), and secrets as variables.
 
-use super::{Invalid, invalid};
+use super::{Invalid, invalid, invalid_field};
 use crate::SecretOrConfigId;
 use crate::container::ContainerSpec;
 use crate::secret_or_config::FileTarget;
+use notation::reason::Field;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of reference, with the directory that relative targets are in.
@@ -94,9 +95,10 @@ fn variables(spec: &ContainerSpec) -> Result<(), Invalid> {
             .next()
             .is_some_and(|b| b.is_ascii_alphabetic() || b == b'_');
         if !starts || !bytes.all(|b| b.is_ascii_alphanumeric() || b == b'_') {
-            return invalid(format!(
-                "Starling.SecretEnv: {name:?} is not a valid variable name"
-            ));
+            return invalid_field(
+                Field::SecretEnv,
+                format!("Starling.SecretEnv: {name:?} is not a valid variable name"),
+            );
         }
         if let Some(other) = seen.insert(name, &variable.name) {
             return invalid(format!(
@@ -105,9 +107,10 @@ fn variables(spec: &ContainerSpec) -> Result<(), Invalid> {
             ));
         }
         if plain.contains(name) {
-            return invalid(format!(
-                "Starling.SecretEnv: the variable {name} is also set in Env"
-            ));
+            return invalid_field(
+                Field::SecretEnv,
+                format!("Starling.SecretEnv: the variable {name} is also set in Env"),
+            );
         }
     }
     Ok(())

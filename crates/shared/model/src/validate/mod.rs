@@ -38,13 +38,19 @@ pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
 pub use template::{has_costly_templates, templated_data};
 pub use user::user;
 
-/// An invalid request, with a message for the user.
+use notation::reason::Field;
+
+/// An invalid request, with a message for the user and the field that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Invalid(pub String);
+pub struct Invalid(pub String, pub Option<Field>);
 
 fn invalid<T>(text: impl Into<String>) -> Result<T, Invalid> {
-    Err(Invalid(text.into()))
+    Err(Invalid(text.into(), None))
+}
+
+fn invalid_field<T>(field: Field, text: impl Into<String>) -> Result<T, Invalid> {
+    Err(Invalid(text.into(), Some(field)))
 }
 
 /// The first item that repeats an earlier one.

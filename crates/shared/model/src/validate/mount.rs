@@ -1,10 +1,11 @@
 //! Mounts of a container.
 
-use super::{Invalid, cluster, first_duplicate, invalid, template};
+use super::{Invalid, cluster, first_duplicate, invalid, invalid_field, template};
 use crate::claim::CLAIM_LABEL;
 use crate::container::{
     BindOptions, ContainerSpec, MONITOR_SOCKET_LABEL, Mount, MountKind, TmpfsOptions, VolumeOptions,
 };
+use notation::reason::Field;
 
 pub(super) fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
     for mount in mounts {
@@ -12,7 +13,10 @@ pub(super) fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
     }
     let targets = mounts.iter().map(|m| m.target.trim_end_matches('/'));
     match first_duplicate(targets) {
-        Some(target) => invalid(format!("ContainerSpec: duplicate mount point: {target}")),
+        Some(target) => invalid_field(
+            Field::Mounts,
+            format!("ContainerSpec: duplicate mount point: {target}"),
+        ),
         None => Ok(()),
     }
 }

@@ -1,8 +1,9 @@
 //! Networks and published ports.
 
-use super::{Invalid, cluster, first_duplicate, invalid, name};
+use super::{Invalid, cluster, first_duplicate, invalid, invalid_field, name};
 use crate::network::{ENCRYPTED, MTU, NetworkSpec, OVERLAY, PublishMode, SubnetSpec};
 use crate::service::{EndpointMode, EndpointSpec};
+use notation::reason::Field;
 use std::net::IpAddr;
 
 /// The names of the engine's predefined networks.
@@ -113,19 +114,26 @@ fn subnet(asked: &SubnetSpec) -> Vec<String> {
 pub(super) fn endpoint(spec: &EndpointSpec) -> Result<(), Invalid> {
     let round_robin = spec.mode == Some(EndpointMode::DnsRr);
     if round_robin && spec.publishes_everywhere() {
-        return invalid(
+        return invalid_field(
+            Field::EndpointMode,
             "EndpointSpec: port published with ingress mode can't be used with dnsrr mode",
         );
     }
     if spec.ports.iter().any(|port| port.target == 0) {
-        return invalid("EndpointSpec: a target port must be a number from 1 to 65535");
+        return invalid_field(
+            Field::Ports,
+            "EndpointSpec: a target port must be a number from 1 to 65535",
+        );
     }
     let everywhere = spec.ports.iter();
     let mut everywhere = everywhere.filter(|port| port.mode == PublishMode::Ingress);
     if let Some(address) = everywhere.find_map(|port| port.address) {
-        return invalid(format!(
-            "EndpointSpec: an ingress port cannot be restricted to the address {address}: publish it with mode=host"
-        ));
+        return invalid_field(
+            Field::Ports,
+            format!(
+                "EndpointSpec: an ingress port cannot be restricted to the address {address}: publish it with mode=host"
+            ),
+        );
     }
     let chosen = spec.ports.iter().filter(|port| port.published != 0);
     let chosen = chosen.map(|port| {
@@ -137,7 +145,10 @@ pub(super) fn endpoint(spec: &EndpointSpec) -> Result<(), Invalid> {
         )
     });
     if first_duplicate(chosen).is_some() {
-        return invalid("EndpointSpec: duplicate published ports provided");
+        return invalid_field(
+            Field::Ports,
+            "EndpointSpec: duplicate published ports provided",
+        );
     }
     Ok(())
 }

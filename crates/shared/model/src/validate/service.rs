@@ -1,7 +1,8 @@
 //! A service as a whole.
 
-use super::{Invalid, cluster, invalid, name, network, task};
+use super::{Invalid, cluster, invalid, invalid_field, name, network, task};
 use crate::service::{Mode, STOP_DELAY_LABEL, ServiceSpec, UpdateConfig};
+use notation::reason::Field;
 use std::time::Duration;
 
 /// The maximum replicas of one service. It guards against typos and is far above normal use.
@@ -53,12 +54,16 @@ fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
     if let Some((concurrent, total)) = spec.completions() {
         if concurrent.max(total) > MAX_REPLICAS {
-            return invalid(format!(
-                "MaxConcurrent and TotalCompletions must be at most {MAX_REPLICAS}"
-            ));
+            return invalid_field(
+                Field::Job,
+                format!("MaxConcurrent and TotalCompletions must be at most {MAX_REPLICAS}"),
+            );
         }
         if concurrent == 0 && total > 0 {
-            return invalid("MaxConcurrent must be at least 1: a job that runs nothing never ends");
+            return invalid_field(
+                Field::MaxConcurrent,
+                "MaxConcurrent must be at least 1: a job that runs nothing never ends",
+            );
         }
     }
     if spec.mode.is_job() && spec.update.is_some() {
@@ -73,18 +78,23 @@ fn schedule(spec: &ServiceSpec) -> Result<(), Invalid> {
         return Ok(());
     };
     if !spec.mode.is_job() {
-        return invalid(
+        return invalid_field(
+            Field::Schedule,
             "Starling.Schedule can only be used with replicated-job or global-job mode",
         );
     }
     if schedule.cron.len() + schedule.time_zone.len() > MAX_SCHEDULE_LEN {
-        return invalid(format!(
-            "Starling.Schedule must be at most {MAX_SCHEDULE_LEN} bytes long"
-        ));
+        return invalid_field(
+            Field::Schedule,
+            format!("Starling.Schedule must be at most {MAX_SCHEDULE_LEN} bytes long"),
+        );
     }
-    for (limit, field) in [(schedule.window, "Window"), (schedule.timeout, "Timeout")] {
+    for (limit, field) in [
+        (schedule.window, Field::ScheduleWindow),
+        (schedule.timeout, Field::ScheduleTimeout),
+    ] {
         if limit.is_some_and(|limit| limit < MIN_SCHEDULE_LIMIT) {
-            return invalid(format!("Starling.Schedule.{field} must be at least 1s"));
+            return invalid_field(field, format!("{} must be at least 1s", field.name()));
         }
     }
     Ok(())
@@ -103,23 +113,27 @@ fn update_config(config: &UpdateConfig, of: &str) -> Result<(), Invalid> {
 fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
     if let Some(deadline) = spec.progress_deadline {
         if deadline < MIN_PROGRESS_DEADLINE {
-            return invalid(
+            return invalid_field(
+                Field::ProgressDeadline,
                 "Starling.ProgressDeadline must be at least 1s, or null for no deadline",
             );
         }
         if spec.mode.is_job() {
-            return invalid(
+            return invalid_field(
+                Field::ProgressDeadline,
                 "Starling.ProgressDeadline: jobs have no rolling updates, so they cannot have a deadline",
             );
         }
     }
     if spec.update_canary > MAX_REPLICAS {
-        return invalid(format!(
-            "Starling.UpdateCanary must be at most {MAX_REPLICAS}"
-        ));
+        return invalid_field(
+            Field::UpdateCanary,
+            format!("Starling.UpdateCanary must be at most {MAX_REPLICAS}"),
+        );
     }
     if spec.update_canary > 0 && spec.mode.is_job() {
-        return invalid(
+        return invalid_field(
+            Field::UpdateCanary,
             "Starling.UpdateCanary: jobs have no rolling updates, so they cannot have canaries",
         );
     }
@@ -129,18 +143,23 @@ fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
         ));
     }
     if spec.auto_rebalance && !matches!(spec.mode, Mode::Replicated { .. }) {
-        return invalid("Starling.AutoRebalance can only be used with replicated mode");
+        return invalid_field(
+            Field::AutoRebalance,
+            "Starling.AutoRebalance can only be used with replicated mode",
+        );
     }
     if spec.depends_on.len() > MAX_DEPENDENCIES {
-        return invalid(format!(
-            "Starling.DependsOn may name at most {MAX_DEPENDENCIES} services"
-        ));
+        return invalid_field(
+            Field::DependsOn,
+            format!("Starling.DependsOn may name at most {MAX_DEPENDENCIES} services"),
+        );
     }
     let mut names = spec.depends_on.iter().map(|on| &on.service);
     if let Some(bad) = names.find(|other| name::service_name(other).is_err()) {
-        return invalid(format!(
-            "Starling.DependsOn: {bad:?} is not a valid service name"
-        ));
+        return invalid_field(
+            Field::DependsOn,
+            format!("Starling.DependsOn: {bad:?} is not a valid service name"),
+        );
     }
     let Some(replicas) = spec.stopped else {
         return Ok(());

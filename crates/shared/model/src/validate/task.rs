@@ -91,5 +91,5 @@ fn generic(resources: &[GenericResource]) -> Result<(), Invalid> {
 fn placement(placement: &Placement) -> Result<(), Invalid> {
     constraint::parse_all(&placement.constraints)
         .and_then(|all| all.iter().try_for_each(constraint::Constraint::can_hold))
-        .map_err(|e| Invalid(e.to_string()))
+        .map_err(|e| Invalid(e.to_string(), None))
 }

@@ -11,7 +11,7 @@ const MAX_GRANTED: usize = 64;
 /// # Errors
 /// Fails with a message for the user if one of them is invalid.
 pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
-    name::secret_or_config_name(user).map_err(|e| Invalid(format!("user: {e}")))?;
+    name::secret_or_config_name(user).map_err(|e| Invalid(format!("user: {e}"), None))?;
     if user.eq_ignore_ascii_case(ROOT) {
         return invalid(format!(
             "the name {ROOT} is reserved for the clients of a host's own socket: choose another"
@@ -35,7 +35,8 @@ pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
         ));
     }
     for stack in &grant.stacks {
-        name::secret_or_config_name(stack).map_err(|e| Invalid(format!("stack {stack:?}: {e}")))?;
+        name::secret_or_config_name(stack)
+            .map_err(|e| Invalid(format!("stack {stack:?}: {e}"), None))?;
     }
     match grant.ports.iter().find(|r| r.is_empty() || r.contains(&0)) {
         Some(range) => invalid(format!(

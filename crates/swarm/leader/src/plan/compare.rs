@@ -1,6 +1,5 @@
 //! Compares two states slot by slot.
 
-use model::canary::BEHIND_PROMOTION;
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use model::service::UpdateState;
 use model::{ServiceId, SlotKey, Task};
@@ -8,8 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// Part of the only note that does not predict a failure.
-pub(super) const WOULD_AWAIT_PROMOTION: &str = "wait for a promotion";
+/// A note about an update that would not complete.
+#[derive(PartialEq)]
+pub(crate) struct Note {
+    /// The name of the service.
+    pub(crate) service: String,
+    pub(crate) text: String,
+    /// A wait for a promotion is not a failure.
+    pub(crate) is_failure: bool,
+}
 
 /// Keyed by name first, so that a plan is sorted as readers expect. IDs distinguish services with the same name.
 type Slots = BTreeMap<(Arc<str>, ServiceId, SlotKey), Arc<Task>>;
@@ -49,7 +55,6 @@ pub(crate) fn compare(before: &Store, after: &Store) -> WritePlan {
             (None, None) => {}
         }
     }
-    plan.notes = notes(before, after);
     plan
 }
 
@@ -87,15 +92,6 @@ pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: Option<&
         .retain(|r| is_new(&replaces, &r.old.service_name, &r.old.slot));
     plan.unplaced
         .retain(|u| is_new(&waits, &u.service_name, &u.slot));
-    plan.notes.retain(|note| {
-        let is_own = own.is_some_and(|name| note.starts_with(&update_of(name)));
-        is_own || !without.notes.contains(note)
-    });
-}
-
-/// The prefix of notes about a service's update.
-pub(super) fn update_of(name: &str) -> String {
-    format!("the update of {name} would")
 }
 
 /// The newest wanted task of each slot, among those accepted by `counts`.
@@ -138,7 +134,7 @@ fn unplaced(task: &Task) -> Unplaced {
 }
 
 /// Notes about updates that would not complete.
-fn notes(before: &Store, after: &Store) -> Vec<String> {
+pub(crate) fn notes(before: &Store, after: &Store) -> Vec<Note> {
     let mut notes = Vec::new();
     for service in after.services() {
         let Some(status) = &service.update_status else {
@@ -148,32 +144,36 @@ fn notes(before: &Store, after: &Store) -> Vec<String> {
         if known.is_some_and(|known| known.update_status == service.update_status) {
             continue;
         }
-        let would = update_of(&service.spec.name);
         let says = if status.message.is_empty() {
             String::new()
         } else {
             format!(": {}", status.message)
         };
-        match status.state {
-            UpdateState::Completed => {}
+        let (outcome, is_failure) = match status.state {
+            UpdateState::Completed => continue,
             UpdateState::AwaitingPromotion => {
-                notes.push(format!("{would} {WOULD_AWAIT_PROMOTION} of its canaries"));
+                ("wait for a promotion of its canaries".to_owned(), false)
             }
-            UpdateState::Paused if status.message.ends_with(BEHIND_PROMOTION) => {
-                notes.push(format!("{would} {WOULD_AWAIT_PROMOTION} of a dependency"));
+            UpdateState::Paused if status.is_behind_promotion() => {
+                ("wait for a promotion of a dependency".to_owned(), false)
             }
             UpdateState::RollbackCompleted
-                if !rolled_back_by_itself(before, after, &service.id) => {}
-            UpdateState::Updating | UpdateState::RollbackStarted => notes.push(format!(
-                "{would} not finish: it waits for tasks that never start{says}"
-            )),
-            UpdateState::Paused | UpdateState::RollbackPaused => {
-                notes.push(format!("{would} pause{says}"));
+                if !rolled_back_by_itself(before, after, &service.id) =>
+            {
+                continue;
             }
-            UpdateState::RollbackCompleted => {
-                notes.push(format!("{would} fail and be rolled back{says}"));
-            }
-        }
+            UpdateState::Updating | UpdateState::RollbackStarted => (
+                format!("not finish: it waits for tasks that never start{says}"),
+                true,
+            ),
+            UpdateState::Paused | UpdateState::RollbackPaused => (format!("pause{says}"), true),
+            UpdateState::RollbackCompleted => (format!("fail and be rolled back{says}"), true),
+        };
+        notes.push(Note {
+            service: service.spec.name.clone(),
+            text: format!("the update of {} would {outcome}", service.spec.name),
+            is_failure,
+        });
     }
     notes
 }

@@ -77,6 +77,7 @@ pub fn plan_as(
     // Changes that would happen anyway are not attributed to the write.
     let mut without = before.clone();
     Simulation::new(&mut without, now, limits, SequentialIds::default()).run();
+    let anyway = compare::notes(&before, &without);
     let without = compare::compare(&before, &without);
 
     let mut world = Simulation::new(&mut state, now, limits, ids);
@@ -87,17 +88,19 @@ pub fn plan_as(
     let has_all_slots = world.room > 0;
     let mut plan = compare::compare(&before, &state);
     compare::leave_out(&mut plan, &without, subject.service(&before));
+    let mut notes = compare::notes(&before, &state);
+    let own = subject.service(&before);
+    notes.retain(|note| own == Some(note.service.as_str()) || !anyway.contains(note));
     if grant.role == UserRole::Deployer {
-        let own = state.services().filter(|it| grant.owns(&it.spec.labels));
-        let own = Vec::from_iter(own.map(|it| compare::update_of(&it.spec.name)));
-        plan.notes
-            .retain(|note| own.iter().any(|start| note.starts_with(start)));
+        notes.retain(|note| {
+            let service = state.service_by_name(&note.service);
+            service.is_some_and(|it| grant.owns(&it.spec.labels))
+        });
     }
     plan.version = subject.version(&before);
-    let is_failure = |note: &String| !note.contains(compare::WOULD_AWAIT_PROMOTION);
-    plan.fails = !plan.unplaced.is_empty() || plan.notes.iter().any(is_failure);
-    let name = subject.service(&before);
-    let service = name.and_then(|name| state.service_by_name(name));
+    plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
+    plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
+    let service = own.and_then(|name| state.service_by_name(name));
     plan.notes
         .extend(service.and_then(|it| next_runs(&it.spec, now)));
     if let Some(rounds) = ended_after {

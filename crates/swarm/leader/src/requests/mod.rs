@@ -149,16 +149,14 @@ impl Leader {
         request: WriteRequest,
     ) {
         if !self.leading {
-            let text = ControlError::NO_LEADER.to_owned();
-            reply(step, token, Err(ControlError::Unavailable(text)));
+            reply(step, token, Err(ControlError::no_leader()));
             return;
         }
         let mut request = request;
         // A retry gets its original result, even if the request would no longer be allowed.
         if applied_result(step.view, request.id).is_none() {
             if (request.retry_after).is_some_and(|it| step.view.may_have_forgotten(it)) {
-                let text = ControlError::FORGOTTEN.to_owned();
-                return reply(step, token, Err(ControlError::Unavailable(text)));
+                return reply(step, token, Err(ControlError::forgotten()));
             }
             match self.isolated(|| access::admit(step.view, &request.actor, request.write)) {
                 Ok(write) => request.write = write,

@@ -110,6 +110,7 @@ pub(super) fn rollback(
         started_at: None,
         completed_at: None,
         message,
+        reason: None,
         total_slots: 0,
         failures: 0,
         replaced_at: None,

@@ -1,7 +1,7 @@
 //! A plan predicts the real outcome, provided that nothing else happens.
 
 use super::*;
-use crate::plan::compare::{compare, leave_out};
+use crate::plan::compare::{compare, leave_out, notes};
 use model::node::DrainConfig;
 use model::plan::WritePlan;
 use model::service::{FailureAction, UpdateConfig, UpdateOrder};
@@ -345,6 +345,7 @@ proptest! {
                 let mut real = compare(&before, &harness.store);
                 // The state has converged, so other services' pending tasks are not caused by the write.
                 leave_out(&mut real, &compare(&before, &before), own.as_deref());
+                real.notes = Vec::from_iter(notes(&before, &harness.store).into_iter().map(|it| it.text));
                 // Copy the version from the plan, so that both describe the same state.
                 real.version = planned.version;
                 real.fails = planned.fails;

@@ -428,7 +428,7 @@ fn a_follower_refuses_requests() {
     let mut case = Case::new();
     case.harness.step(Input::LostLeadership);
     case.harness.queue.clear();
-    let refusal = ControlError::Unavailable(ControlError::NO_LEADER.into());
+    let refusal = ControlError::no_leader();
     let remove = Write::RemoveService(case.web.clone());
     case.refused(remove, &refusal);
 }

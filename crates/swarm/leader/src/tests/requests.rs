@@ -255,7 +255,7 @@ fn a_retry_that_may_have_been_forgotten_is_not_applied_again() {
 
     let recent = harness.store.last_request();
     retry(&mut harness, 101, recent).unwrap();
-    let forgotten = ControlError::Unavailable(ControlError::FORGOTTEN.into());
+    let forgotten = ControlError::forgotten();
     assert_eq!(retry(&mut harness, 100, first), Err(forgotten));
 }
 

@@ -67,7 +67,7 @@ impl CaService {
         let changes = vec![Change::SetNodeCertificate { id, record }];
         let proposed = self.driver.propose(changes).await;
         proposed.map_err(|error| match error {
-            ProposalError::Lost => Failed::Again(error.to_string()),
+            ProposalError::Lost => Failed::Again(error.to_string().into()),
             ProposalError::Refused(_) => {
                 Failed::Final(ControlError::Unimplemented(error.to_string()))
             }
@@ -168,7 +168,7 @@ impl CaService {
                 true => event.await,
                 false => timeout(LEADERLESS_LIMIT, event)
                     .await
-                    .map_err(|_| Status::unavailable(ControlError::NO_LEADER))?,
+                    .map_err(|_| crate::control::forward::status(&ControlError::no_leader()))?,
             };
             changed.map_err(|_| stopped())?;
         }

@@ -4,7 +4,8 @@ use super::together::Outbox;
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
 use crate::machine::Machine;
 use consensus::{Leadership, Member, Raft};
-use model::control::ControlError;
+use model::control::{ControlError, Outage};
+use model::reason;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use wire::pb::ca::ca_client::CaClient;
@@ -37,8 +39,8 @@ pub(crate) enum Route {
     Remote(Channel),
 }
 
-/// A follower's response to a request that only the leader handles. The request had no effect.
-pub(crate) const NOT_LEADING: &str = "this manager does not lead";
+/// The metadata of a gRPC status that names the [`reason::Code`] of the error.
+const CODE_KEY: &str = "starling-code";
 /// Appended to the error if no response arrived but the leader may have received the request.
 const UNKNOWN: &str = "The request had reached a manager before: what it asks for may or may not have been done. Look before you try again.";
 
@@ -46,9 +48,9 @@ const UNKNOWN: &str = "The request had reached a manager before: what it asks fo
 #[derive(Debug)]
 pub(crate) enum Failed {
     /// The request had no effect, because the manager was unreachable or is not the leader. Retry.
-    Again(String),
+    Again(Outage),
     /// The request was sent, but its outcome is unknown. Retry, and report this if no response arrives.
-    Unknown(String),
+    Unknown(Outage),
     /// A definitive error.
     Final(ControlError),
 }
@@ -56,8 +58,22 @@ pub(crate) enum Failed {
 impl From<Failed> for ControlError {
     fn from(failed: Failed) -> ControlError {
         match failed {
-            Failed::Again(text) | Failed::Unknown(text) => ControlError::Unavailable(text),
+            Failed::Again(why) | Failed::Unknown(why) => ControlError::Unavailable(why),
             Failed::Final(error) => error,
+        }
+    }
+}
+
+impl From<ControlError> for Failed {
+    /// The request certainly had no effect only if the manager was not the leader.
+    fn from(error: ControlError) -> Failed {
+        match error {
+            ControlError::Unavailable(why) if why.code != reason::Code::Forgotten => match why.code
+            {
+                reason::Code::NotLeader | reason::Code::NoLeader => Failed::Again(why),
+                _ => Failed::Unknown(why),
+            },
+            error => Failed::Final(error),
         }
     }
 }
@@ -104,22 +120,34 @@ impl LeaderChannel {
     where
         F: Future<Output = Result<T, Failed>>,
     {
+        self.retry(wait, true, attempt).await
+    }
+
+    async fn retry<T, F>(
+        &self,
+        wait: Duration,
+        is_write: bool,
+        attempt: impl Fn(Route) -> F,
+    ) -> Result<T, ControlError>
+    where
+        F: Future<Output = Result<T, Failed>>,
+    {
         let deadline = Instant::now() + wait;
         let mut leadership = self.raft.leadership();
         let mut quorum = Quorum::default();
         let mut open = false;
-        let unavailable = |text: &str, open| {
+        let unavailable = |code, text: &str, open: bool| {
             let text = if open {
                 format!("{text} {UNKNOWN}")
             } else {
                 text.to_owned()
             };
-            Err(ControlError::Unavailable(text))
+            Err(ControlError::unavailable(code, text))
         };
         loop {
             let known = leadership.borrow_and_update().clone();
             if let Some(halted) = &known.halted {
-                return unavailable(&halted.to_string(), open);
+                return unavailable(reason::Code::Unavailable, &halted.to_string(), open);
             }
             let has_leader = known.is_leader || self.other_leader(&known).is_some();
             let asked = AtomicBool::new(false);
@@ -135,20 +163,25 @@ impl LeaderChannel {
                 () = other_leader(&mut leadership, &known) => given_up("the leader changed"),
                 () = sleep_until(deadline) => given_up("no answer"),
             };
-            let reason = match outcome {
+            let why = match outcome {
                 Ok(answer) => return Ok(answer),
                 Err(Failed::Final(error)) => return Err(error),
-                Err(Failed::Again(reason)) => reason,
-                Err(Failed::Unknown(reason)) => {
-                    open = true;
-                    reason
+                Err(Failed::Again(why)) => why,
+                Err(Failed::Unknown(why)) => {
+                    open = is_write;
+                    why
                 }
             };
-            tracing::debug!(%reason, "retrying a request to the leader");
-            quorum.note(has_leader, reason == ControlError::NO_LEADER);
+            tracing::debug!(reason = %why, "retrying a request to the leader");
+            quorum.note(has_leader, why.code == reason::Code::NoLeader);
             let until = quorum.until().map_or(deadline, |at| deadline.min(at));
             if Instant::now() >= until {
-                return unavailable(ControlError::NO_LEADER, open);
+                let code = if open {
+                    reason::Code::LeaderLost
+                } else {
+                    reason::Code::NoLeader
+                };
+                return unavailable(code, ControlError::NO_LEADER, open);
             }
             let pause = if has_leader {
                 until.min(Instant::now() + RETRY_PAUSE)
@@ -169,14 +202,7 @@ impl LeaderChannel {
     where
         F: Future<Output = Result<T, Failed>>,
     {
-        let found = self.ask(wait, attempt).await;
-        found.map_err(|error| match error {
-            ControlError::Unavailable(text) => {
-                let text = text.strip_suffix(UNKNOWN).unwrap_or(&text);
-                ControlError::Unavailable(text.trim_end().into())
-            }
-            error => error,
-        })
+        self.retry(wait, false, attempt).await
     }
 
     async fn attempt<T, F>(
@@ -194,14 +220,16 @@ impl LeaderChannel {
                     asked.store(true, Ordering::Relaxed);
                     attempt(Route::Local).await
                 }
-                Some(why) => Err(Failed::Final(ControlError::Unavailable(why.to_string()))),
+                Some(why) => Err(Failed::Final(ControlError::Unavailable(
+                    why.to_string().into(),
+                ))),
             };
         }
         let Some(leader) = self.other_leader(known) else {
-            return Err(Failed::Again(ControlError::NO_LEADER.into()));
+            return Err(Failed::from(ControlError::no_leader()));
         };
         let channel = self.channel(leader).await;
-        let channel = channel.map_err(|error| Failed::Again(error.to_string()))?;
+        let channel = channel.map_err(|error| Failed::Again(error.to_string().into()))?;
         asked.store(true, Ordering::Relaxed);
         attempt(Route::Remote(channel)).await
     }
@@ -215,9 +243,9 @@ impl LeaderChannel {
     /// Opens a new connection to the leader, for transfers that must not delay requests.
     pub(crate) async fn bulk_channel(&self) -> Result<Channel, Failed> {
         let leader = self.raft.leadership().borrow().leader.clone();
-        let leader = leader.ok_or_else(|| Failed::Again(ControlError::NO_LEADER.into()))?;
+        let leader = leader.ok_or_else(|| Failed::from(ControlError::no_leader()))?;
         let channel = self.connector.bulk_channel(&leader.addr).await;
-        channel.map_err(|error| Failed::Again(error.to_string()))
+        channel.map_err(|error| Failed::Again(error.to_string().into()))
     }
 
     async fn channel(&self, leader: &Member) -> io::Result<Channel> {
@@ -278,23 +306,16 @@ pub(crate) fn classify_status(status: &Status) -> Failed {
         | Code::PermissionDenied
         | Code::Unauthenticated
         | Code::OutOfRange => Failed::Final(ControlError::FailedPrecondition(text)),
-        _ if was_not_sent(status) => Failed::Again(text),
-        _ => no_answer(text),
+        _ if was_not_sent(status) => Failed::Again(text.into()),
+        _ => ControlError::Unavailable(outage(status)).into(),
     }
 }
 
-/// Classifies an "unavailable" error by its text. The request certainly had no effect only if the manager was not the
-/// leader. All versions use these exact texts.
-pub(crate) fn no_answer(text: String) -> Failed {
-    let refused = [NOT_LEADING, ControlError::NO_LEADER].contains(&text.as_str())
-        || text.starts_with("this manager is not the leader");
-    if refused {
-        Failed::Again(text)
-    } else if text == ControlError::FORGOTTEN {
-        Failed::Final(ControlError::Unavailable(text))
-    } else {
-        Failed::Unknown(text)
-    }
+/// Another manager's error, with the code in its metadata.
+pub(crate) fn outage(status: &Status) -> Outage {
+    let code = status.metadata().get(CODE_KEY);
+    let code = code.and_then(|code| code.to_str().ok()).unwrap_or_default();
+    Outage::received(code, status.message().to_owned())
 }
 
 /// Whether the request failed because no connection could be established.
@@ -324,7 +345,15 @@ pub(crate) fn status(error: &ControlError) -> Status {
         ControlError::Unavailable(_) => Code::Unavailable,
         ControlError::Internal(_) => Code::Internal,
     };
-    Status::new(code, error.to_string())
+    let mut status = Status::new(code, error.to_string());
+    let name = MetadataValue::from_static(error.code().name());
+    status.metadata_mut().insert(CODE_KEY, name);
+    status
+}
+
+/// [`ControlError::not_leader`] as a gRPC status.
+pub(crate) fn not_leading() -> Status {
+    status(&ControlError::not_leader())
 }
 
 /// A client of the control service, with the message size limit between nodes.
@@ -354,14 +383,35 @@ mod tests {
     #[test]
     fn only_a_not_leader_error_means_no_effect() {
         let open = |status: Status| matches!(classify_status(&status), Failed::Unknown(_));
-        assert!(!open(Status::unavailable(NOT_LEADING)));
+        assert!(!open(not_leading()));
         assert!(!open(Status::unavailable(ControlError::NO_LEADER)));
         assert!(open(Status::unavailable("the manager lost its leadership")));
         assert!(open(Status::deadline_exceeded("Timeout expired")));
         assert!(open(Status::unknown("h2 protocol error: broken pipe")));
-        let forgotten = classify_status(&Status::unavailable(ControlError::FORGOTTEN));
+        let forgotten = classify_status(&status(&ControlError::forgotten()));
         assert!(matches!(forgotten, Failed::Final(_)));
         let unsent = tonic::ConnectError("connection refused".into());
         assert!(!open(Status::from_error(Box::new(unsent))));
+    }
+
+    #[test]
+    fn the_code_decides_whatever_the_text_says() {
+        let sent =
+            |code, text: &str| classify_status(&status(&ControlError::unavailable(code, text)));
+        let reworded = sent(reason::Code::NotLeader, "ask another manager");
+        assert!(matches!(reworded, Failed::Again(_)));
+        let lost = sent(reason::Code::LeaderLost, ControlError::NO_LEADER);
+        assert!(matches!(lost, Failed::Unknown(_)));
+    }
+
+    #[test]
+    fn older_managers_can_read_the_texts() {
+        for error in [
+            ControlError::no_leader(),
+            ControlError::not_leader(),
+            ControlError::forgotten(),
+        ] {
+            assert_eq!(Outage::received("", error.to_string()).code, error.code());
+        }
     }
 }

@@ -52,7 +52,7 @@ impl LocalControl {
             .map_err(unavailable)?;
         // If the term changed, another leader may have changed the state. The refused request had no effect.
         if term() != decided_in {
-            return Err(ControlError::Unavailable(forward::NOT_LEADING.into()));
+            return Err(ControlError::not_leader());
         }
         Err(refusal)
     }
@@ -94,7 +94,7 @@ impl LocalControl {
         let changes = vec![Change::SetNodeManager { id, manager }];
         let proposed = self.driver.propose(changes).await;
         proposed.map_err(|error| match error {
-            ProposalError::Lost => ControlError::Unavailable(error.to_string()),
+            ProposalError::Lost => ControlError::Unavailable(error.to_string().into()),
             ProposalError::Refused(_) => ControlError::FailedPrecondition(error.to_string()),
         })
     }
@@ -191,15 +191,16 @@ impl LocalControl {
 }
 
 fn unavailable(error: consensus::ProposeError) -> ControlError {
-    ControlError::Unavailable(error.to_string())
+    let code = match error {
+        consensus::ProposeError::NotLeader { .. } => model::reason::Code::NotLeader,
+        _ => model::reason::Code::Unavailable,
+    };
+    ControlError::unavailable(code, error.to_string())
 }
 
 /// Turns an "unavailable" error from the leader into a retry.
 fn again<T>(answer: Result<T, ControlError>) -> Result<T, Failed> {
-    answer.map_err(|error| match error {
-        ControlError::Unavailable(text) => forward::no_answer(text),
-        error => Failed::Final(error),
-    })
+    answer.map_err(Failed::from)
 }
 
 /// Sends a write to the leader. A request that is sent more than once is applied only once.

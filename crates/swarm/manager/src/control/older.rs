@@ -84,7 +84,7 @@ async fn reads(here: &LocalControl, leader: &Channel) -> Result<u32, Failed> {
         Err(status) if status.code() == Code::Unimplemented => Ok(formats::OLDEST),
         Err(status) => Err(match forward::classify_status(&status) {
             // The request itself was not sent.
-            Failed::Unknown(text) => Failed::Again(text),
+            Failed::Unknown(why) => Failed::Again(why),
             failed => failed,
         }),
     }

@@ -99,6 +99,7 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
     let up_to_date = service.is_some_and(|service| {
         !orchestrator::dirty::is_dirty(service, &task, node.map(Arc::as_ref))
     });
+    let reason = orchestrator::waits_for(view, &task, now);
     let waits = Some(&task).filter(|task| task.status.error.is_empty());
     let waits = waits.and_then(|task| {
         let away = node.filter(|n| n.status.away != Away::No && !task.status.state.is_terminal());
@@ -107,14 +108,18 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
             .or_else(|| orchestrator::stop_delay_reason(service?, task, now))
     });
     let task = match orchestrator::silence_reason(view, &task, now).or(waits) {
-        Some(reason) => {
+        Some(text) => {
             let mut waiting = Task::clone(&task);
-            waiting.status.error = reason;
+            waiting.status.error = text;
             Arc::new(waiting)
         }
         None => task,
     };
-    FoundTask { task, up_to_date }
+    FoundTask {
+        task,
+        up_to_date,
+        reason,
+    }
 }
 
 /// Strips a secret's data, which the managers send only to the nodes that need it.
@@ -285,6 +290,12 @@ mod tests {
             found.tasks[0].task.status.error.clone()
         };
         assert!(error(10).starts_with("restart in 30s"), "{}", error(10));
+        let reason = |seconds| {
+            let now = Timestamp(0) + Duration::from_secs(seconds);
+            answer(&store, &managers, now, &query).unwrap().tasks[0].reason
+        };
+        assert_eq!(reason(10), Some(model::reason::Reason::RestartDelay));
+        assert_eq!(reason(50), None);
         assert_eq!(error(50), "", "its time has come");
         assert_eq!(store.task(&id).unwrap().status.error, "");
     }

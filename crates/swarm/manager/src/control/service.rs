@@ -1,7 +1,6 @@
 //! The gRPC service for requests that followers forward to the leader.
 
 use super::LocalControl;
-use super::forward::NOT_LEADING;
 use crate::auth::Authorizer;
 use futures_util::stream::{BoxStream, FuturesUnordered};
 use model::control::{ControlError, Query, WriteRequest, Written};
@@ -26,11 +25,10 @@ impl ControlService {
         if state.is_leader {
             return Ok(());
         }
-        let text = match state.leader {
-            Some(_) => NOT_LEADING,
-            None => ControlError::NO_LEADER,
-        };
-        Err(ControlError::Unavailable(text.into()))
+        Err(match state.leader {
+            Some(_) => ControlError::not_leader(),
+            None => ControlError::no_leader(),
+        })
     }
 
     async fn apply(&self, request: WriteRequest) -> Result<Written, ControlError> {

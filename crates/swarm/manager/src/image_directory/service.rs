@@ -2,7 +2,7 @@
 
 use super::ImageDirectory;
 use crate::auth::Authorizer;
-use crate::control::forward::NOT_LEADING;
+use crate::control::forward::not_leading;
 use consensus::Raft;
 use leader::images::{Holdings, NoSources, Orders, Source};
 use model::NodeId;
@@ -28,7 +28,7 @@ impl ImageDirectoryService {
         let leads = self.raft.leadership().borrow().is_leader;
         match leads {
             true => Ok(node),
-            false => Err(Status::unavailable(NOT_LEADING)),
+            false => Err(not_leading()),
         }
     }
 
@@ -151,7 +151,7 @@ impl pb::image_directory_server::ImageDirectory for ImageDirectoryService {
         {
             tokio::select! {
                 _ = orders.changed() => {}
-                () = self.deposed() => return Err(Status::unavailable(NOT_LEADING)),
+                () = self.deposed() => return Err(not_leading()),
             }
         }
         Ok(Response::new(pb::CopiesMade {}))

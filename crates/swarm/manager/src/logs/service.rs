@@ -43,7 +43,7 @@ impl Logs for LogsService {
     ) -> Result<Response<Self::ReadStream>, Status> {
         self.authorizer.manager(&request)?;
         if !self.raft.leadership().borrow().is_leader {
-            return Err(Status::unavailable("this manager does not lead"));
+            return Err(crate::control::forward::not_leading());
         }
         let (selector, options) = wire::logs::read_request_parts(request.into_inner())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;

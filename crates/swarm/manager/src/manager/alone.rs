@@ -35,11 +35,11 @@ impl Manager {
         tokio::select! {
             done = tokio::time::timeout(ELECTION_WAIT, led) => done.map_err(|_| {
                 let text = format!("this manager did not become the leader within {} s", ELECTION_WAIT.as_secs());
-                ControlError::Unavailable(text)
+                ControlError::Unavailable(text.into())
             }),
             end = self.halted() => {
                 let (End::Removed(why) | End::Failed(why)) = end;
-                Err(ControlError::Unavailable(why))
+                Err(ControlError::Unavailable(why.into()))
             }
         }
     }

@@ -23,7 +23,7 @@ impl Manager {
                 Route::Remote(channel) => channel,
                 Route::Local => {
                     let passed = here.raft.read_barrier().await;
-                    passed.map_err(|error| Failed::Again(error.to_string()))?;
+                    passed.map_err(|error| Failed::Again(error.to_string().into()))?;
                     return Ok(here.machine.view().index());
                 }
             };
@@ -33,7 +33,7 @@ impl Manager {
                     let text = "the leader runs a version of starling that does not know backups: upgrade it first, or use --stale";
                     Err(Failed::Final(ControlError::FailedPrecondition(text.into())))
                 }
-                Err(status) => Err(Failed::Again(status.message().into())),
+                Err(status) => Err(Failed::Again(forward::outage(&status))),
             }
         };
         let index = self.inner.leader.find(LEADER_WAIT, attempt).await?;

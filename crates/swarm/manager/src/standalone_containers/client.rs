@@ -26,7 +26,8 @@ impl StandaloneContainerClient {
         addr: &str,
     ) -> Result<StandaloneContainerClient, ControlError> {
         let channel = connector.channel(addr).await;
-        let channel = channel.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+        let channel =
+            channel.map_err(|error| ControlError::Unavailable(error.to_string().into()))?;
         Ok(StandaloneContainerClient(GuestsClient::new(channel)))
     }
 

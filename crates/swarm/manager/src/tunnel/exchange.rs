@@ -3,7 +3,7 @@
 use super::pump;
 use crate::auth::Authorizer;
 use crate::control::LocalControl;
-use crate::control::forward::NOT_LEADING;
+use crate::control::forward::not_leading;
 use crate::dispatcher::Sessions;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -83,7 +83,7 @@ impl TunnelBroker {
         let mut asked_in = None;
         loop {
             if !self.here.raft.leadership().borrow().is_leader {
-                return Err(Status::unavailable(NOT_LEADING));
+                return Err(not_leading());
             }
             let state = self.here.machine.view().node(node).map(|n| n.status.state);
             match (state, self.sessions.of_node(node)) {

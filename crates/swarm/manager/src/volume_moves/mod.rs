@@ -7,7 +7,7 @@ pub use client::MoveOrders;
 
 use crate::auth::Authorizer;
 use crate::control::LocalControl;
-use crate::control::forward::NOT_LEADING;
+use crate::control::forward::not_leading;
 use crate::driver::ProposalError;
 use crate::machine::Machine;
 use crate::mailboxes::{self, Mailboxes};
@@ -85,7 +85,7 @@ impl VolumeMovesService {
         let leads = self.here.raft.leadership().borrow().is_leader;
         match leads {
             true => Ok(node),
-            false => Err(Status::unavailable(NOT_LEADING)),
+            false => Err(not_leading()),
         }
     }
 
@@ -96,7 +96,7 @@ impl VolumeMovesService {
         match self.here.driver.propose(vec![change]).await {
             // The store refuses a report that has become stale.
             Ok(()) | Err(ProposalError::Refused(_)) => Ok(Response::new(pb::Told {})),
-            Err(ProposalError::Lost) => Err(Status::unavailable(NOT_LEADING)),
+            Err(ProposalError::Lost) => Err(not_leading()),
         }
     }
 

@@ -37,9 +37,10 @@ impl Swarm {
     pub async fn backup(&self, stale: bool) -> Result<Vec<u8>, ControlError> {
         let made = archive(&self.control()?, stale).await;
         made.map_err(|error| match error {
-            ControlError::Unavailable(text) => ControlError::Unavailable(format!(
-                "{text} With --stale, the backup has this manager's copy of the state."
-            )),
+            ControlError::Unavailable(why) => ControlError::unavailable(
+                why.code,
+                format!("{why} With --stale, the backup has this manager's copy of the state."),
+            ),
             error => error,
         })
     }
@@ -89,7 +90,7 @@ async fn archive(manager: &Manager, stale: bool) -> Result<Vec<u8>, ControlError
         false => manager.current_snapshot().await?,
     };
     let encoded = isolation::plain::spawn_blocking(move || encode(&snapshot, stale)).await;
-    let encoded = encoded.map_err(|error| ControlError::Unavailable(text(error)))?;
+    let encoded = encoded.map_err(|error| ControlError::Unavailable(text(error).into()))?;
     let empty = "this manager has not received the state of the swarm yet: use another one";
     encoded.ok_or_else(|| ControlError::FailedPrecondition(empty.into()))
 }

@@ -188,7 +188,7 @@ impl LocalNode {
         request: &ChangeAddressRequest,
     ) -> Result<(), SwarmError> {
         let connector = self.state().connector(self.credentials());
-        let mut failure = ControlError::Unavailable(ControlError::NO_LEADER.into());
+        let mut failure = ControlError::no_leader();
         for other in others {
             let Ok(channel) = connector.channel(&other).await else {
                 continue;

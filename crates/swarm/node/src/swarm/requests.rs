@@ -8,6 +8,7 @@ use model::NodeId;
 use model::change::RequestId;
 use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogOptions, LogSelector};
+use model::reason::Code;
 use pki::random;
 use std::sync::Arc;
 use tokio::io::DuplexStream;
@@ -94,8 +95,8 @@ impl Swarm {
 /// Adds advice on how to recover if the missing managers do not return.
 fn with_recovery_hint(error: ControlError) -> ControlError {
     match error {
-        ControlError::Unavailable(text) if text.starts_with(ControlError::NO_LEADER) => {
-            ControlError::Unavailable(format!("{text} {RECOVERY_HINT}"))
+        ControlError::Unavailable(why) if matches!(why.code, Code::NoLeader | Code::LeaderLost) => {
+            ControlError::unavailable(why.code, format!("{why} {RECOVERY_HINT}"))
         }
         error => error,
     }

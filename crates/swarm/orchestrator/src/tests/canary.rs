@@ -2,7 +2,7 @@
 
 use super::world::{constraints, image};
 use super::{SECOND, World, config, restart};
-use model::canary::{BEHIND_PROMOTION, CanaryState};
+use model::canary::CanaryState;
 use model::dependency::{Condition, Dependency};
 use model::service::{FailureAction, UpdateOrder, UpdateState};
 use model::task::{ReplaceReason, RestartCondition};
@@ -388,7 +388,14 @@ fn canaries_wait_for_dependencies_and_dependents_for_the_promotion() {
     world.create_as("last", Mode::default(), |s| s.depends_on = after("next"));
     for name in ["next", "last"] {
         let status = world.service_as(name).update_status.clone().unwrap();
-        assert!(status.message.ends_with(BEHIND_PROMOTION), "{status:?}");
+        assert!(status.is_behind_promotion(), "{status:?}");
+        assert_eq!(status.reason, None, "the log format lacks the field");
+        let reworded = model::UpdateStatus {
+            message: "held until someone promotes".into(),
+            reason: Some(model::reason::Reason::DependencyPromotion),
+            ..status
+        };
+        assert!(reworded.is_behind_promotion());
     }
     world.update(|s| {
         image(s, "v3");

@@ -549,6 +549,7 @@ impl World {
             started_at: Some(self.now),
             completed_at: None,
             message: "manually requested rollback".into(),
+            reason: None,
             total_slots: 0,
             failures: 0,
             replaced_at: None,

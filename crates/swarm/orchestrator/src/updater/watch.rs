@@ -248,6 +248,7 @@ fn fail(
             started_at: Some(ctx.now),
             completed_at: None,
             message: cause.message("update rolled back"),
+            reason: None,
             total_slots: 0,
             failures: 0,
             replaced_at: None,

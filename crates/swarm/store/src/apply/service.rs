@@ -141,6 +141,7 @@ impl Run<'_> {
             started_at: new.update_status.as_ref().and_then(|it| it.started_at),
             completed_at: None,
             message: "update in progress".into(),
+            reason: None,
             total_slots: 0,
             failures: 0,
             replaced_at: None,

@@ -87,6 +87,7 @@ fn progress_of_a_superseded_update_is_refused() {
             started_at: None,
             completed_at: None,
             message: String::new(),
+            reason: None,
             total_slots: 1,
             failures: 0,
             replaced_at: None,

@@ -88,6 +88,7 @@ fn an_update_comes_with_its_status_and_keeps_the_modes_kind() {
         started_at: None,
         completed_at: None,
         message: "manually requested rollback".into(),
+        reason: None,
         total_slots: 0,
         failures: 0,
         replaced_at: None,

@@ -10,6 +10,7 @@ use model::ServiceId;
 use model::control::{ControlError, Found, FoundNode, FoundTask};
 use model::image::HeldImage;
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
+use model::reason::Reason;
 use model::replicas::Replicas;
 use std::sync::Arc;
 
@@ -39,6 +40,7 @@ impl From<&Found> for pb::Found {
     fn from(found: &Found) -> Self {
         let mut templates = Writer::default();
         let tasks = found.tasks.iter().map(|found| pb::FoundTask {
+            reason: found.reason.map_or("", Reason::name).into(),
             task: Some(templates.task(&found.task)),
             up_to_date: found.up_to_date,
         });
@@ -67,6 +69,7 @@ impl TryFrom<pb::Found> for Found {
         let templates = Reader::new(found.templates)?;
         let task = |found: pb::FoundTask| {
             Ok::<_, DecodeError>(FoundTask {
+                reason: Reason::named(&found.reason),
                 task: Arc::new(templates.task(need("a task", found.task)?)?),
                 up_to_date: found.up_to_date,
             })

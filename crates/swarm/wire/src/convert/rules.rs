@@ -3,6 +3,7 @@
 use super::Wire;
 use crate::DecodeError;
 use crate::error::need;
+use model::reason::Reason;
 use std::fmt::Display;
 use std::str::FromStr;
 
@@ -89,6 +90,18 @@ impl<M: Display + FromStr> Rule<Option<M>, String> for TextOrEmpty {
     }
     fn read(self, text: String) -> Result<Option<M>, DecodeError> {
         Text(self.0).read((!text.is_empty()).then_some(text))
+    }
+}
+
+/// The name of a reason, or the empty string. An unknown name counts as none.
+pub(crate) struct Named;
+
+impl Rule<Option<Reason>, String> for Named {
+    fn write(self, value: &Option<Reason>) -> String {
+        value.map_or("", Reason::name).into()
+    }
+    fn read(self, name: String) -> Result<Option<Reason>, DecodeError> {
+        Ok(Reason::named(&name))
     }
 }
 

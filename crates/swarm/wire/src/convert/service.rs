@@ -1,7 +1,7 @@
 //! Services.
 
 use super::Wire;
-use super::rules::{OmitDefault, Required, Rule};
+use super::rules::{Named, OmitDefault, Required, Rule};
 use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
@@ -30,6 +30,7 @@ messages! {
     EndpointSpec = pb::EndpointSpec { mode, ports }
     UpdateStatus = pb::UpdateStatus {
         state, started_at, completed_at, message, total_slots, failures, replaced_at, progressed_at,
+        reason: Named,
     }
     JobStatus = pb::JobStatus { iteration, last_execution }
     Dependency = pb::Dependency { service, condition }

@@ -40,6 +40,7 @@ fn evidence(feature: Feature) -> &'static str {
         Copies => "Node.copies ",
         FullDisks => "NodeDescription.disk_nearly_full ",
         OutdatedBackups => "Backups.predates_root ",
+        Reasons => "UpdateStatus.reason ",
     }
 }
 

@@ -343,7 +343,7 @@ pub(crate) fn control_error() -> impl Strategy<Value = ControlError> {
         text().prop_map(ControlError::Unimplemented),
         text().prop_map(ControlError::Internal),
         Just(ControlError::OutOfSequence),
-        text().prop_map(ControlError::Unavailable),
+        text().prop_map(|text| ControlError::unavailable(model::reason::Code::NotLeader, text)),
         text().prop_map(ControlError::NotManager),
         text().prop_map(ControlError::PermissionDenied),
     ]
@@ -463,6 +463,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
             reachable,
         });
     let task = (task(), any::<bool>()).prop_map(|(task, up_to_date)| FoundTask {
+        reason: up_to_date.then_some(model::reason::Reason::Volume),
         task: Arc::new(task),
         up_to_date,
     });

@@ -312,7 +312,7 @@ impl Watch {
         match status.state.as_str() {
             "updating" => {
                 self.rollback = false;
-                if message.starts_with("waits for ") {
+                if status.is_held() {
                     self.show(session, "depends on", message)?;
                 }
             }

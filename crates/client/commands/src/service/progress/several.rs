@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api_types::task::Task;
+use notation::reason::Reason;
 
 use super::{
     Snapshot, Wait, Watch, awaits_promotion, crashed, given_up, last_lines, nowhere, snapshot,
@@ -20,8 +21,6 @@ const MAX_FAILURES: usize = 5;
 const NO_NODE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a service may report that its dependency has failed, since the leader may not have seen the fix yet.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
-/// The end of the update status of a service whose dependency has canaries that await promotion.
-const BEHIND_PROMOTION: &str = "an update awaits promotion";
 
 enum State {
     InProgress(String),
@@ -176,13 +175,13 @@ impl Member {
             }
         }
         let status = snapshot.service.update_status.clone().unwrap_or_default();
-        let is_held = status.message.starts_with("waits for ");
+        let is_held = status.is_held();
         if lasts(
             &mut self.paused_since,
             is_held && status.state == "paused",
             STALE_PATIENCE,
         ) {
-            return match status.message.ends_with(BEHIND_PROMOTION) {
+            return match status.waits_for() == Some(Reason::DependencyPromotion) {
                 true => Ok(State::Done("waits until a dependency is promoted")),
                 false => Err(Error::Failed(status.message)),
             };
@@ -243,8 +242,8 @@ impl Member {
         }
         let wanted = || snapshot.tasks.iter().filter(|it| given_up::is_wanted(it));
         let unplaced = wanted()
-            .map(|it| &it.status.err)
-            .find(|it| it.starts_with("no suitable node"));
+            .find(|it| it.status.waits_for() == Some(Reason::NoSuitableNode))
+            .map(|it| &it.status.err);
         let is_overdue = lasts(
             &mut self.no_node_since,
             unplaced.is_some(),

@@ -10,6 +10,7 @@ use client::{Error, Result};
 use console::session::Session;
 use console::template::{Missing, Template, unescape};
 use keys::{OpenFlags, RecipientFlags};
+use notation::reason::Code;
 use serde::Serialize;
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -150,7 +151,10 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
 /// Explains the answer of a daemon that lacks the route.
 fn unless_older(error: Error) -> Error {
     match &error {
-        Error::Api { message, .. } if message == "page not found" => Error::Failed(
+        Error::Api {
+            code: Some(Code::NoSuchRoute),
+            ..
+        } => Error::Failed(
             "this daemon does not know backups: they need starling 0.3.0 or later".into(),
         ),
         _ => error,

@@ -15,7 +15,7 @@ async function preview(path: string, query: Record<string, string>, body: unknow
   const send = <T>(more = {}) =>
     post<T>(`${path}?${new URLSearchParams({ ...query, version: `${version}`, ...more }).toString()}`, body, true).catch(
       (error: unknown) => {
-        throw asApiError(error).message.includes("out of sequence") ? changed() : error;
+        throw asApiError(error).code === "out-of-sequence" ? changed() : error;
       },
     );
   const plan = () => send<DryRun>({ dryRun: "1" });

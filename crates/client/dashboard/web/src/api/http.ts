@@ -1,6 +1,7 @@
 // Requests to `starling ui`, and through it to the daemon.
 import { parseExact, stringifyExact } from "../model/json.ts";
 import { cell } from "../state/cell.ts";
+import { errorCode } from "./released.ts";
 
 /** The version that the types describe. */
 export const VERSION = "/v1.52";
@@ -14,8 +15,10 @@ export const TIMED_OUT = 504;
 
 export class ApiError extends Error {
   readonly status: number;
-  constructor(status: number, message: string) {
+  readonly code: string;
+  constructor(status: number, message: string, code = errorCode(message)) {
     super(message);
+    this.code = code;
     this.status = status;
   }
 }
@@ -55,15 +58,17 @@ export async function request<T>(method: string, path: string, options: Options 
   if (response.ok) return (options.exact ? parseExact : JSON.parse)(text || "null") as T;
   // A 401 of the daemon arrives as 403. A refused code leaves an earlier token valid.
   if (response.status === 401 && !(path === "/session" && method === "POST")) signedOut.set(true);
-  throw new ApiError(response.status, messageOf(text) || `The request failed with status ${response.status}.`);
+  const { message, code } = errorOf(text);
+  throw new ApiError(response.status, message || `The request failed with status ${response.status}.`, code);
 }
 
-function messageOf(text: string): string {
+function errorOf(text: string): { message: string; code?: string | undefined } {
   try {
+    const { message, code } = JSON.parse(text) as { message?: string; code?: string };
     // The prefix is there for programs that know Docker's messages.
-    return (JSON.parse(text) as { message?: string }).message?.replace(/^rpc error: code = \w+ desc = /, "") ?? text;
+    return { message: message?.replace(/^rpc error: code = \w+ desc = /, "") ?? text, code };
   } catch {
-    return text.trim();
+    return { message: text.trim() };
   }
 }
 

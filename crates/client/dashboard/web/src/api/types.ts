@@ -67,7 +67,7 @@ export interface ApiTask extends Stored {
   NodeID?: string;
   DesiredState?: string;
   JobIteration?: { Index?: number };
-  Status: { Timestamp: string; State?: string; Err?: string; ContainerStatus?: { ContainerID: string } };
+  Status: { Timestamp: string; State?: string; Err?: string; Reason?: string; ContainerStatus?: { ContainerID: string } };
 }
 
 export interface NodeSpec {

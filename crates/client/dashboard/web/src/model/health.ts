@@ -53,7 +53,7 @@ function reasonOf(tasks: ShownTask[], served: Set<string>, desired: number | und
   const waiting = open.find((task) => isWanted(task) && !hasEnded(task) && task.error);
   const last = newest(open.filter((task) => hasEnded(task) && (!waiting || slotOf(task) === slotOf(waiting))));
   // A task that waits for its restart does not say what went wrong before.
-  if (waiting && last && waiting.error.startsWith("restart ")) return `${endOf(last)}; ${waiting.error}`;
+  if (waiting && last && waiting.reason === "restart-delay") return `${endOf(last)}; ${waiting.error}`;
   if (waiting) return `${waiting.name}${waiting.error.startsWith("waits ") ? "" : ":"} ${waiting.error}`;
   const lost = open.find((task) => isWanted(task) && task.phase === "lost");
   if (lost) return `${lost.name}: host ${lost.host} is down`;

@@ -68,7 +68,7 @@ export class Mirror implements Objects {
     for (const { id, service } of services) if (isScheduled(service) || isUpdating(service)) this.stale.services.add(id);
     const unsettled = services
       .flatMap((it) => it.tasks)
-      .filter((task) => isWanted(task) && (task.phase === "lost" || task.error.startsWith("restart ")));
+      .filter((task) => isWanted(task) && (task.phase === "lost" || task.reason === "restart-delay"));
     for (const task of unsettled.slice(0, MOST_IDS)) this.stale.tasks.set(task.id, task.service);
   }
 

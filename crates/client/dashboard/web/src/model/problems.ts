@@ -50,7 +50,7 @@ function ofHost({ id, name, node, tasks }: Host): Problem[] {
 }
 
 function titleOf({ name, health, service, tasks }: ShownService): string {
-  const waiting = tasks.filter((task) => task.phase !== "stopped" && task.phase !== "failed" && task.error.includes("waits for volume"));
+  const waiting = tasks.filter((task) => task.phase !== "stopped" && task.phase !== "failed" && task.reason === "volume");
   if (waiting.length > 0) return `${some(waiting.map((task) => task.name))} ${waiting.length > 1 ? "wait" : "waits"} for a volume`;
   if (isJob(service)) return `Job ${name}: ${health.label.toLowerCase()}`;
   if (health.label === "Awaiting promotion") return `The update of ${name} awaits promotion`;

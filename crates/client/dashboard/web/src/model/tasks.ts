@@ -1,3 +1,4 @@
+import { taskReason } from "../api/released.ts";
 import type { ApiTask, TaskSpec } from "../api/types.ts";
 import { hash } from "./format.ts";
 
@@ -10,6 +11,8 @@ export interface Task {
   state: string;
   desired: string;
   error: string;
+  /** Why it waits, as the API names it. */
+  reason: string;
   image: string;
   container: string;
   created: number;
@@ -34,6 +37,7 @@ export const slim = (task: ApiTask): Task => ({
   state: task.Status.State ?? "new",
   desired: task.DesiredState ?? "",
   error: task.Status.Err ?? "",
+  reason: task.Status.Reason ?? taskReason(task.Status.Err ?? ""),
   image: task.Spec.ContainerSpec?.Image ?? "",
   container: task.Status.ContainerStatus?.ContainerID ?? "",
   created: Date.parse(task.CreatedAt),

@@ -37,7 +37,7 @@ fn check(text: &str, change: impl FnOnce(&mut ServiceSpec)) {
     change(&mut spec);
     match service(&spec).and_then(|()| super::template::cost(&spec, &[])) {
         Ok(()) => assert!(text.is_empty(), "accepted instead of {text:?}"),
-        Err(Invalid(actual)) => assert!(
+        Err(Invalid(actual, _)) => assert!(
             !text.is_empty() && actual.contains(text),
             "{actual:?} instead of {text:?}"
         ),

@@ -4,7 +4,6 @@
 
 use manager::Manager;
 use metrics::{Labels, Page};
-use model::canary::BEHIND_PROMOTION;
 use model::replicas::Replicas;
 use model::service::{RevisionCause, UpdateState};
 use model::{
@@ -206,7 +205,7 @@ fn write_rows(page: &mut Page, rows: &[Row]) {
         let state = match status.map(|status| status.state) {
             // These are not failures, which `paused` stands for in alerts.
             Some(UpdateState::AwaitingPromotion) => "awaiting_promotion",
-            _ if status.is_some_and(|it| it.message.ends_with(BEHIND_PROMOTION)) => {
+            _ if status.is_some_and(model::UpdateStatus::is_behind_promotion) => {
                 "awaiting_promotion"
             }
             state => state.map_or("none", UpdateState::name),

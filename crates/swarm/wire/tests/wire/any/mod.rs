@@ -324,6 +324,7 @@ pub fn update_status() -> BoxedStrategy<UpdateStatus> {
             started_at: s.1,
             completed_at: s.2,
             message: s.3,
+            reason: (s.4 > s.5).then_some(model::reason::Reason::Dependency),
             total_slots: s.4,
             failures: s.5,
             replaced_at: s.6,
