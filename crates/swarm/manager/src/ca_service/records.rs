@@ -3,6 +3,7 @@
 use super::{CaService, unusable};
 use crate::control::Failed;
 use crate::driver::ProposalError;
+use consensus::Member;
 use model::control::ControlError;
 use model::trust::CertificateRecord;
 use model::{Change, Cluster, Node, Role};
@@ -32,9 +33,6 @@ impl CaService {
     }
 
     /// The local state, if it may answer in place of a leader; otherwise `error`.
-    ///
-    /// A manager that has missed a rotation cannot vote until it is renewed, and there may be no leader without its
-    /// vote. Its issuer must be one that this state has replaced, so that an older state undoes no rotation.
     pub(super) fn without_leader(
         &self,
         error: ControlError,
@@ -46,14 +44,8 @@ impl CaService {
             return Err(error);
         };
         let members = self.machine.members();
-        let is_member = (members.borrow().iter()).any(|it| it.node_id == node.id.as_str());
-        // Neither a standby key nor a new one, which only a leader can record.
-        let is_own_key = proof.requested_key == proof.key
-            && node.certificate.iter().any(|it| it.has_key(&proof.key));
-        let replaced = cluster.endorsements().map(|it| it.signer_pem.as_str());
-        let replaced = replaced.filter(|root| *root != cluster.signer().cert_pem);
-        let is_behind = roots::issuer(&proof.certificate, replaced).is_some();
-        match node.role == Role::Manager && is_member && is_own_key && is_behind {
+        let is_allowed = needs_no_leader(&cluster, &members.borrow(), &node, proof);
+        match is_allowed {
             true => Ok(cluster),
             false => Err(error),
         }
@@ -172,5 +164,140 @@ impl CaService {
             };
             changed.map_err(|_| stopped())?;
         }
+    }
+}
+
+/// A manager that has missed a rotation cannot vote until it is renewed, and there may be no leader without its vote.
+/// Its issuer must be one that this state has replaced, so that an older state undoes no rotation.
+fn needs_no_leader(cluster: &Cluster, members: &[Member], node: &Node, proof: &Proof) -> bool {
+    let is_member = members.iter().any(|it| it.node_id == node.id.as_str());
+    // Neither a standby key nor a new one, which only a leader can record.
+    let is_own_key = proof.requested_key == proof.key
+        && node.certificate.iter().any(|it| it.has_key(&proof.key));
+    let replaced = cluster.endorsements().map(|it| it.signer_pem.as_str());
+    let replaced = replaced.filter(|root| *root != cluster.signer().cert_pem);
+    let is_behind = roots::issuer(&proof.certificate, replaced).is_some();
+    node.role == Role::Manager && is_member && is_own_key && is_behind
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::cluster::{JoinSecret, RootCa};
+    use model::trust::{Phase, Rotation};
+    use pki::{CertificateAuthority, Issued, new_key, signing_request};
+
+    /// A manager that has missed a rotation, and the state of the manager that it asks.
+    struct Case {
+        old: RootCa,
+        cluster: Cluster,
+        members: Vec<Member>,
+        node: Node,
+        proof: Proof,
+    }
+
+    impl Case {
+        /// Checks that the manager is renewed, and that it no longer is after `change`.
+        fn is_refused_after(change: fn(&mut Case)) {
+            let create = || CertificateAuthority::create().unwrap();
+            let (old, ca) = (create(), create());
+            let mut cluster = Cluster {
+                id: "cluster".into(),
+                meta: Default::default(),
+                spec: Default::default(),
+                ca,
+                trust: Default::default(),
+                users: Default::default(),
+                backups: Default::default(),
+                worker_token: JoinSecret("worker".into()),
+                manager_token: JoinSecret("manager".into()),
+                tokens: Vec::new(),
+            };
+            cluster.trust.endorsements = vec![roots::endorse(&old, &cluster.ca.cert_pem).unwrap()];
+            let proof = signed_by(&old);
+            let node = Node {
+                id: proof.node.clone(),
+                meta: Default::default(),
+                spec: Default::default(),
+                role: Role::Manager,
+                description: None,
+                status: Default::default(),
+                manager: None,
+                certificate: Some(roots::current_record(&cluster, proof.key.clone())),
+                copies: Default::default(),
+            };
+            let members = vec![Member {
+                raft_id: 1,
+                node_id: node.id.to_string(),
+                addr: "127.0.0.1:2377".into(),
+                voter: true,
+            }];
+            let mut case = Case { old, cluster, members, node, proof };
+            let is_renewed = |it: &Case| needs_no_leader(&it.cluster, &it.members, &it.node, &it.proof);
+            assert!(is_renewed(&case));
+            change(&mut case);
+            assert!(!is_renewed(&case));
+        }
+
+        /// Gives the node a recorded key with a certificate from `ca`.
+        fn certify(&mut self, ca: &RootCa) {
+            self.proof = signed_by(ca);
+            let key = self.proof.key.clone();
+            self.node.certificate = Some(roots::current_record(&self.cluster, key));
+        }
+    }
+
+    fn signed_by(ca: &RootCa) -> Proof {
+        let request = signing_request(&new_key().unwrap()).unwrap();
+        let issued = Issued {
+            node: &"n0de".into(),
+            role: Role::Manager,
+            cluster: &"cluster".into(),
+            validity: Duration::from_secs(3600),
+        };
+        let authority = CertificateAuthority::load(ca).unwrap();
+        let certificate = authority.issue(&request, &issued).unwrap();
+        Proof::read(&request, &certificate, &[]).unwrap()
+    }
+
+    #[test]
+    fn a_worker_needs_a_leader() {
+        Case::is_refused_after(|it| it.node.role = Role::Worker);
+    }
+
+    #[test]
+    fn a_manager_outside_the_group_needs_a_leader() {
+        Case::is_refused_after(|it| it.members[0].node_id = "other".into());
+    }
+
+    #[test]
+    fn a_new_standby_or_unrecorded_key_needs_a_leader() {
+        Case::is_refused_after(|it| it.proof.requested_key = "new".into());
+        Case::is_refused_after(|it| {
+            let record = it.node.certificate.as_mut().unwrap();
+            record.standby_key = std::mem::replace(&mut record.key, "own".into());
+        });
+        Case::is_refused_after(|it| it.node.certificate = None);
+    }
+
+    #[test]
+    fn a_current_or_newer_certificate_needs_a_leader() {
+        Case::is_refused_after(|it| {
+            let current = it.cluster.ca.clone();
+            it.certify(&current);
+        });
+        Case::is_refused_after(|it| it.certify(&CertificateAuthority::create().unwrap()));
+    }
+
+    #[test]
+    fn a_root_that_has_endorsed_its_successor_but_still_signs_is_not_replaced() {
+        Case::is_refused_after(|it| {
+            it.cluster.trust.rotation = Some(Rotation {
+                to: std::mem::replace(&mut it.cluster.ca, it.old.clone()),
+                endorsement: it.cluster.trust.endorsements.remove(0),
+                phase: Phase::Reverting,
+                skips_absent: false,
+            });
+        });
     }
 }
