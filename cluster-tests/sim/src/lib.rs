@@ -21,6 +21,8 @@ mod faults;
 mod host;
 mod log;
 mod manager;
+#[cfg(test)]
+mod membership;
 mod moves;
 mod network;
 #[cfg(test)]

@@ -173,6 +173,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "access",
         ],
     ),
+    ("lifecycle", &["model"]),
     ("pki", &["notation", "disk", "model"]),
     ("peers", &["model", "wire", "pki", "images"]),
     ("backup", &["disk", "notation"]),
@@ -187,6 +188,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire",
             "consensus",
             "leader",
+            "lifecycle",
             "pki",
             "peers",
             "backup",
@@ -215,6 +217,7 @@ const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
+    "lifecycle",
     "leader",
     "access",
     "notation",

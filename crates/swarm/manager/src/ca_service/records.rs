@@ -232,8 +232,15 @@ mod tests {
                 addr: "127.0.0.1:2377".into(),
                 voter: true,
             }];
-            let mut case = Case { old, cluster, members, node, proof };
-            let is_renewed = |it: &Case| needs_no_leader(&it.cluster, &it.members, &it.node, &it.proof);
+            let mut case = Case {
+                old,
+                cluster,
+                members,
+                node,
+                proof,
+            };
+            let is_renewed =
+                |it: &Case| needs_no_leader(&it.cluster, &it.members, &it.node, &it.proof);
             assert!(is_renewed(&case));
             change(&mut case);
             assert!(!is_renewed(&case));

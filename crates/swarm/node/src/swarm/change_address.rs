@@ -4,6 +4,7 @@ use super::init::with_port;
 use super::local_node::LocalNode;
 use super::restart::Found;
 use super::{Phase, Recover, Swarm, SwarmError};
+use lifecycle::Command;
 use model::control::ControlError;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -87,15 +88,8 @@ impl Swarm {
     async fn listen_at(&self, request: Recover) -> Result<Arc<LocalNode>, SwarmError> {
         let outside = || SwarmError::Refused(SwarmError::NOT_PART.into());
         let phase = self.inner.phase.borrow().clone();
-        let (old, runs) = match phase {
-            Phase::Outside | Phase::Pending => return Err(outside()),
-            Phase::Locked { .. } => return Err(SwarmError::Refused(SwarmError::LOCKED.into())),
-            Phase::Inside(local_node) => (Some(local_node), true),
-            Phase::Failed {
-                error, again: None, ..
-            } => return Err(SwarmError::Refused(error)),
-            Phase::Failed { local_node, .. } => (local_node, false),
-        };
+        let old = phase.admit(Command::ChangeAddress)?;
+        let runs = matches!(phase, Phase::Inside(_));
         let found = match &old {
             Some(old) => Found::of(old),
             None => self.find()?.ok_or_else(outside)?,

@@ -8,6 +8,7 @@ use super::local_node::LocalNode;
 use super::restart::Found;
 use super::state::State;
 use super::{Phase, Swarm, SwarmError, regroup};
+use lifecycle::Command;
 use manager::Connector;
 use manager::Manager;
 use model::control::{ControlError, Found as Answer, Query};
@@ -86,14 +87,7 @@ impl Swarm {
 
     async fn force_now(&self, request: Recover) -> Result<NodeId, SwarmError> {
         let _turn = self.inner.changing.lock().await;
-        let old = match &*self.inner.phase.borrow() {
-            Phase::Outside | Phase::Pending => {
-                return Err(SwarmError::Refused(SwarmError::NOT_PART.into()));
-            }
-            Phase::Locked { .. } => return Err(SwarmError::Refused(SwarmError::LOCKED.into())),
-            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
-            Phase::Failed { local_node, .. } => local_node.clone(),
-        };
+        let old = self.inner.phase.borrow().admit(Command::ForceNewCluster)?;
         let (credentials, state) = match &old {
             Some(local_node) => (
                 Arc::clone(local_node.credentials()),

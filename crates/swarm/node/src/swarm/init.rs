@@ -3,6 +3,7 @@
 use super::local_node::{LocalNode, credentials};
 use super::state::{self, RaftState, State};
 use super::{Phase, Swarm, SwarmError};
+use lifecycle::Command;
 use model::cluster::{JoinSecret, RootCa};
 use model::node::{ManagerStatus, NodeStatus};
 use model::{
@@ -83,10 +84,7 @@ impl Swarm {
     /// # Errors
     /// Fails with Docker's text if the node is already in a swarm.
     pub fn must_be_outside(&self) -> Result<(), SwarmError> {
-        match &*self.inner.phase.borrow() {
-            Phase::Outside => Ok(()),
-            _ => Err(SwarmError::Refused(SwarmError::IN_SWARM.into())),
-        }
+        self.inner.phase.borrow().admit(Command::Enter).map(drop)
     }
 
     async fn found(

@@ -1,14 +1,15 @@
 //! `swarm join`.
 
 use super::init::with_port;
-use super::local_node::{LocalNode, credentials};
-use super::state::{self, RaftState, State};
+use super::local_node::credentials;
+use super::restart::Found;
+use super::state::State;
+use super::transition::Transition;
 use super::{Phase, Swarm, SwarmError, ca_client, route};
-use model::{Availability, ClusterSpec, Role};
-use pki::random;
+use lifecycle::Cause;
+use model::{Availability, Role};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 /// The options of `swarm join`.
 #[derive(Clone)]
@@ -55,21 +56,14 @@ impl Swarm {
         let _turn = self.inner.changing.lock().await;
         self.must_be_outside()?;
         self.inner.phase.send_replace(Phase::Pending);
-        match self.join_cluster(request).await {
-            Ok(local_node) => {
-                self.enter(local_node);
-                Ok(())
-            }
-            Err(error) => {
-                self.inner.phase.send_replace(Phase::Outside);
-                Err(error)
-            }
+        let joined = self.join_cluster(request).await;
+        if joined.is_err() {
+            self.inner.phase.send_replace(Phase::Outside);
         }
+        joined
     }
 
-    async fn join_cluster(&self, request: Join) -> Result<Arc<LocalNode>, SwarmError> {
-        let config = &self.inner.config;
-        let paths = config.paths();
+    async fn join_cluster(&self, request: Join) -> Result<(), SwarmError> {
         let mut listen = request.listen;
         let connection = ca_client::find(&request.remote_addrs, &request.token).await?;
         // Bind before registering with the cluster, so that a port in use changes nothing.
@@ -94,41 +88,19 @@ impl Swarm {
         let named = Some(advertise.ip()).filter(|own| !own.is_loopback() && is_other(own));
         let data_path = request.data_path.or(named);
         let (identity, managers) = connection.enter(request.availability).await?;
-        state::wipe(&paths).map_err(SwarmError::refused)?;
-        let mut state = State::new(listen.to_string(), advertise.to_string(), managers);
+        let mut state = State::new(listen.to_string(), advertise.to_string(), managers.clone());
         state.data_path = data_path;
-        if identity.role() == Role::Manager {
-            let spec = ClusterSpec::default();
-            state.raft = Some(RaftState::new(random::number(), false, &spec));
-        }
-        let entered = async {
-            if identity.role() == Role::Manager {
-                // Only the leader answers, and the node may be joining through a follower.
-                super::autolock::prepare(&paths, &identity, &state.managers).await?;
-            }
-            paths
-                .store_identity(&identity)
-                .map_err(SwarmError::refused)?;
-            // Store the state before joining the group, so that acknowledged entries are found after a restart.
-            state.store(&paths).map_err(SwarmError::refused)?;
-            let local_node =
-                LocalNode::take(config, credentials(identity)?, state, listener).await?;
-            if let Err(error) = local_node.join_group().await {
-                if let Err(error) = local_node.leave_group().await {
-                    tracing::warn!(%error, "this manager may still be a member of the Raft group");
-                }
-                local_node.stop().await;
-                return Err(error);
-            }
-            Ok(local_node)
-        };
-        let entered = entered.await;
-        if entered.is_err()
-            && let Err(error) = state::wipe(&paths)
-        {
-            tracing::warn!(%error, "cannot clean up after a failed swarm join");
-        }
-        entered
+        let mut transition = Transition::new(self, Cause::Join(identity.role()));
+        transition.found = Some(Found {
+            credentials: credentials(identity.clone())?,
+            state,
+            unwritten: None,
+        });
+        transition.identity = Some(identity);
+        // Only the leader answers, and the node may be joining through a follower.
+        transition.managers = managers;
+        transition.listener = listener;
+        transition.finish().await
     }
 }
 

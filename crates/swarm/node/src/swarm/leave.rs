@@ -1,8 +1,10 @@
 //! `swarm leave`. The texts are Docker's.
 
 use super::local_node::LocalNode;
-use super::state::{self, State};
+use super::state::State;
+use super::transition::Transition;
 use super::{Phase, Swarm, SwarmError};
+use lifecycle::{Cause, Command};
 use manager::Manager;
 use model::Role;
 use model::control::{Query, Selector};
@@ -14,7 +16,6 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 const MANAGER: &str =
     "You are attempting to leave the swarm on a node that is participating as a manager. ";
 const LAST: &str = "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. ";
-const LOCKED: &str = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message.";
 const MAY_LOSE: &str = "Doing so may lose the consensus of your cluster. ";
 const RESTORE: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message.";
 
@@ -31,38 +32,18 @@ impl Swarm {
 
     async fn leave_now(&self, force: bool) -> Result<(), SwarmError> {
         let _turn = self.inner.changing.lock().await;
-        let paths = self.inner.config.paths();
-        let phase = self.inner.phase.borrow().clone();
-        let local_node = match phase {
-            Phase::Outside | Phase::Pending => {
-                return Err(SwarmError::Refused(SwarmError::NOT_PART.into()));
-            }
-            Phase::Locked { .. } if force => None,
-            Phase::Locked { .. } => return Err(SwarmError::Refused(LOCKED.into())),
-            Phase::Inside(local_node) => Some(local_node),
-            Phase::Failed { local_node, .. } => local_node,
+        let command = if force {
+            Command::ForceLeave
+        } else {
+            Command::Leave
         };
+        let local_node = self.inner.phase.borrow().admit(command)?;
         if !force {
             self.check_leave(local_node.as_deref()).await?;
         }
-        // A leader steps down first, so that its successor replaces this node's tasks while they stop.
-        if let Some(LocalNode {
-            manager: Some(manager),
-            ..
-        }) = local_node.as_deref()
-        {
-            manager.raft().step_down().await;
-        }
-        // Then stop the agent, so that it starts no more tasks.
-        self.inner.membership.send_replace(None);
-        self.inner.role.send_replace(None);
-        if let Some(local_node) = &local_node {
-            if let Err(error) = local_node.leave_group().await {
-                tracing::warn!(%error, "leaving by force: this manager is still a member of the Raft group");
-            }
-            local_node.stop().await;
-        }
-        state::wipe(&paths).map_err(SwarmError::refused)?;
+        let mut transition = Transition::new(self, Cause::Leave);
+        transition.node = local_node;
+        transition.finish().await?;
         self.inner.phase.send_replace(Phase::Outside);
         Ok(())
     }

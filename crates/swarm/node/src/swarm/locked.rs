@@ -4,6 +4,7 @@
 //! has a worker's rights, so its tasks and networks are maintained like those of any other node.
 
 use super::key_source::KeySource;
+use super::keys::LockFile;
 use super::local_node::{self, RETRY_DELAY};
 use super::restart::Found;
 use super::state::State;
@@ -85,15 +86,9 @@ impl Swarm {
         started.inspect_err(|error| self.try_later(error.to_string(), None, found))
     }
 
-    /// Enters the locked state if the keys on disk need the unlock key. Returns whether they do.
-    pub(super) fn enter_if_locked(&self) -> Result<bool, SwarmError> {
+    /// Enters the locked state, because the keys on disk need the unlock key.
+    pub(super) fn enter_locked(&self, file: LockFile, state: State) {
         let paths = self.inner.config.paths();
-        let Some(state) = State::load(&paths).map_err(SwarmError::refused)? else {
-            return Ok(false);
-        };
-        let Some(file) = paths.closed_lock()? else {
-            return Ok(false);
-        };
         tracing::warn!(
             key = file.fingerprint,
             "this manager is locked: it needs the unlock key"
@@ -112,7 +107,6 @@ impl Swarm {
             self.publish(credentials, &state);
         }
         isolation::plain::spawn(self.clone().while_locked(standby, state));
-        Ok(true)
     }
 
     /// Waits briefly for the first attempt with the key's file or command.

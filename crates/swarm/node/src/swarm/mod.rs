@@ -1,5 +1,6 @@
 //! This node's swarm membership: creating a swarm, joining, leaving, and restoring it after a restart.
 
+mod admission;
 mod autolock;
 mod backups;
 mod ca_client;
@@ -24,6 +25,7 @@ mod restore;
 mod role;
 mod route;
 mod state;
+mod transition;
 mod user_port;
 
 pub use backend::LocalState;
@@ -380,11 +382,7 @@ impl Swarm {
     /// [`Swarm::open`] restores the node.
     pub async fn shutdown(&self) {
         let _turn = self.inner.changing.lock().await;
-        let local_node = match &*self.inner.phase.borrow() {
-            Phase::Inside(local_node) => Some(Arc::clone(local_node)),
-            Phase::Failed { local_node, .. } => local_node.clone(),
-            Phase::Outside | Phase::Pending | Phase::Locked { .. } => None,
-        };
+        let local_node = self.inner.phase.borrow().local_node();
         if let Some(local_node) = local_node {
             if let Some(manager) = &local_node.manager {
                 manager.raft().step_down().await;
@@ -399,15 +397,8 @@ impl Swarm {
 impl Swarm {
     /// Renews the certificate as if renewal were due.
     pub(crate) async fn renew_now(&self) -> Result<(), SwarmError> {
-        let local_node = match &*self.inner.phase.borrow() {
-            Phase::Inside(local_node)
-            | Phase::Failed {
-                local_node: Some(local_node),
-                ..
-            } => Arc::clone(local_node),
-            _ => panic!("in no swarm"),
-        };
-        local_node.renew(None).await
+        let local_node = self.inner.phase.borrow().local_node();
+        local_node.expect("in a swarm").renew(None).await
     }
 
     /// Replaces the node's key.

@@ -5,13 +5,15 @@
 
 use super::local_node::{self, LocalNode};
 use super::restart::Found;
-use super::state::{Paths, RaftState, State};
+use super::state::{Paths, State};
+use super::transition::Transition;
 use super::{Phase, Swarm, SwarmError, ca_client};
+use lifecycle::Cause;
 use manager::Connector;
+use model::Role;
 use model::control::{Query, Selector};
 use model::doctor::Problem;
-use model::{ClusterSpec, Role};
-use pki::{Identity, random};
+use pki::Identity;
 use std::io;
 use std::sync::Arc;
 
@@ -40,26 +42,25 @@ impl Swarm {
             |now: &Phase| !matches!(now, Phase::Failed { again, .. } if *again == Some(attempt));
         let mut phase = self.inner.phase.subscribe();
         let hint = self.inner.config.hint.borrow().clone();
-        let managers = Vec::from_iter(hint.into_iter().chain(found.state.managers.clone()));
+        let is_joining = found.state.raft.as_ref().is_some_and(|raft| !raft.joined);
+        let mut transition = Transition::new(self, Cause::Repair { is_joining });
+        transition.managers = Vec::from_iter(hint.into_iter().chain(found.state.managers.clone()));
+        (transition.node, transition.found) = (left, Some(found));
         let asked = tokio::select! {
-            asked = identity_outside_group(&found, &managers) => asked,
+            asked = transition.ask() => asked,
             () = async { drop(phase.wait_for(is_over).await) } => return Ok(()),
         };
         // Each further attempt to start the manager leads here again.
         let asked =
             asked.inspect_err(|error| tracing::debug!(%error, "no manager tells this node's role"));
-        let Ok(Some(identity)) = asked else {
+        let Ok(true) = asked else {
             return Ok(());
         };
         let _turn = self.inner.changing.lock().await;
         if is_over(&phase.borrow()) {
             return Ok(());
         }
-        if let Some(left) = left {
-            left.stop().await;
-        }
-        let paths = self.inner.config.paths();
-        self.start_over(found, identity, || set_aside(&paths)).await
+        transition.finish().await
     }
 
     fn stopped_manager(&self) -> Option<Stopped> {
@@ -97,28 +98,6 @@ impl Swarm {
         })
     }
 
-    /// Gives up the Raft ID, has `dispose` take the log away, and starts in the role of `identity`. In this order, a
-    /// crash leaves no ID with a log that is not its own.
-    pub(super) async fn start_over(
-        &self,
-        found: Found,
-        identity: Identity,
-        dispose: impl FnOnce() -> io::Result<()>,
-    ) -> Result<(), SwarmError> {
-        let (paths, mut state) = (self.inner.config.paths(), found.state);
-        (state.raft, state.alone, state.deposed) = (None, false, Vec::new());
-        state.store(&paths).map_err(SwarmError::refused)?;
-        dispose().map_err(SwarmError::refused)?;
-        if identity.role() == Role::Manager {
-            let spec = ClusterSpec::default();
-            state.raft = Some(RaftState::new(random::number(), false, &spec));
-            state.store(&paths).map_err(SwarmError::refused)?;
-        }
-        self.reset_pause();
-        self.settle(found.credentials, state, identity).await;
-        Ok(())
-    }
-
     /// Reports the logs that were set aside, until the operator has deleted them.
     pub(crate) fn set_aside_problem(&self) -> Option<Problem> {
         let dir = self.inner.config.paths().set_aside();
@@ -132,20 +111,6 @@ impl Swarm {
             "delete that directory once you have seen that the swarm lacks nothing",
         ))
     }
-}
-
-/// The node's new identity, if the group no longer has it under its Raft ID.
-async fn identity_outside_group(
-    found: &Found,
-    managers: &[String],
-) -> Result<Option<Identity>, SwarmError> {
-    let own = found.credentials.get().identity.clone();
-    let identity = ca_client::renew(&own, managers).await?;
-    // The group cannot have removed an ID that it has yet to add.
-    let is_joining = found.state.raft.as_ref().is_some_and(|raft| !raft.joined);
-    let is_outside = identity.role() == Role::Worker
-        || (!is_joining && is_left_out(&identity, managers).await?);
-    Ok(is_outside.then_some(identity))
 }
 
 /// Whether the node is meant to be a manager and is not in the Raft group, as after a demotion and a promotion.
@@ -163,7 +128,7 @@ pub(super) async fn is_left_out(
 }
 
 /// Keeps the log: after a forced new cluster, it may have the only copy of the last changes.
-fn set_aside(paths: &Paths) -> io::Result<()> {
+pub(super) fn set_aside(paths: &Paths) -> io::Result<()> {
     if !paths.raft().try_exists()? {
         return Ok(());
     }

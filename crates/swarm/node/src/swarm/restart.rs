@@ -2,8 +2,10 @@
 
 use super::local_node::{self, LocalNode};
 use super::state::{self, State};
-use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, ca_client, regroup};
+use super::transition::Transition;
+use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, ca_client};
 use isolation::Mutex;
+use lifecycle::Cause;
 use pki::Credentials;
 use pki::Identity;
 use pki::random;
@@ -58,18 +60,15 @@ impl Found {
         }
     }
 
-    fn write(&mut self, paths: &state::Paths) -> Result<(), SwarmError> {
-        if let Some(identity) = &self.unwritten {
-            let stored = paths.store_identity(identity);
-            stored.map_err(SwarmError::refused)?;
-            self.state.store(paths).map_err(SwarmError::refused)?;
-            if self.state.raft.is_none() {
-                super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
-                paths.remove_lock(None)?;
-            }
-            self.unwritten = None;
-        }
-        Ok(())
+    /// Adds the stored identity to the stored state.
+    pub(super) fn read(paths: &state::Paths, state: State) -> Result<Found, SwarmError> {
+        let identity = paths.load_identity().map_err(SwarmError::refused)?;
+        let missing = || SwarmError::Refused("the certificate of this node is missing".into());
+        Ok(Found {
+            credentials: local_node::credentials(identity.ok_or_else(missing)?)?,
+            state,
+            unwritten: None,
+        })
     }
 }
 
@@ -133,21 +132,16 @@ impl Swarm {
 
     /// Starts the node from the state on disk, which is cached in `found`.
     pub(super) async fn start(&self, found: &mut Option<Found>) -> Result<(), SwarmError> {
-        if found.is_none() && !self.enter_if_locked()? {
-            *found = self.find()?;
-            if let Some(found) = found {
-                self.publish(&found.credentials, &found.state);
-            }
-        }
-        if let Some(found) = found {
-            found.write(&self.inner.config.paths())?;
-            let identity = found.credentials.get().identity.clone();
-            regroup::form_new_group(&self.inner.config, &identity, &mut found.state).await?;
-            let (credentials, state) = (Arc::clone(&found.credentials), found.state.clone());
-            let local_node = LocalNode::take(&self.inner.config, credentials, state, None).await?;
-            self.enter(local_node);
-        }
-        Ok(())
+        let cause = found.as_ref().map_or(Cause::Open, |found| Cause::Start {
+            is_unstored: found.unwritten.is_some(),
+            has_raft_id: found.state.raft.is_some(),
+        });
+        let mut transition = Transition::new(self, cause);
+        transition.identity = found.as_ref().and_then(|it| it.unwritten.clone());
+        transition.found = found.take();
+        let started = transition.finish().await;
+        *found = transition.found;
+        started
     }
 
     pub(super) fn find(&self) -> Result<Option<Found>, SwarmError> {
@@ -157,14 +151,7 @@ impl Swarm {
             state::wipe(&paths).map_err(SwarmError::refused)?;
             return Ok(None);
         };
-        let identity = paths.load_identity().map_err(SwarmError::refused)?;
-        let missing = || SwarmError::Refused("the certificate of this node is missing".into());
-        let credentials = local_node::credentials(identity.ok_or_else(missing)?)?;
-        Ok(Some(Found {
-            credentials,
-            state,
-            unwritten: None,
-        }))
+        Found::read(&paths, state).map(Some)
     }
 
     async fn start_later(

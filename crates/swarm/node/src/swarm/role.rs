@@ -1,16 +1,10 @@
 //! Promotes or demotes this node while its containers keep running.
-//!
-//! The state on disk is consistent after a crash at any point: a manager's Raft state is written before its certificate
-//! and removed after it.
 
-use super::init::with_port;
 use super::local_node::LocalNode;
-use super::restart::Found;
-use super::state::{RaftState, State};
-use super::{Phase, Swarm, SwarmError, ca_client, repair};
-use model::{ClusterSpec, Role};
-use pki::random;
-use pki::{Credentials, Identity};
+use super::transition::Transition;
+use super::{Phase, Swarm, SwarmError};
+use lifecycle::Cause;
+use model::Role;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -79,133 +73,27 @@ impl Swarm {
     async fn take_role(&self, desired: Option<Role>) -> Result<(), SwarmError> {
         self.repair_manager().await?;
         let _turn = self.inner.changing.lock().await;
-        let Some(local_node) = self.local_node() else {
-            return Ok(());
-        };
-        match desired {
-            Some(Role::Manager) if local_node.manager.is_none() => {
-                self.become_manager(&local_node).await
-            }
-            Some(Role::Worker) if local_node.manager.is_some() => {
-                self.become_worker(&local_node).await
-            }
-            _ => Ok(()),
+        let phase = self.inner.phase.borrow().clone();
+        let cause = desired.and_then(|role| phase.status().role_change(role));
+        match cause.zip(phase.local_node()) {
+            Some((cause, local_node)) => self.change_role(cause, &local_node).await,
+            None => Ok(()),
         }
     }
 
-    async fn become_manager(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
-        let _renewals = local_node.renewals.lock().await;
-        let managers = local_node.state().managers.clone();
-        let identity = ca_client::renew(&local_node.identity(), &managers).await?;
-        must_be(&identity, Role::Manager)?;
-        let mut state = local_node.state().clone();
-        // Bind before changing anything, because the port may be in use.
-        let listener = manager::listen(&state.listen_addr)
-            .await
-            .map_err(SwarmError::refused)?;
-        let listen = listener.local_addr().map_err(SwarmError::refused)?;
-        if let Ok(advertise) = state.advertise_addr.parse() {
-            state.advertise_addr = with_port(advertise, listen).to_string();
-        }
-        state.listen_addr = listen.to_string();
-        let paths = self.inner.config.paths();
-        // Raft IDs are never reused, so any log from an earlier time as a manager belongs to another ID.
-        super::state::remove_dir(&paths.raft()).map_err(SwarmError::refused)?;
-        super::autolock::prepare(&paths, &identity, &managers).await?;
-        let spec = ClusterSpec::default();
-        state.raft = Some(RaftState::new(random::number(), false, &spec));
-        state.store(&paths).map_err(SwarmError::refused)?;
-        paths
-            .store_identity(&identity)
-            .map_err(SwarmError::refused)?;
-        let credentials = Arc::clone(local_node.credentials());
-        credentials.replace(identity).map_err(SwarmError::refused)?;
-        local_node.stop().await;
-        let (config, known) = (&self.inner.config, Arc::clone(&credentials));
-        let taken = LocalNode::take(config, known, state.clone(), Some(listener)).await;
-        let new = match taken {
-            Ok(new) => new,
-            Err(error) => {
-                tracing::error!(%error, "this node cannot become a manager yet");
-                let found = Found {
-                    credentials,
-                    state,
-                    unwritten: None,
-                };
-                self.try_later(error.to_string(), None, Some(found));
-                return Ok(());
-            }
-        };
-        if let Err(error) = new.join_group().await {
-            // A background task keeps retrying.
-            tracing::warn!(%error, "the managers have not added this one to the Raft group yet");
-        }
-        tracing::info!("this node is a manager now");
-        self.enter(new);
-        Ok(())
-    }
-
-    async fn become_worker(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
-        let _renewals = local_node.renewals.lock().await;
-        let identity =
-            ca_client::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
-        must_be(&identity, Role::Worker)?;
-        self.settle_as_worker(local_node, identity).await;
-        Ok(())
-    }
-
-    async fn settle_as_worker(&self, local_node: &Arc<LocalNode>, identity: Identity) {
-        let managers = local_node.other_managers();
-        local_node.stop().await;
-        let mut state = local_node.state().clone();
-        (state.raft, state.managers) = (None, managers);
-        let credentials = Arc::clone(local_node.credentials());
-        self.settle(credentials, state, identity).await;
-    }
-
-    /// Switches to the role of `identity` immediately. State that cannot be written now (the disk is full) is written
-    /// later.
-    pub(super) async fn settle(
+    async fn change_role(
         &self,
-        credentials: Arc<Credentials>,
-        state: State,
-        identity: Identity,
-    ) {
-        let role = identity.role().name();
-        if let Err(error) = credentials.replace(identity.clone()) {
-            tracing::error!(%error, "the new {role} certificate is unusable");
-        }
-        let mut found = Some(Found {
-            credentials,
-            state,
-            unwritten: Some(identity),
-        });
-        match self.start(&mut found).await {
-            Ok(()) => tracing::info!("this node is a {role} now"),
-            Err(error) => {
-                tracing::error!(%error, "this node cannot become a {role} yet");
-                self.try_later(error.to_string(), None, found);
-            }
-        }
-    }
-
-    /// The node may have been promoted again before it learned of its demotion.
-    async fn take_role_after_removal(&self, local_node: &Arc<LocalNode>) -> Result<(), SwarmError> {
+        cause: Cause,
+        local_node: &Arc<LocalNode>,
+    ) -> Result<(), SwarmError> {
         let _renewals = local_node.renewals.lock().await;
-        let identity =
-            ca_client::renew(&local_node.identity(), &local_node.managers_to_ask()).await?;
-        let others = local_node.other_managers();
-        if identity.role() == Role::Manager && repair::is_left_out(&identity, &others).await? {
-            local_node.stop().await;
-            let mut found = Found::of(local_node);
-            found.state.managers = others;
-            let dir = self.inner.config.paths().raft();
-            let remove = || super::state::remove_dir(&dir);
-            return self.start_over(found, identity, remove).await;
-        }
-        must_be(&identity, Role::Worker)?;
-        self.settle_as_worker(local_node, identity).await;
-        Ok(())
+        let mut transition = Transition::new(self, cause);
+        transition.node = Some(Arc::clone(local_node));
+        transition.managers = match cause {
+            Cause::Promote => local_node.state().managers.clone(),
+            _ => local_node.managers_to_ask(),
+        };
+        transition.finish().await
     }
 
     /// Asks for this node's role after its removal from the group, until it has taken it or has left the swarm. A node
@@ -224,7 +112,7 @@ impl Swarm {
                 } if Arc::ptr_eq(it, local_node) => false,
                 _ => return,
             };
-            let is_removed = match self.take_role_after_removal(local_node).await {
+            let is_removed = match self.change_role(Cause::Removed, local_node).await {
                 Ok(()) => return,
                 Err(SwarmError::Remote { code, .. }) if code == "FailedPrecondition" => true,
                 Err(error) => {
@@ -249,15 +137,4 @@ fn pause(failures: u32) -> Duration {
     let doublings = failures.saturating_sub(QUICK_TRIES).min(u32::BITS - 1);
     let factor = 1_u32 << doublings;
     RETRY_DELAY.saturating_mul(factor).min(MAX_RETRY_DELAY)
-}
-
-fn must_be(identity: &Identity, role: Role) -> Result<(), SwarmError> {
-    if identity.role() == role {
-        return Ok(());
-    }
-    let text = format!(
-        "the CA does not know yet that this node is a {}",
-        role.name()
-    );
-    Err(SwarmError::Refused(text))
 }
