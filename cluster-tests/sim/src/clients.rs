@@ -112,8 +112,7 @@ impl World {
     fn send(&mut self, request: usize) {
         let manager = self.rng.below(MANAGERS);
         let Some(leader) = self.leader_known_to(manager) else {
-            let text = ControlError::NO_LEADER.to_owned();
-            let result = Err(ControlError::Unavailable(text));
+            let result = Err(ControlError::no_leader());
             let delay = self.net.latency(&mut self.rng);
             self.after(delay, Event::Answer { request, result });
             return;
