@@ -2,7 +2,7 @@
 
 use super::plan::differences;
 use super::service_out::service_spec;
-use super::{duration, invalid, nanos, schedule, timestamp};
+use super::{duration, invalid, nanos, schedule, settings, timestamp};
 use crate::ApiError;
 use api_types::starling as json;
 use api_types::starling::Change;
@@ -11,7 +11,7 @@ use model::container::{Device, MONITOR_SOCKET_LABEL};
 use model::dependency::{Condition, Dependency};
 use model::reason::Field;
 use model::secret_or_config::SecretEnv;
-use model::service::{HostWait, Revision, RevisionCause, STOP_DELAY_LABEL, Service, ServiceSpec};
+use model::service::{Revision, RevisionCause, STOP_DELAY_LABEL, Service, ServiceSpec};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,9 +28,7 @@ pub(crate) fn settle(
     let current = current.unwrap_or(&none);
     let container = &current.task.container;
 
-    let deadline = |nanos: i64| duration(nanos, "Starling.ProgressDeadline").map(Some);
-    spec.progress_deadline = pick(sent.progress_deadline, &current.progress_deadline, deadline)?;
-    spec.update_canary = pick(sent.update_canary, &current.update_canary, Ok)?;
+    settings::settle(spec, &sent, current)?;
     let names_stopped = sent.stopped != Change::Keep;
     spec.stopped = pick(sent.stopped, &current.stopped, |s| Ok(Some(s.replicas)))?;
     if !names_stopped && spec.replicas() > 0 {
@@ -39,14 +37,8 @@ pub(crate) fn settle(
     spec.schedule = pick(sent.schedule, &current.schedule, |sent| {
         schedule::read(sent, current.schedule.as_ref()).map(Some)
     })?;
-    spec.auto_rebalance = pick(sent.auto_rebalance, &current.auto_rebalance, Ok)?;
     spec.depends_on = pick(sent.depends_on, &current.depends_on, |all| {
         all.into_iter().map(dependency).collect()
-    })?;
-    spec.host_wait = pick(sent.host_wait, &current.host_wait, |nanos| match nanos {
-        0 => Ok(None),
-        json::WAIT_FOREVER => Ok(Some(HostWait::Forever)),
-        _ => duration(nanos, "Starling.HostWait").map(|limit| Some(HostWait::For(limit))),
     })?;
     spec.stop_delay = stop_delay(spec)?;
 
@@ -79,7 +71,7 @@ fn stop_delay(spec: &ServiceSpec) -> Result<Option<Duration>, ApiError> {
 }
 
 /// The value after the change.
-fn pick<S, T: Clone + Default>(
+pub(super) fn pick<S, T: Clone + Default>(
     change: Change<S>,
     current: &T,
     read: impl FnOnce(S) -> Result<T, ApiError>,
@@ -139,20 +131,14 @@ pub(super) fn of_spec(spec: &ServiceSpec) -> Option<json::StarlingServiceSpec> {
     });
     let stopped = spec.stopped.map(|replicas| json::Stopped { replicas });
     let additions = json::StarlingServiceSpec {
-        progress_deadline: Change::shown(spec.progress_deadline.map(nanos)),
-        update_canary: shown_if(spec.update_canary > 0, spec.update_canary),
         drain_period: Change::shown(container.drain_period.map(nanos)),
         stopped: Change::shown(stopped),
         schedule: Change::shown(spec.schedule.as_ref().map(schedule::write)),
-        auto_rebalance: shown_if(spec.auto_rebalance, true),
         devices: shown_if(!container.devices.is_empty(), devices.collect()),
         privileged: shown_if(container.privileged, true),
         secret_env: shown_if(!container.secret_env.is_empty(), variables.collect()),
         depends_on: shown_if(!spec.depends_on.is_empty(), dependencies.collect()),
-        host_wait: Change::shown(spec.host_wait.map(|wait| match wait {
-            HostWait::For(limit) => nanos(limit),
-            HostWait::Forever => json::WAIT_FOREVER,
-        })),
+        ..settings::of_spec(spec)
     };
     (additions != json::StarlingServiceSpec::default()).then_some(additions)
 }

@@ -16,6 +16,7 @@ mod schedule;
 mod secret_or_config;
 mod service_in;
 mod service_out;
+mod settings;
 mod tolerate;
 
 pub(crate) use additions::{history, rollback_warning, settle as settle_additions};

@@ -182,29 +182,18 @@ impl Fake {
         wanted: DesiredState,
     ) {
         let service = self.service(service);
+        let status = TaskStatus::new(at, Timestamp(NOW), "");
         let task = Task {
-            id: TaskId::from(id),
             meta: meta(7),
-            service: service.id.clone(),
             slot,
             spec: service.spec.task.clone(),
             spec_version: service.spec_version,
             service_name: service.spec.name.as_str().into(),
             service_labels: Arc::new(service.spec.labels.clone()),
-            endpoint: None,
             node: Some(NodeId::from(node)),
-            generic: Vec::new(),
             job_iteration: service.job.map(|job| job.iteration),
-            replace: None,
             desired: wanted,
-            start_after: None,
-            restarts: Vec::new(),
-            status: TaskStatus::new(at, Timestamp(NOW), ""),
-            running_at: None,
-            failure_counted: false,
-            stop_delayed_at: None,
-            predecessor: None,
-            attachments: Vec::new(),
+            ..Task::new(TaskId::from(id), service.id.clone(), status)
         };
         self.state().tasks.push(FoundTask {
             reason: None,

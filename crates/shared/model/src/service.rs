@@ -134,6 +134,20 @@ pub struct ServiceSpec {
     pub stop_delay: Option<Duration>,
 }
 
+/// Calls the macro `$then` with the table of Starling's plain settings: each field of [`ServiceSpec`] and its name in the
+/// API. The conversions to protobuf and JSON, and the random specs of tests, are generated from it.
+#[macro_export]
+macro_rules! service_settings {
+    ($then:ident) => {
+        $then! {
+            progress_deadline = "Starling.ProgressDeadline",
+            update_canary = "Starling.UpdateCanary",
+            auto_rebalance = "Starling.AutoRebalance",
+            host_wait = "Starling.HostWait",
+        }
+    };
+}
+
 /// The service label that sets [`ServiceSpec::stop_delay`]. Docker's client keeps labels, and drops unknown fields.
 pub const STOP_DELAY_LABEL: &str = "starling.stop-delay";
 

@@ -431,6 +431,34 @@ fn chosen_port(task: &str, number: usize) -> u16 {
 }
 
 impl Task {
+    /// A task with an empty spec that should run, and has no node and no past.
+    pub fn new(id: TaskId, service: ServiceId, status: TaskStatus) -> Task {
+        Task {
+            id,
+            meta: Meta::default(),
+            service,
+            slot: 0,
+            spec: Arc::default(),
+            spec_version: 0,
+            service_name: "".into(),
+            service_labels: Arc::default(),
+            endpoint: None,
+            node: None,
+            generic: Vec::new(),
+            job_iteration: None,
+            replace: None,
+            desired: DesiredState::Running,
+            start_after: None,
+            restarts: Vec::new(),
+            status,
+            running_at: None,
+            failure_counted: false,
+            stop_delayed_at: None,
+            attachments: Vec::new(),
+            predecessor: None,
+        }
+    }
+
     /// Docker's name of a task: `service.slot.id`, with the node for the slot in a global service.
     pub fn name(&self) -> String {
         format!("{}.{}.{}", self.service_name, self.slot_key(), self.id)

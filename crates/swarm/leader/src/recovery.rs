@@ -12,7 +12,7 @@ use model::copies::{Copies, VolumeCopy};
 use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
 use model::{
-    Change, Claim, ClaimState, DesiredState, Feature, Meta, Mode, Node, NodeId, NodeSpec,
+    Change, Claim, ClaimState, DesiredState, Feature, Mode, Node, NodeId, NodeSpec,
     NodeState, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -274,13 +274,14 @@ fn task_of(
     });
     let mut attachments = has.attachments.clone();
     attachments.retain(|attachment| view.network(&attachment.network).is_some());
+    let adopted = TaskStatus {
+        state: status.state.max(TaskState::Assigned),
+        applied_at: now,
+        ..status.clone()
+    };
     Task {
-        id: has.id.clone(),
-        meta: Meta::default(),
-        service: has.service.clone(),
         slot: has.slot,
         spec: Arc::new(spec),
-        spec_version: 0,
         service_name: Arc::clone(&has.service_name),
         service_labels: Arc::clone(&has.service_labels),
         endpoint: Some(EndpointSpec {
@@ -289,21 +290,10 @@ fn task_of(
         }),
         node: Some(node.clone()),
         generic: has.generic.clone(),
-        job_iteration: None,
-        replace: None,
         desired: has.desired,
-        start_after: None,
-        restarts: Vec::new(),
-        status: TaskStatus {
-            state: status.state.max(TaskState::Assigned),
-            applied_at: now,
-            ..status.clone()
-        },
         running_at: (status.state == TaskState::Running).then_some(now),
-        failure_counted: false,
-        stop_delayed_at: None,
         attachments,
-        predecessor: None,
+        ..Task::new(has.id.clone(), has.service.clone(), adopted)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::service::{PortConfig, Service, ServiceSpec};
-use api_types::starling::{Change, Difference};
+use api_types::starling::{Change, Difference, StarlingServiceSpec};
 use api_types::swarm::Platform;
 
 use super::{Kind, PLATFORM, Stack, compare};
@@ -269,15 +269,8 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
         .task_template
         .force_update
         .wrapping_add(is_rebuilt.into());
-    // Manual settings that files cannot express are kept.
-    let (by_hand, own) = (
-        old.starling.clone().unwrap_or_default(),
-        spec.starling.get_or_insert_default(),
-    );
-    own.progress_deadline = by_hand.progress_deadline;
-    own.drain_period = by_hand.drain_period;
-    own.auto_rebalance = by_hand.auto_rebalance;
-    own.secret_env = by_hand.secret_env;
+    let by_hand = old.starling.clone().unwrap_or_default();
+    let mut own = spec.starling.take().unwrap_or_default();
     if own.host_wait == Change::Keep {
         own.host_wait = by_hand.host_wait;
     }
@@ -287,6 +280,17 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
     if own.schedule == Change::Keep && old.schedule().is_some() {
         own.schedule = Change::Clear;
     }
+    // Manual settings that files cannot express are kept.
+    spec.starling = Some(StarlingServiceSpec {
+        devices: own.devices,
+        privileged: own.privileged,
+        host_wait: own.host_wait,
+        update_canary: own.update_canary,
+        depends_on: own.depends_on,
+        schedule: own.schedule,
+        stopped: own.stopped,
+        ..by_hand
+    });
     let differences = compare::align(old, spec);
     Ok(match found.stalled.get(name) {
         _ if !differences.is_empty() => Action::Update(differences),

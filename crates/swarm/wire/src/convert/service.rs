@@ -13,15 +13,20 @@ use model::service::{
 use model::{Service, ServiceSpec, Timestamp, UpdateStatus};
 use std::sync::Arc;
 
-messages! {
-    ServiceSpec = pb::ServiceSpec {
-        name, labels,
-        task: Required("the task template of a service"),
-        mode: Required("the mode of a service (or it is unknown)"),
-        schedule, update, rollback, endpoint, registry_auth, stopped, depends_on, stop_delay,
-        progress_deadline, update_canary, auto_rebalance, host_wait,
-    }
+macro_rules! service_spec {
+    ($($setting:ident = $name:literal,)+) => {
+        messages! {
+            ServiceSpec = pb::ServiceSpec {
+                name, labels,
+                task: Required("the task template of a service"),
+                mode: Required("the mode of a service (or it is unknown)"),
+                schedule, update, rollback, endpoint, registry_auth, stopped, depends_on, stop_delay,
+                $($setting),+
+            }
+        }
+    };
 }
+model::service_settings!(service_spec);
 
 messages! {
     UpdateConfig = pb::UpdateConfig {

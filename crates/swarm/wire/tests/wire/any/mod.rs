@@ -7,6 +7,7 @@ mod container;
 mod moves;
 mod networks;
 mod schedules;
+mod settings;
 mod trust;
 mod users;
 
@@ -267,34 +268,26 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
     );
     let second = (
         of(registry_auth()),
-        of(duration()),
         of(any::<u64>()),
-        any::<bool>(),
         vec(dependency(), 0..2),
-        of(of(duration())),
         of(duration()),
+        of(job_schedule()),
     );
-    let canaries = prop_oneof![Just(0), any::<u64>()];
-    (first, second, canaries, of(job_schedule()))
-        .prop_map(|(a, b, update_canary, schedule)| ServiceSpec {
+    (first, second, settings::only_settings())
+        .prop_map(|(a, b, settings)| ServiceSpec {
             name: a.0,
             labels: a.1,
             task: Arc::new(a.2),
             mode: a.3,
-            schedule,
             update: a.4,
             rollback: a.5,
             endpoint: a.6,
             registry_auth: b.0,
-            progress_deadline: b.1,
-            update_canary,
-            stopped: b.2,
-            auto_rebalance: b.3,
-            depends_on: b.4,
-            stop_delay: b.6,
-            host_wait: b
-                .5
-                .map(|limit| limit.map_or(service::HostWait::Forever, service::HostWait::For)),
+            stopped: b.1,
+            depends_on: b.2,
+            stop_delay: b.3,
+            schedule: b.4,
+            ..settings
         })
         .boxed()
 }
