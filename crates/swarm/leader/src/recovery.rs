@@ -12,8 +12,8 @@ use model::copies::{Copies, VolumeCopy};
 use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
 use model::{
-    Change, Claim, ClaimState, DesiredState, Feature, Mode, Node, NodeId, NodeSpec,
-    NodeState, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
+    Change, Claim, ClaimState, DesiredState, Feature, Mode, Node, NodeId, NodeSpec, NodeState,
+    Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -45,11 +45,11 @@ use notation::reason::Field;
 #[error("{0}")]
 pub struct Invalid(pub String, pub Option<Field>);
 
-fn invalid<T>(text: impl Into<String>) -> Result<T, Invalid> {
+pub(crate) fn invalid<T>(text: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid(text.into(), None))
 }
 
-fn invalid_field<T>(field: Field, text: impl Into<String>) -> Result<T, Invalid> {
+pub(crate) fn invalid_field<T>(field: Field, text: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid(text.into(), Some(field)))
 }
 

@@ -1,14 +1,12 @@
 //! A service as a whole.
 
 use super::{Invalid, cluster, invalid, invalid_field, name, network, task};
-use crate::service::{Mode, STOP_DELAY_LABEL, ServiceSpec, UpdateConfig};
+use crate::service::{Mode, ServiceSpec, UpdateConfig, validate_additions};
 use notation::reason::Field;
 use std::time::Duration;
 
 /// The maximum replicas of one service. It guards against typos and is far above normal use.
 pub const MAX_REPLICAS: u64 = 1_000_000;
-/// The minimum progress deadline. No container starts within a shorter one.
-const MIN_PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
 /// The minimum window and timeout of a schedule. No run starts within a shorter time.
 const MIN_SCHEDULE_LIMIT: Duration = Duration::from_secs(1);
 /// The maximum bytes of a cron expression and its time zone. A list of all 60 minutes has 169.
@@ -30,7 +28,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     for (config, of) in [(&spec.update, "update"), (&spec.rollback, "rollback")] {
         config.as_ref().map_or(Ok(()), |c| update_config(c, of))?;
     }
-    additions(spec)
+    validate_additions(spec)
 }
 
 fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {
@@ -105,74 +103,6 @@ fn update_config(config: &UpdateConfig, of: &str) -> Result<(), Invalid> {
         return invalid(format!(
             "TaskSpec: {of}-maxfailureratio cannot be less than 0 or bigger than 1"
         ));
-    }
-    Ok(())
-}
-
-/// Validates Starling's extensions to Docker's service spec.
-fn additions(spec: &ServiceSpec) -> Result<(), Invalid> {
-    if let Some(deadline) = spec.progress_deadline {
-        if deadline < MIN_PROGRESS_DEADLINE {
-            return invalid_field(
-                Field::ProgressDeadline,
-                "Starling.ProgressDeadline must be at least 1s, or null for no deadline",
-            );
-        }
-        if spec.mode.is_job() {
-            return invalid_field(
-                Field::ProgressDeadline,
-                "Starling.ProgressDeadline: jobs have no rolling updates, so they cannot have a deadline",
-            );
-        }
-    }
-    if spec.update_canary > MAX_REPLICAS {
-        return invalid_field(
-            Field::UpdateCanary,
-            format!("Starling.UpdateCanary must be at most {MAX_REPLICAS}"),
-        );
-    }
-    if spec.update_canary > 0 && spec.mode.is_job() {
-        return invalid_field(
-            Field::UpdateCanary,
-            "Starling.UpdateCanary: jobs have no rolling updates, so they cannot have canaries",
-        );
-    }
-    if spec.stop_delay.is_some() && spec.mode.is_job() {
-        return invalid(format!(
-            "jobs have no rolling updates, so they cannot have a stop delay: remove --stop-delay or the label {STOP_DELAY_LABEL}"
-        ));
-    }
-    if spec.auto_rebalance && !matches!(spec.mode, Mode::Replicated { .. }) {
-        return invalid_field(
-            Field::AutoRebalance,
-            "Starling.AutoRebalance can only be used with replicated mode",
-        );
-    }
-    if spec.depends_on.len() > MAX_DEPENDENCIES {
-        return invalid_field(
-            Field::DependsOn,
-            format!("Starling.DependsOn may name at most {MAX_DEPENDENCIES} services"),
-        );
-    }
-    let mut names = spec.depends_on.iter().map(|on| &on.service);
-    if let Some(bad) = names.find(|other| name::service_name(other).is_err()) {
-        return invalid_field(
-            Field::DependsOn,
-            format!("Starling.DependsOn: {bad:?} is not a valid service name"),
-        );
-    }
-    let Some(replicas) = spec.stopped else {
-        return Ok(());
-    };
-    if replicas > MAX_REPLICAS {
-        return invalid(format!(
-            "Starling.Stopped.Replicas must be at most {MAX_REPLICAS}"
-        ));
-    }
-    if spec.replicas() > 0 {
-        return invalid(
-            "Starling.Stopped: a stopped service must have 0 replicas; send Stopped null to start it",
-        );
     }
     Ok(())
 }
