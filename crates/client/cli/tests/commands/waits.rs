@@ -1,6 +1,6 @@
 //! The notices and outcomes of waits.
 
-use super::daemon::{MockResponse, error, json, start};
+use super::daemon::{MockResponse, Request, error, json, start};
 use super::{Output, SERVICE, assert_success, run};
 use client::Environment;
 use console::Console;
@@ -24,7 +24,7 @@ fn on_terminal(socket: &str, args: &[&str]) -> (i32, String) {
 
 #[test]
 fn slow_requests_are_reported_on_a_terminal() {
-    let slow = |_: &super::Request| {
+    let slow = |_: &Request| {
         // Longer than the one second after which a notice is printed.
         std::thread::sleep(Duration::from_millis(1500));
         json(r#"{"Version":11}"#)
