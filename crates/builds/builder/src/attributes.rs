@@ -181,3 +181,87 @@ pub(crate) fn tag(name: &str) -> Result<Reference> {
     }
     Ok(parsed.or_latest())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ErrorKind::{Invalid, Unsupported};
+
+    fn attributes(text: &str) -> Attributes {
+        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
+    }
+
+    fn image(names: &[&str], push: bool) -> Output {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        Output::Image { names, push }
+    }
+
+    #[test]
+    fn an_output_is_refused_unless_all_its_attributes_are_honoured() {
+        for (kind, text, expected) in [
+            ("image", "name=a,,b", Ok(image(&["a", "b"], false))),
+            ("image", "name=a push=", Ok(image(&["a"], true))),
+            ("registry", "name=a", Ok(image(&["a"], true))),
+            ("moby", "name=a push=true", Ok(image(&["a"], false))),
+            ("local", "dest=out platform-split=false", Ok(Output::Local)),
+            ("local", "platform-split=true", Err(Unsupported)),
+            ("oci", "push=true", Err(Unsupported)),
+            ("image", "push=yes", Err(Invalid)),
+            ("zip", "", Err(Unsupported)),
+        ] {
+            let parsed = Output::parse(kind, &attributes(text));
+            assert_eq!(parsed.map_err(|it| it.kind), expected, "{kind} {text}");
+        }
+    }
+
+    #[test]
+    fn a_cache_to_write_is_checked_but_one_to_read_is_skipped() {
+        use CacheDestination::{File, Inline, Registry};
+        for (kind, text, expected) in [
+            ("inline", "", Ok((Inline, false, false))),
+            (
+                "registry",
+                "ref=a mode=max",
+                Ok((Registry("a".to_owned()), true, false)),
+            ),
+            (
+                "local",
+                "output=2 ignore-error=true",
+                Ok((File(2), false, true)),
+            ),
+            ("local", "dest=out", Err(Invalid)),
+            ("registry", "", Err(Invalid)),
+            ("inline", "mode=all", Err(Invalid)),
+            ("ftp", "", Err(Unsupported)),
+        ] {
+            let parsed = CacheTarget::parse(kind, &attributes(text));
+            let parsed = parsed.map(|it| (it.destination, it.all_stages, it.ignores_error));
+            assert_eq!(parsed.map_err(|it| it.kind), expected, "{kind} {text}");
+        }
+        for kind in ["local", "gha", "ftp"] {
+            let source = CacheSource::parse(kind, &attributes("src=in"));
+            assert!(matches!(source, Ok(CacheSource::Skipped(_))), "{kind}");
+        }
+    }
+
+    #[test]
+    fn names_are_checked_before_the_build() {
+        let pinned = format!("a@sha256:{}", "0".repeat(64));
+        for (output, expected) in [
+            (image(&["a", "example.com/b:1"], true), Ok(())),
+            (image(&[], false), Ok(())),
+            (image(&[], true), Err(Invalid)),
+            (image(&["a", "Upper"], false), Err(Invalid)),
+            (image(&[pinned.as_str()], false), Err(Invalid)),
+        ] {
+            let export = Export {
+                outputs: vec![output],
+                caches: Vec::new(),
+            };
+            assert_eq!(export.check().map_err(|it| it.kind), expected, "{export:?}");
+        }
+    }
+}

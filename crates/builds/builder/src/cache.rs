@@ -6,6 +6,8 @@ mod filter;
 mod journal;
 mod portable;
 mod prune;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

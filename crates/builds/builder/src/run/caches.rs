@@ -6,6 +6,7 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
@@ -92,7 +93,7 @@ pub(super) struct Caches {
     directory: PathBuf,
     /// Keyed by directory name.
     all: Mutex<BTreeMap<String, Cache>>,
-    /// Directories from a newer version, which are left alone.
+    /// Directories that are unreadable or from a newer version, which are left alone.
     foreign: BTreeSet<String>,
     freed: Notify,
 }
@@ -111,7 +112,15 @@ impl Caches {
         for entry in fs::read_dir(&directory)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            let text = fs::read(entry.path().join(DESCRIPTION)).unwrap_or_default();
+            let text = match fs::read(entry.path().join(DESCRIPTION)) {
+                Ok(text) => text,
+                Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Vec::new(),
+                Err(error) => {
+                    tracing::warn!(name, %error, "cannot read the description of a cache mount");
+                    foreign.insert(name);
+                    continue;
+                }
+            };
             let json: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
             if json["format"].as_u64() > Some(FORMAT) {
                 foreign.insert(name);
@@ -264,7 +273,7 @@ impl Caches {
 
     fn clear(&self, name: &str) -> io::Result<()> {
         let unless_missing = |done: io::Result<()>| match done {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) if error.kind() == NotFound => Ok(()),
             done => done,
         };
         let directory = self.directory.join(name);
@@ -318,3 +327,6 @@ impl Drop for Lease {
         self.caches.freed.notify_waiters();
     }
 }
+
+#[cfg(test)]
+mod tests;

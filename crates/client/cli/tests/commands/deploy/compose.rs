@@ -27,8 +27,30 @@ fn running(file: &str) -> Shop {
 #[test]
 fn up_follows_the_dependencies_and_down_reverses_them() {
     let shop = Shop::new(CHAIN);
-    assert_eq!(shop.compose("up -d", 0, ""), ["create shop_default", "create shop-app-1", "create shop-db-1", "create shop-web-1", "start shop-db-1", "start shop-app-1", "start shop-web-1"]);
-    assert_eq!(shop.compose("down", 0, ""), ["stop shop-web-1", "remove shop-web-1", "stop shop-app-1", "remove shop-app-1", "stop shop-db-1", "remove shop-db-1", "remove shop_default"]);
+    assert_eq!(
+        shop.compose("up -d", 0, ""),
+        [
+            "create shop_default",
+            "create shop-app-1",
+            "create shop-db-1",
+            "create shop-web-1",
+            "start shop-db-1",
+            "start shop-app-1",
+            "start shop-web-1"
+        ]
+    );
+    assert_eq!(
+        shop.compose("down", 0, ""),
+        [
+            "stop shop-web-1",
+            "remove shop-web-1",
+            "stop shop-app-1",
+            "remove shop-app-1",
+            "stop shop-db-1",
+            "remove shop-db-1",
+            "remove shop_default"
+        ]
+    );
 }
 
 #[test]
@@ -44,7 +66,17 @@ fn a_changed_container_is_removed_only_after_its_replacement_has_started() {
     let shop = running("services: {db: {image: postgres}, web: {image: web}}");
     shop.define("services: {db: {image: postgres}, web: {image: web2}}");
     assert_eq!(shop.compose("up -d --no-recreate", 0, ""), NOTHING);
-    assert_eq!(shop.compose("up -d", 0, "Recreated"), ["create 000000000005_shop-web-1", "stop shop-web-1", "rename shop-web-1", "rename 000000000005_shop-web-1", "start shop-web-1", "remove 000000000006_shop-web-1"]);
+    assert_eq!(
+        shop.compose("up -d", 0, "Recreated"),
+        [
+            "create 000000000005_shop-web-1",
+            "stop shop-web-1",
+            "rename shop-web-1",
+            "rename 000000000005_shop-web-1",
+            "start shop-web-1",
+            "remove 000000000006_shop-web-1"
+        ]
+    );
     assert_eq!(shop.fake().field("shop-web-1", "/Image"), "web2");
 }
 
@@ -66,7 +98,12 @@ fn a_service_starts_only_if_its_conditions_are_met() {
     for (image, condition, code, text) in [
         ("healthy", "service_healthy", 0, "Healthy"),
         ("unhealthy", "service_healthy", 1, "shop-db-1 is unhealthy"),
-        ("unhealthy", "service_healthy, required: false", 0, "optional dependency"),
+        (
+            "unhealthy",
+            "service_healthy, required: false",
+            0,
+            "optional dependency",
+        ),
         ("postgres", "service_healthy", 1, "has no healthcheck"),
         ("succeeds", "service_completed_successfully", 0, "Exited"),
         ("fails", "service_completed_successfully", 1, "exit 3"),
@@ -83,14 +120,23 @@ fn a_failed_start_skips_the_dependents_and_the_next_up_continues() {
     let shop = Shop::new(CHAIN);
     shop.compose("create", 0, "");
     shop.fake().fail("start shop-app-1", 500);
-    assert_eq!(shop.compose("up -d", 1, "shop-app-1: injected failure"), ["start shop-db-1"]);
-    assert_eq!(shop.compose("up -d", 0, ""), ["start shop-app-1", "start shop-web-1"]);
+    assert_eq!(
+        shop.compose("up -d", 1, "shop-app-1: injected failure"),
+        ["start shop-db-1"]
+    );
+    assert_eq!(
+        shop.compose("up -d", 0, ""),
+        ["start shop-app-1", "start shop-web-1"]
+    );
 }
 
 #[test]
 fn scaling_down_removes_the_highest_numbers() {
     let shop = running("services: {web: {image: web, scale: 3}}");
-    assert_eq!(shop.compose("scale web=2", 0, ""), ["stop shop-web-3", "remove shop-web-3"]);
+    assert_eq!(
+        shop.compose("scale web=2", 0, ""),
+        ["stop shop-web-3", "remove shop-web-3"]
+    );
 }
 
 #[test]
@@ -98,14 +144,23 @@ fn orphans_are_removed_only_on_request_and_only_from_the_own_project() {
     let shop = running("services: {db: {image: postgres}, old: {image: old}, tool: {image: tool}}");
     shop.compose("-p other up -d old", 0, "");
     shop.define("services: {db: {image: postgres}, tool: {image: tool, profiles: [debug]}}");
-    assert_eq!(shop.compose("up -d", 0, "orphan containers (shop-old-1)"), NOTHING);
-    assert_eq!(shop.compose("up -d --remove-orphans", 0, ""), ["stop shop-old-1", "remove shop-old-1"]);
+    assert_eq!(
+        shop.compose("up -d", 0, "orphan containers (shop-old-1)"),
+        NOTHING
+    );
+    assert_eq!(
+        shop.compose("up -d --remove-orphans", 0, ""),
+        ["stop shop-old-1", "remove shop-old-1"]
+    );
 }
 
 #[test]
 fn down_removes_volumes_only_on_request_and_never_external_objects() {
     let shop = running(DATA);
-    assert_eq!(shop.compose("down", 0, ""), ["stop shop-db-1", "remove shop-db-1", "remove shop_default"]);
+    assert_eq!(
+        shop.compose("down", 0, ""),
+        ["stop shop-db-1", "remove shop-db-1", "remove shop_default"]
+    );
     assert_eq!(shop.compose("down -v", 0, ""), ["remove shop_data"]);
     assert_eq!(shop.fake().names("volumes"), ["archive"]);
     assert_eq!(shop.fake().names("networks"), ["edge"]);
@@ -141,7 +196,10 @@ fn a_failed_read_changes_nothing() {
 fn volumes_stay_if_a_container_cannot_be_removed() {
     let shop = running(DATA);
     shop.fake().fail("remove shop-db-1", 500);
-    assert_eq!(shop.compose("down -v", 1, "injected failure"), ["stop shop-db-1"]);
+    assert_eq!(
+        shop.compose("down -v", 1, "injected failure"),
+        ["stop shop-db-1"]
+    );
 }
 
 #[test]
@@ -150,8 +208,16 @@ fn bad_input_is_refused_before_the_first_write() {
         (CHAIN, "up -d wbe", "wbe"),
         (CHAIN, "up -d --scale wbe=2", "wbe"),
         (DATA, "up -d", "edge"),
-        ("services: {a: {image: a, volumes: ['v:/v']}}\nvolumes: {v: {external: true}}", "up -d", "external"),
-        ("services: {a: {image: a, depends_on: [b]}, b: {image: b, depends_on: [a]}}", "up -d", "cycle"),
+        (
+            "services: {a: {image: a, volumes: ['v:/v']}}\nvolumes: {v: {external: true}}",
+            "up -d",
+            "external",
+        ),
+        (
+            "services: {a: {image: a, depends_on: [b]}, b: {image: b, depends_on: [a]}}",
+            "up -d",
+            "cycle",
+        ),
     ] {
         assert_eq!(Shop::new(file).compose(args, 1, text), NOTHING);
     }
@@ -160,16 +226,31 @@ fn bad_input_is_refused_before_the_first_write() {
 #[test]
 fn dry_runs_change_nothing() {
     let shop = running(DATA);
-    assert_eq!(shop.compose("--dry-run up -d --force-recreate", 0, "shop-db-1"), NOTHING);
-    assert_eq!(shop.compose("--dry-run down -v", 0, "volume shop_data"), NOTHING);
+    assert_eq!(
+        shop.compose("--dry-run up -d --force-recreate", 0, "shop-db-1"),
+        NOTHING
+    );
+    assert_eq!(
+        shop.compose("--dry-run down -v", 0, "volume shop_data"),
+        NOTHING
+    );
 }
 
 #[test]
 fn a_directory_with_the_same_name_does_not_take_over_the_project() {
     let shop = running(DATA);
     shop.write("copy/shop/compose.yaml", DATA);
-    assert_eq!(shop.run("compose -f @/copy/shop/compose.yaml up -d", 1, "--adopt"), NOTHING);
-    assert_eq!(shop.run("compose -f @/copy/shop/compose.yaml down -v", 1, "--adopt"), NOTHING);
+    assert_eq!(
+        shop.run("compose -f @/copy/shop/compose.yaml up -d", 1, "--adopt"),
+        NOTHING
+    );
+    assert_eq!(
+        shop.run("compose -f @/copy/shop/compose.yaml down -v", 1, "--adopt"),
+        NOTHING
+    );
     shop.compose("down", 0, "");
-    assert_eq!(shop.run("compose -f @/copy/shop/compose.yaml down -v", 0, "is kept"), NOTHING);
+    assert_eq!(
+        shop.run("compose -f @/copy/shop/compose.yaml down -v", 0, "is kept"),
+        NOTHING
+    );
 }

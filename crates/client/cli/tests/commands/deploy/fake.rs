@@ -73,7 +73,10 @@ impl Fake {
     }
 
     fn route(&mut self, request: &Request) -> Result<Value, (u16, &'static str)> {
-        let (path, query) = request.path.split_once('?').unwrap_or((request.path.as_str(), ""));
+        let (path, query) = request
+            .path
+            .split_once('?')
+            .unwrap_or((request.path.as_str(), ""));
         let parameter = |key: &str| query.split('&').find_map(|it| it.strip_prefix(key));
         let mut segments = path.split('/').skip(1);
         let [kind, target, verb] = [(); 3].map(|()| segments.next().unwrap_or_default());

@@ -30,9 +30,27 @@ fn deployed() -> Shop {
 #[test]
 fn objects_are_created_before_their_users_and_removed_after_them() {
     let shop = prepared();
-    assert_eq!(shop.deploy("shop", 0, ""), ["create shop_default", "create shop_key", "create shop_site", "create shop_db", "create shop_app"]);
+    assert_eq!(
+        shop.deploy("shop", 0, ""),
+        [
+            "create shop_default",
+            "create shop_key",
+            "create shop_site",
+            "create shop_db",
+            "create shop_app"
+        ]
+    );
     shop.deploy("other", 0, "");
-    assert_eq!(shop.run("stack rm shop", 0, ""), ["remove shop_app", "remove shop_db", "remove shop_key", "remove shop_site", "remove shop_default"]);
+    assert_eq!(
+        shop.run("stack rm shop", 0, ""),
+        [
+            "remove shop_app",
+            "remove shop_db",
+            "remove shop_key",
+            "remove shop_site",
+            "remove shop_default"
+        ]
+    );
 }
 
 #[test]
@@ -40,8 +58,15 @@ fn only_changed_services_are_updated() {
     let shop = deployed();
     assert_eq!(shop.deploy("shop", 0, "shop_app is up to date"), NOTHING);
     shop.define(&FILE.replace("app:1", "app:2"));
-    assert_eq!(shop.deploy("shop", 0, "shop_db is up to date"), ["update shop_app"]);
-    assert_eq!(shop.fake().field("shop_app", "/TaskTemplate/ContainerSpec/Image"), "app:2");
+    assert_eq!(
+        shop.deploy("shop", 0, "shop_db is up to date"),
+        ["update shop_app"]
+    );
+    assert_eq!(
+        shop.fake()
+            .field("shop_app", "/TaskTemplate/ContainerSpec/Image"),
+        "app:2"
+    );
 }
 
 #[test]
@@ -52,7 +77,10 @@ fn prune_removes_only_the_services_that_left_this_stack() {
     shop.fake().add("services", "shop_manual");
     shop.define("services: {db: {image: db}}");
     assert_eq!(shop.deploy("shop", 0, "without --prune: shop_old"), NOTHING);
-    assert_eq!(shop.deploy("--prune --dry-run shop", 0, "remove service shop_old"), NOTHING);
+    assert_eq!(
+        shop.deploy("--prune --dry-run shop", 0, "remove service shop_old"),
+        NOTHING
+    );
     assert_eq!(shop.deploy("--prune shop", 0, ""), ["remove shop_old"]);
 }
 
@@ -60,11 +88,20 @@ fn prune_removes_only_the_services_that_left_this_stack() {
 fn changed_content_gets_a_new_version_and_the_one_for_a_rollback_stays() {
     let shop = deployed();
     shop.write("shop/key.txt", "two");
-    assert_eq!(shop.deploy("shop", 0, ""), ["create shop_key.v2", "update shop_db"]);
+    assert_eq!(
+        shop.deploy("shop", 0, ""),
+        ["create shop_key.v2", "update shop_db"]
+    );
     shop.write("shop/key.txt", "three");
-    assert_eq!(shop.deploy("shop", 0, ""), ["create shop_key.v3", "update shop_db", "remove shop_key"]);
+    assert_eq!(
+        shop.deploy("shop", 0, ""),
+        ["create shop_key.v3", "update shop_db", "remove shop_key"]
+    );
     shop.write("shop/site.txt", "two");
-    assert_eq!(shop.deploy("shop", 0, ""), ["create shop_site.v2", "update shop_app"]);
+    assert_eq!(
+        shop.deploy("shop", 0, ""),
+        ["create shop_site.v2", "update shop_app"]
+    );
     shop.write("shop/site.txt", "one");
     assert_eq!(shop.deploy("shop", 0, ""), ["update shop_app"]);
 }
@@ -76,14 +113,22 @@ fn an_old_secret_stays_if_its_users_cannot_be_listed() {
     shop.deploy("shop", 0, "");
     shop.write("shop/key.txt", "three");
     shop.fake().fail("GET /tasks", 500);
-    assert_eq!(shop.deploy("shop", 1, "injected failure"), ["create shop_key.v3", "update shop_db"]);
+    assert_eq!(
+        shop.deploy("shop", 1, "injected failure"),
+        ["create shop_key.v3", "update shop_db"]
+    );
     assert_eq!(shop.deploy("shop", 0, ""), ["remove shop_key"]);
 }
 
 #[test]
 fn a_failed_read_changes_nothing() {
     let shop = deployed();
-    for read in ["GET /services", "GET /networks", "GET /secrets", "GET /configs"] {
+    for read in [
+        "GET /services",
+        "GET /networks",
+        "GET /secrets",
+        "GET /configs",
+    ] {
         shop.fake().fail(read, 500);
         assert_eq!(shop.deploy("--prune shop", 1, "injected failure"), NOTHING);
         shop.fake().fail(read, 500);
@@ -91,15 +136,24 @@ fn a_failed_read_changes_nothing() {
     }
     // A comparison that fails does not mean that the content differs.
     shop.fake().fail("try update shop_key", 500);
-    assert_eq!(shop.deploy("shop", 1, "secret shop_key: injected failure"), NOTHING);
+    assert_eq!(
+        shop.deploy("shop", 1, "secret shop_key: injected failure"),
+        NOTHING
+    );
 }
 
 #[test]
 fn a_dry_run_or_a_refusal_comes_before_the_first_write() {
     let shop = prepared();
-    assert_eq!(shop.deploy("--dry-run shop", 0, "create service shop_app"), NOTHING);
+    assert_eq!(
+        shop.deploy("--dry-run shop", 0, "create service shop_app"),
+        NOTHING
+    );
     shop.fake().fail("try create shop_app", 400);
-    assert_eq!(shop.deploy("shop", 1, "service shop_app: injected failure"), NOTHING);
+    assert_eq!(
+        shop.deploy("shop", 1, "service shop_app: injected failure"),
+        NOTHING
+    );
     for (old, new, text) in [
         ("token", "missing", "secret not found: missing"),
         ("edge", "missing", "declared as external"),
@@ -116,8 +170,14 @@ fn a_conflicting_update_stops_the_deploy_and_the_next_one_continues() {
     let shop = deployed();
     shop.define(&FILE.replace(":1'", ":2'"));
     shop.fake().fail("update shop_db", 409);
-    assert_eq!(shop.deploy("shop", 1, "service shop_db: injected failure"), NOTHING);
-    assert_eq!(shop.deploy("shop", 0, ""), ["update shop_db", "update shop_app"]);
+    assert_eq!(
+        shop.deploy("shop", 1, "service shop_db: injected failure"),
+        NOTHING
+    );
+    assert_eq!(
+        shop.deploy("shop", 0, ""),
+        ["update shop_db", "update shop_app"]
+    );
 }
 
 #[test]
@@ -125,6 +185,14 @@ fn rm_continues_after_an_error_and_fails_unless_the_object_was_gone() {
     for (status, code) in [(500, 1), (404, 0)] {
         let shop = deployed();
         shop.fake().fail("remove shop_key", status);
-        assert_eq!(shop.run("stack rm shop", code, ""), ["remove shop_app", "remove shop_db", "remove shop_site", "remove shop_default"]);
+        assert_eq!(
+            shop.run("stack rm shop", code, ""),
+            [
+                "remove shop_app",
+                "remove shop_db",
+                "remove shop_site",
+                "remove shop_default"
+            ]
+        );
     }
 }
