@@ -1,4 +1,4 @@
-//! Makes a release store one object of each kind, for `tests/swarm/released.rs`. Run it as root, once per release:
+//! Makes a release store one object of each kind, for `tests/swarm/released.rs`. `scripts/release` runs it, as root:
 //!
 //!     cargo run -p cluster-tests --example store -- /path/to/released/starling cluster-tests/data/VERSION.json
 //!

@@ -62,7 +62,7 @@ check_web_application() {
     if has_recent_node; then
         run npm run --prefix "$web" check
     else
-        echo "the dashboard's sources: Node 20.11 or later is missing" >>"$STARLING_NOT_CHECKED"
+        echo "node the dashboard's sources: Node 20.11 or later is missing" >>"$STARLING_NOT_CHECKED"
     fi
 }
 
@@ -132,8 +132,12 @@ mkdir -p "$target"
 export STARLING_NOT_CHECKED="$target/not-checked"
 : >"$STARLING_NOT_CHECKED"
 
+# Each line starts with the name of a prerequisite. In CI, this exits with an error unless all of them are allowed.
 list_not_checked() {
     [ -s "$STARLING_NOT_CHECKED" ] || return 0
     say "NOT CHECKED for lack of a prerequisite; these do not count as passed"
     sort -u "$STARLING_NOT_CHECKED"
+    [ -n "${CI:-}" ] || return 0
+    unlisted=$(awk 'FILENAME == ARGV[1] { seen[$1]; next } !($1 in seen) { seen[$1]; printf " %s", $1 }' .ci/allowed-skips "$STARLING_NOT_CHECKED")
+    [ -z "$unlisted" ] || die "FAILED: CI must not skip these checks:$unlisted. Provide what they need, or add them to .ci/allowed-skips"
 }

@@ -27,6 +27,12 @@ pub const VOLUME: &str = "keep";
 /// The file in it.
 pub const VOLUME_FILE: &str = "kept";
 
+/// The released versions, oldest first.
+pub fn releases() -> Vec<&'static str> {
+    let lines = include_str!("../../data/releases.txt").lines();
+    Vec::from_iter(lines.filter_map(|line| line.split(' ').next()))
+}
+
 /// One host of a cluster: the stored data knows its name and its address.
 pub fn one_host() -> Builder {
     Cluster::builder().managers(1).without_image()

@@ -177,14 +177,13 @@ fn non_ascii_paths_work_with_every_client() -> Result<()> {
         "cd app; mkdir süß; touch süß/a süß/ö; echo süß/ö >.dockerignore",
         "",
     )?;
+    let old_docker = crate::clients::docker_20_10();
     let mut clients = vec!["$S"];
-    match shell.says("/usr/bin/docker -v | grep -o ' 20.10'", "20.10") {
-        Ok(()) => clients.push("/usr/bin/docker"),
-        Err(_) => test_support::not_checked("Docker 20.10 is not installed"),
-    }
+    clients.extend(old_docker.as_deref());
     match std::env::var_os("STARLING_DOCKER_PLUGINS") {
         Some(_) => clients.push("$STARLING_DOCKER_PLUGINS/docker-buildx"),
         None => test_support::not_checked(
+            "docker-plugins",
             "STARLING_DOCKER_PLUGINS names no directory with docker-buildx",
         ),
     }

@@ -115,3 +115,16 @@ fn wait_for_step(host: &Host, wanted: bool) -> Result<()> {
         Ok(())
     })
 }
+
+/// The client of Debian 12, unpacked or installed. Version 20.10 is the last one with a built-in BuildKit client.
+#[track_caller]
+pub(crate) fn docker_20_10() -> Option<String> {
+    let root = std::env::var("STARLING_DOCKERD").unwrap_or_default();
+    let docker = format!("{root}/usr/bin/docker");
+    let version = std::process::Command::new(&docker).arg("-v").output();
+    if version.is_ok_and(|output| output.stdout.starts_with(b"Docker version 20.10")) {
+        return Some(docker);
+    }
+    test_support::not_checked("docker-20.10", &format!("{docker} is not version 20.10"));
+    None
+}

@@ -156,7 +156,10 @@ fn debians_docker_compose() -> Result<()> {
 #[test]
 fn the_compose_plugin_works() -> Result<()> {
     let Ok(plugins) = std::env::var("STARLING_DOCKER_PLUGINS") else {
-        test_support::not_checked("STARLING_DOCKER_PLUGINS names no directory with docker-compose");
+        test_support::not_checked(
+            "docker-plugins",
+            "STARLING_DOCKER_PLUGINS names no directory with docker-compose",
+        );
         return Ok(());
     };
     check_lifecycle_with(&format!("{plugins}/docker-compose"))

@@ -16,7 +16,10 @@ use tokio::io::AsyncWriteExt;
 #[test]
 fn docker_py() -> Result<()> {
     let Ok(python) = std::env::var("STARLING_PYTHON") else {
-        test_support::not_checked("STARLING_PYTHON is not set to a Python with the docker package");
+        test_support::not_checked(
+            "docker-py",
+            "STARLING_PYTHON is not set to a Python with the docker package",
+        );
         return Ok(());
     };
     let cluster = Cluster::builder().without_swarm().start()?;

@@ -236,7 +236,7 @@ fn managers_are_locked_and_unlocked_while_their_tasks_serve() -> Result<()> {
 
 #[test]
 fn an_older_daemon_leaves_the_locked_files_as_they_are() -> Result<()> {
-    let Some(older) = released("0.2.0", "starling") else {
+    let Some(older) = released("0.2.0") else {
         return Ok(());
     };
     let builder = Cluster::builder().managers(1).workers(0);

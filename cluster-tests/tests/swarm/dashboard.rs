@@ -7,6 +7,7 @@ use test_support::not_checked;
 fn the_dashboard_shows_and_changes_a_cluster() -> Result<()> {
     let Some(web) = std::env::var_os("STARLING_WEB") else {
         not_checked(
+            "dashboard-tools",
             "STARLING_WEB does not name crates/client/dashboard/web with its packages installed",
         );
         return Ok(());

@@ -144,7 +144,10 @@ fn bad_hooks(host: &Host, specs: &Path) -> Result<()> {
 
 fn compose(host: &Host) -> Result<()> {
     let Ok(plugins) = std::env::var("STARLING_DOCKER_PLUGINS") else {
-        test_support::not_checked("STARLING_DOCKER_PLUGINS names no directory with docker-compose");
+        test_support::not_checked(
+            "docker-plugins",
+            "STARLING_DOCKER_PLUGINS names no directory with docker-compose",
+        );
         return Ok(());
     };
     let device =

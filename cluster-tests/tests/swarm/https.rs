@@ -255,7 +255,10 @@ impl Load {
 fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Site>> {
     let traefik = std::env::var("STARLING_TRAEFIK").ok();
     let Some(traefik) = traefik.filter(|_| Path::new(PEBBLE).exists()) else {
-        not_checked("STARLING_TRAEFIK does not name the program traefik, or pebble is missing");
+        not_checked(
+            "traefik",
+            "STARLING_TRAEFIK does not name the program traefik, or pebble is missing",
+        );
         return Ok(None);
     };
     let cluster = Cluster::builder().workers(1).start()?;

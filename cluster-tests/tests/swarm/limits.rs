@@ -20,7 +20,7 @@ fn preferring(name: &str, count: usize) -> Service {
 
 #[test]
 fn a_harmful_spec_of_0_3_0_is_held_back_and_a_large_one_runs() -> Result<()> {
-    let Some(binary) = test_support::released("0.3.0", "starling") else {
+    let Some(binary) = test_support::released("0.3.0") else {
         return Ok(());
     };
     let story = Story::begin("specs above the limits");

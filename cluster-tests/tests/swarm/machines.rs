@@ -117,7 +117,10 @@ fn prepare(cluster: &Cluster) -> Result<Vec<Background>> {
 #[test]
 fn three_bare_hosts_run_an_application() -> Result<()> {
     if !Path::new(SSHD).exists() || !Path::new("/usr/bin/sudo").exists() {
-        not_checked("machines need sshd and sudo: apt-get install openssh-server sudo");
+        not_checked(
+            "sshd",
+            "machines need sshd and sudo: apt-get install openssh-server sudo",
+        );
         return Ok(());
     }
     let story = Story::begin("machines");

@@ -59,6 +59,7 @@ struct Move {
 fn a_docker_swarm_arrives_whole() -> Result<()> {
     let (Some(packages), Some(bin)) = (std::env::var_os("STARLING_DOCKERD"), programs()) else {
         test_support::not_checked(
+            "dockerd",
             "the migration of a Docker swarm: set STARLING_DOCKERD, and install postgresql",
         );
         return Ok(());

@@ -13,7 +13,10 @@ const RATE: u32 = 50;
 #[test]
 fn postgresql_moves_and_loses_no_commit() -> Result<()> {
     if !is_installed() {
-        test_support::not_checked("moves of PostgreSQL: install Debian's package postgresql");
+        test_support::not_checked(
+            "postgresql",
+            "moves of PostgreSQL: install Debian's package postgresql",
+        );
         return Ok(());
     }
     let story = Story::begin("PostgreSQL moves");

@@ -8,8 +8,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::service::{force_update, serves, serving, settled, summary};
 use cluster_tests::hosts::stored::{self, VOLUME, VOLUME_FILE};
-use cluster_tests::hosts::{Daemon, Host, Story, eventually};
-use test_support::{DEADLINE, released};
+use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use test_support::DEADLINE;
 
 #[test]
 fn the_data_root_of_0_1_0_opens_whole() -> Result<()> {
@@ -22,60 +22,55 @@ fn the_data_root_of_0_2_0_opens_whole() -> Result<()> {
 }
 
 #[test]
-fn the_data_root_of_0_3_0_opens_whole() -> Result<()> {
-    open_recorded("0.3.0")
-}
-
-/// The data roots that come with the releases have more: real programs, a stack, a built image.
-#[test]
-fn each_release_and_this_version_see_the_same_in_its_data_root() -> Result<()> {
-    for version in ["0.1.0", "0.2.0", "0.3.0"] {
-        let [Some(binary), Some(archive)] =
-            ["starling", "data.tar"].map(|name| released(version, name))
-        else {
-            continue;
-        };
-        let seen_by = |daemon: Daemon, check: &dyn Fn(&Host) -> Result<()>| {
-            let cluster = stored::one_host()
-                .daemon(daemon)
-                .without_swarm()
-                .without_start()
-                .start()?;
-            let host = cluster.host("m1");
-            let mut tar = Command::new("tar");
-            tar.args(["--xattrs", "--xattrs-include=*", "-xpf"])
-                .arg(&archive);
-            ensure!(tar.arg("-C").arg(host.dir()).status()?.success(), "{tar:?}");
-            host.start()?;
-            cluster.wait_all_ready()?;
-            let seen = stored::seen(&host.api())?;
-            serves(&host.api(), "web", 2, DEADLINE)?;
-            check(host)?;
-            cluster.take_down().map(|()| seen)
-        };
-        let args = Vec::new();
-        let before = seen_by(Daemon::Starling { binary, args }, &|_| Ok(()))?;
-        let now = seen_by(Daemon::starling()?, &|host| match before.get("users") {
-            Some(_) => its_other_files_work(host, version),
-            None => Ok(()),
-        })?;
-        let differences = stored::differences(&before, &now, "");
-        ensure!(
-            differences.is_empty(),
-            "{version}: {}",
-            differences.join("\n")
-        );
+fn the_data_roots_of_0_3_0_and_later_open_whole() -> Result<()> {
+    for version in &stored::releases()[2..] {
+        open_recorded(version)?;
     }
     Ok(())
+}
+
+#[test]
+fn the_used_data_root_of_0_1_0_opens_whole() -> Result<()> {
+    open_used("0.1.0")?.take_down()
+}
+
+#[test]
+fn the_used_data_root_of_0_2_0_opens_whole() -> Result<()> {
+    open_used("0.2.0")?.take_down()
+}
+
+#[test]
+fn the_used_data_root_of_0_3_0_opens_whole_and_its_other_files_work() -> Result<()> {
+    let cluster = open_used("0.3.0")?;
+    its_other_files_work(cluster.host("m1"), "0.3.0")?;
+    cluster.take_down()
+}
+
+fn used_file(version: &str, name: &str) -> String {
+    format!("{}/data/used/{version}/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The data roots that were used by hand have more: real programs, a stack, a built image.
+fn open_used(version: &str) -> Result<Cluster> {
+    let cluster = stored::one_host().without_swarm().without_start().start()?;
+    let host = cluster.host("m1");
+    let mut tar = Command::new("tar");
+    tar.args(["--xattrs", "--xattrs-include=*", "-xpf"])
+        .arg(used_file(version, "data.tar.xz"));
+    ensure!(tar.arg("-C").arg(host.dir()).status()?.success(), "{tar:?}");
+    host.start()?;
+    cluster.wait_all_ready()?;
+    let before = serde_json::from_slice(&fs::read(used_file(version, "seen.json"))?)?;
+    let differences = stored::differences(&before, &stored::seen(&host.api())?, "");
+    ensure!(differences.is_empty(), "{}", differences.join("\n"));
+    serves(&host.api(), "web", 2, DEADLINE)?;
+    Ok(cluster)
 }
 
 /// A user's context, an exported volume and a backup, all made from the data root that `host` runs.
 fn its_other_files_work(host: &Host, version: &str) -> Result<()> {
     let files = ["ci.tar", "rows.tar", "backup.age", "passphrase"];
-    let files = files.map(|name| Some(released(version, name)?.display().to_string()));
-    let [Some(context), Some(export), Some(backup), Some(passphrase)] = files else {
-        return Ok(());
-    };
+    let [context, export, backup, passphrase] = files.map(|name| used_file(version, name));
     let config = format!("--config {}/client", host.dir().display());
     host.cli_words(&format!("{config} context import ci"), &[&context])?;
     let binary = host.binary()?.display();

@@ -11,7 +11,7 @@ use cluster_tests::hosts::service::{
 };
 use cluster_tests::hosts::visitors::ask;
 use cluster_tests::hosts::writers::{Writers, all_there};
-use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually, tar_of};
+use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually, stored, tar_of};
 use serde_json::json;
 use test_support::DEADLINE;
 
@@ -32,12 +32,15 @@ fn from_0_2_0() -> Result<()> {
 }
 
 #[test]
-fn from_0_3_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.3.0")
+fn from_0_3_0_and_later() -> Result<()> {
+    for version in &stored::releases()[2..] {
+        no_write_is_lost_and_no_container_restarts(version)?;
+    }
+    Ok(())
 }
 
 fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
-    let Some(released) = test_support::released(version, "starling") else {
+    let Some(released) = test_support::released(version) else {
         return Ok(());
     };
     let has_networks = version != "0.1.0";

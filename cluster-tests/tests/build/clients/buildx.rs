@@ -13,9 +13,10 @@ const PLUGINS: &str = "STARLING_DOCKER_PLUGINS";
 
 fn with_plugins(scenario: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
     let Ok(plugins) = std::env::var(PLUGINS) else {
-        test_support::not_checked(&format!(
-            "{PLUGINS} names no directory with docker-buildx and docker-compose"
-        ));
+        test_support::not_checked(
+            "docker-plugins",
+            &format!("{PLUGINS} names no directory with docker-buildx and docker-compose"),
+        );
         return Ok(());
     };
     let cluster = host_with_app()?;

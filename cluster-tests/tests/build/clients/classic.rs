@@ -4,11 +4,11 @@ use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Host, IMAGE};
 use nix::sys::signal::Signal;
 
-use super::{WEB, ensure_prints, host_with_app, interrupt, private_registry, web_server, write};
+use super::{
+    WEB, docker_20_10, ensure_prints, host_with_app, interrupt, private_registry, web_server, write,
+};
 use cluster_tests::hosts::registries::sh;
 
-/// Debian 12 installs version 20.10 here, the last one with a built-in BuildKit client.
-const OLD_DOCKER: &str = "/usr/bin/docker";
 const BUILD: &str = "DOCKER_BUILDKIT=0 docker build";
 
 fn check_classic_builds(host: &Host, docker: &str) -> Result<()> {
@@ -135,20 +135,16 @@ fn a_remote_context_on_a_private_base() -> Result<()> {
 
 #[test]
 fn the_command_line_of_debian_12() -> Result<()> {
-    let version = std::process::Command::new(OLD_DOCKER)
-        .arg("--version")
-        .output();
-    if !version.is_ok_and(|output| output.stdout.starts_with(b"Docker version 20.10")) {
-        test_support::not_checked(&format!("{OLD_DOCKER} is not version 20.10"));
+    let Some(docker) = docker_20_10() else {
         return Ok(());
-    }
+    };
     let cluster = host_with_app()?;
     let host = cluster.host("m1");
-    check_classic_builds(host, OLD_DOCKER)?;
+    check_classic_builds(host, &docker)?;
     // The daemon's ping response is enough to make this client use a session.
     ensure_prints(
         host,
-        &format!("{OLD_DOCKER} build --progress plain -t new --iidfile id app"),
+        &format!("{docker} build --progress plain -t new --iidfile id app"),
         &[
             "[3/3] RUN echo",
             " made-none\n",
@@ -156,7 +152,7 @@ fn the_command_line_of_debian_12() -> Result<()> {
         ],
     )?;
     assert_eq!(sh(host, "docker run --rm $(cat id)")?, "one\nmade-none");
-    let build = format!("DOCKER_BUILDKIT=1 {OLD_DOCKER} build --progress plain");
+    let build = format!("DOCKER_BUILDKIT=1 {docker} build --progress plain");
     assert_eq!(
         sh(
             host,
@@ -183,7 +179,10 @@ fn the_command_line_of_debian_12() -> Result<()> {
 #[test]
 fn docker_py() -> Result<()> {
     let Ok(python) = std::env::var("STARLING_PYTHON") else {
-        test_support::not_checked("STARLING_PYTHON names no Python with the package docker");
+        test_support::not_checked(
+            "docker-py",
+            "STARLING_PYTHON names no Python with the package docker",
+        );
         return Ok(());
     };
     let cluster = host_with_app()?;

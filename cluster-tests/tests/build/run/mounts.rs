@@ -62,7 +62,7 @@ fn all_mounts(daemon: &[&str]) -> Result<()> {
 
 fn check_ssh_agent(app: &Project) -> Result<()> {
     if app.shell("command -v ssh-agent").is_err() {
-        test_support::not_checked("no ssh-agent");
+        test_support::not_checked("ssh-agent", "no ssh-agent");
         return Ok(());
     }
     let socket = app.host.dir().join("agent").display().to_string();

@@ -17,7 +17,10 @@ fn installed(file: &str) -> Option<String> {
     let directory = std::env::var("STARLING_LOG_RECEIVERS").ok();
     let directory = directory.filter(|directory| Path::new(directory).join(file).exists());
     if directory.is_none() {
-        not_checked(&format!("STARLING_LOG_RECEIVERS has no {file}"));
+        not_checked(
+            "log-receivers",
+            &format!("STARLING_LOG_RECEIVERS has no {file}"),
+        );
     }
     directory
 }

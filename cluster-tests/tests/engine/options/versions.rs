@@ -113,7 +113,10 @@ fn tasks_get_their_swap(host: &Host) -> Result<()> {
     // The network, the gateway, the broadcast address, the service and its task.
     assert_eq!(addresses(host, "o")?["IPsInUse"], 5);
     if host.api().get("/info")?["SwapLimit"] != true {
-        test_support::not_checked("a task's swap limit: this kernel does not account for swap");
+        test_support::not_checked(
+            "swap-accounting",
+            "a task's swap limit: this kernel does not account for swap",
+        );
         return Ok(());
     }
     let applied = exec(host, &task, SWAP)?;

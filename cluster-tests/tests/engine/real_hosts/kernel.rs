@@ -36,7 +36,10 @@ fn a_container_cannot_change_the_hosts_null_device() -> Result<()> {
 #[test]
 fn without_the_memory_controller_limits_are_discarded_with_a_warning() -> Result<()> {
     if !std::path::Path::new("/sys/fs/cgroup/memory/tasks").exists() {
-        test_support::not_checked("only with cgroup v1 can a mount namespace hide a controller");
+        test_support::not_checked(
+            "cgroup-v1",
+            "only with cgroup v1 can a mount namespace hide a controller",
+        );
         return Ok(());
     }
     let cluster = Cluster::builder().start()?;

@@ -12,7 +12,7 @@ const MOUNT_SHARE: &str = "exec 3<>/dev/fuse; mount -i -t fuse -o fd=3,rootmode=
 fn lacks_fuse() -> bool {
     let lacks = std::fs::File::open("/dev/fuse").is_err();
     if lacks {
-        test_support::not_checked("this machine has no /dev/fuse");
+        test_support::not_checked("fuse", "this machine has no /dev/fuse");
     }
     lacks
 }

@@ -112,7 +112,10 @@ fn passphrase(host: &Host, files: &Files) -> Result<()> {
 #[test]
 fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
     let Ok(weed) = std::env::var("STARLING_WEED") else {
-        not_checked("STARLING_WEED does not name the program weed of SeaweedFS");
+        not_checked(
+            "seaweedfs",
+            "STARLING_WEED does not name the program weed of SeaweedFS",
+        );
         return Ok(());
     };
     let story = Story::begin("s3");

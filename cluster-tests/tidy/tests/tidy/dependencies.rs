@@ -102,7 +102,10 @@ fn there_is_one_registry() {
 #[test]
 fn no_package_has_a_known_hole() {
     let Some(database) = std::env::var_os(ADVISORIES) else {
-        test_support::not_checked(&format!("{ADVISORIES} names no advisory database"));
+        test_support::not_checked(
+            "advisory-database",
+            &format!("{ADVISORIES} names no advisory database"),
+        );
         return;
     };
     let metadata = metadata();

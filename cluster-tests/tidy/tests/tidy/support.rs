@@ -80,6 +80,7 @@ pub(crate) fn sources() -> Vec<(PathBuf, String)> {
         ".ci",
         ".cargo",
         ".config",
+        ".github",
         "docs",
     ] {
         collect(&root().join(top), &mut found);

@@ -41,7 +41,7 @@ async fn fails(server: &Server, args: &[&str]) -> String {
 async fn start_if_docker_installed() -> Option<(Server, crate::Fake)> {
     let (server, fake) = start();
     let Some(output) = docker(&server, &["version"]).await else {
-        test_support::not_checked("there is no docker command line here");
+        test_support::not_checked("docker", "there is no docker command line here");
         return None;
     };
     assert!(output.status.success(), "docker version: {output:?}");

@@ -10,13 +10,15 @@ const REPORT: &str = "STARLING_NOT_CHECKED";
 const RELEASES: &str = "STARLING_RELEASES";
 
 /// Records that the calling test skips a check because a prerequisite is missing. The gate lists the test with
-/// `reason` and does not count it as passed.
+/// `reason` and does not count it as passed. `name` is one word for the prerequisite: CI fails unless
+/// `.ci/allowed-skips` lists it.
 #[track_caller]
-pub fn not_checked(reason: &str) {
+pub fn not_checked(name: &str, reason: &str) {
     let file = std::panic::Location::caller().file();
     // The test harness names each thread after its test.
     let thread = std::thread::current();
-    let line = format!("{file} {}: {reason}\n", thread.name().unwrap_or("?"));
+    let test = thread.name().unwrap_or("?");
+    let line = format!("{name} {file} {test}: {reason}\n");
     eprint!("NOT CHECKED {line}");
     if let Some(path) = std::env::var_os(REPORT) {
         let report = OpenOptions::new().create(true).append(true).open(path);
@@ -26,15 +28,15 @@ pub fn not_checked(reason: &str) {
     }
 }
 
-/// The file `name` (`starling` or `data.tar`) of a released version. If it is missing, the test is [`not_checked`].
+/// The binary of a released version. If it is missing, the test is [`not_checked`].
 #[track_caller]
-pub fn released(version: &str, name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os(RELEASES).map(|all| PathBuf::from(all).join(version).join(name));
+pub fn released(version: &str) -> Option<PathBuf> {
+    let path =
+        std::env::var_os(RELEASES).map(|all| PathBuf::from(all).join(version).join("starling"));
     let found = path.filter(|path| path.is_file());
     if found.is_none() {
-        not_checked(&format!(
-            "{RELEASES} names no directory with {version}/{name}"
-        ));
+        let reason = format!("{RELEASES} has no {version}/starling: run scripts/released-binaries");
+        not_checked("released-binary", &reason);
     }
     found
 }

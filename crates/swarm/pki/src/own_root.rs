@@ -198,7 +198,7 @@ mod tests {
     fn has_openssl() -> bool {
         let found = Command::new("openssl").arg("version").output().is_ok();
         if !found {
-            test_support::not_checked("operators' roots: openssl is not installed");
+            test_support::not_checked("openssl", "operators' roots: openssl is not installed");
         }
         found
     }

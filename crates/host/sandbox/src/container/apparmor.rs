@@ -356,7 +356,7 @@ pub(super) mod tests {
     fn apparmor_parser_accepts_the_profile() {
         let module = AppArmor::new();
         let Some(parser) = module.parser() else {
-            test_support::not_checked("this host has no apparmor_parser");
+            test_support::not_checked("apparmor-parser", "this host has no apparmor_parser");
             return;
         };
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -204,7 +204,7 @@ async fn an_unavailable_apparmor_profile_is_an_error() {
 async fn processes_under_apparmor_signal_and_see_one_another() {
     let options = sandbox::Confinement::of_host().options;
     if !options.iter().any(|option| option == "name=apparmor") {
-        return test_support::not_checked("this host has no AppArmor");
+        return test_support::not_checked("apparmor", "this host has no AppArmor");
     }
     let mut host = Host::new().await;
     let mut spec = host.command(&["sleep", "1000"]);
@@ -222,7 +222,7 @@ async fn a_container_can_create_and_open_the_tun_device() {
     let mut host = Host::new().await;
     let device = "/dev/net/tun";
     if std::fs::File::open(device).is_err() {
-        test_support::not_checked(&format!("this host has no {device}"));
+        test_support::not_checked("device", &format!("this host has no {device}"));
         return;
     }
     let mut spec = host

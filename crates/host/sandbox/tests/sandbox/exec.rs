@@ -319,7 +319,7 @@ async fn an_exec_joins_the_current_cgroup_of_pid_1() {
         .iter()
         .find(|it| it.join("cgroup.controllers").exists())
     else {
-        return test_support::not_checked("this host has no cgroup v2 hierarchy");
+        return test_support::not_checked("cgroup-v2", "this host has no cgroup v2 hierarchy");
     };
     std::fs::create_dir(group.join("init")).unwrap();
     std::fs::write(group.join("init/cgroup.procs"), pid.to_string()).unwrap();

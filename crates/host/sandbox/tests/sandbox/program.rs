@@ -243,7 +243,7 @@ async fn programs_of_32_bits_run() {
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
     let here = std::process::Command::new(&program).output();
     if !here.is_ok_and(|done| done.status.code() == Some(7)) {
-        test_support::not_checked("this kernel runs no 32-bit programs");
+        test_support::not_checked("32-bit-programs", "this kernel runs no 32-bit programs");
         return;
     }
     // Also test a filter for non-default capabilities.

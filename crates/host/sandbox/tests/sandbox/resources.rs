@@ -115,7 +115,7 @@ async fn all_v1_controllers_are_visible() {
     ] {
         let path = format!("/sys/fs/cgroup/{controller}/{file}");
         if !std::path::Path::new(&path).exists() {
-            test_support::not_checked(&format!("this host has no {path}"));
+            test_support::not_checked("cgroup-controller", &format!("this host has no {path}"));
             continue;
         }
         // The container sees its own cgroup, not the host's.

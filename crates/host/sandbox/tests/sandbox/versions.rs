@@ -143,7 +143,7 @@ async fn released_supervisor(binary: &Path, exec_root: &Path) -> KillOnDrop {
 
 #[tokio::test]
 async fn a_supervisor_of_the_first_release_is_supported() {
-    let Some(released) = test_support::released("0.1.0", "starling") else {
+    let Some(released) = test_support::released("0.1.0") else {
         return;
     };
     let mut host = Host::new().await;

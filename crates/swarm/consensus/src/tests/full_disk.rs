@@ -21,7 +21,7 @@ impl Drop for Mounted {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_stops_the_member_and_loses_nothing() {
     if !nix::unistd::geteuid().is_root() {
-        test_support::not_checked("needs root to mount a tmpfs");
+        test_support::not_checked("root", "needs root to mount a tmpfs");
         return;
     }
     let mut cluster = Cluster::with_config(|config| config.segment_bytes = 64 << 10);

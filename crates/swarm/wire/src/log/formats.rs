@@ -7,7 +7,7 @@
 //! All formats from [`OLDEST`] on can be read. Entries are written in the format that all of the cluster's managers can
 //! read ([`model::Change::RaiseFormat`]). [`news`] detects newer fields in an entry before it is written.
 //!
-//! When a version is released: `cargo run -p wire --example format > proto/formats/N.txt`, N being its [`NEWEST`].
+//! `scripts/release` records [`FIELDS`] as the file of format [`NEWEST`].
 
 use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;

@@ -229,7 +229,7 @@ for line in sys.stdin:
     let mut python = Command::new("python3");
     python.args(["-c", WRITER]).arg(pair.path("source/mapped"));
     let Ok(mut writer) = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn() else {
-        return test_support::not_checked("writes through a mapping: python3 is missing");
+        return test_support::not_checked("python", "writes through a mapping: python3 is missing");
     };
     let mut answers = io::BufReader::new(writer.stdout.take().unwrap()).lines();
     let mut write = || {

@@ -152,7 +152,7 @@ fn a_container_routes_others_to_virtual_addresses_also_after_a_flush() {
 fn tasks_reach_their_hosts_published_ports_where_bridged_frames_are_filtered() {
     const SETTING: &str = "bridge/bridge-nf-call-iptables";
     if !Path::new("/proc/sys/net").join(SETTING).exists() {
-        test_support::not_checked("this kernel has not loaded br_netfilter");
+        test_support::not_checked("br-netfilter", "this kernel has not loaded br_netfilter");
         return;
     }
     with_switch(async |switch: &Switch| {
@@ -214,7 +214,10 @@ fn idle_connections_over_ipv6_block_no_client() {
     const IDLE: u64 = 1100;
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     if most < 10 * IDLE {
-        test_support::not_checked("the limit of open files is too low for a thousand connections");
+        test_support::not_checked(
+            "open-files",
+            "the limit of open files is too low for a thousand connections",
+        );
         return;
     }
     setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();

@@ -142,7 +142,7 @@ fn blocking_iptables_rules_are_detected() {
         .output()
         .is_err()
     {
-        test_support::not_checked("iptables is not installed");
+        test_support::not_checked("iptables", "iptables is not installed");
         return;
     }
     with_switch(async |switch: &Switch| {

@@ -195,6 +195,7 @@ fn client_addresses_are_preserved_for_ipv6_and_udp() {
 fn sctp_ports_are_published_if_the_kernel_supports_them() {
     if sctp().is_err() {
         test_support::not_checked(
+            "sctp",
             "this kernel has no SCTP: scripts/try-kernel tries it on one that has",
         );
         return;
