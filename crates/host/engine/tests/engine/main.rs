@@ -4,6 +4,7 @@
 mod create;
 mod health;
 mod life;
+mod limits;
 mod moves;
 mod older_kernels;
 mod options;

@@ -22,7 +22,7 @@ pub(crate) struct Host {
     pub(crate) engine: Option<Engine>,
     images: Images,
     directory: tempfile::TempDir,
-    cgroup_parent: String,
+    pub(crate) cgroup_parent: String,
     /// Contact registries only for images that are not local.
     pub(crate) offline: bool,
 }

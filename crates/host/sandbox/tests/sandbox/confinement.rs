@@ -19,7 +19,7 @@ async fn devices_get_the_requested_permissions() {
     let script = "for f in /dev/fuse /dev/deep/er; do [ -c $f ] || continue; echo $f; \
                   (: <$f) 2>/dev/null && echo read; (: >$f) 2>/dev/null && echo write; done; \
                   stat -c '%a %t:%T' /dev/fuse 2>/dev/null; \
-                  mknod /tmp/full c 1 11; (: <$/tmp/full) 2>/dev/null && echo other; true";
+                  mknod /tmp/full c 1 11; (: </tmp/full) 2>/dev/null && echo other; true";
     let spec = host.shell(script);
     assert_eq!(host.output(&spec).await, "");
     let mut spec = host.shell(script);
@@ -110,7 +110,7 @@ async fn privileged_containers_get_all_capabilities_and_devices() {
          grep -E ' /sys ' /proc/mounts | cut -d ' ' -f 4 | cut -c 1-2; \
          [ -c /dev/fuse ] && (: <>/dev/fuse) && echo fuse; [ -b /dev/loop0 ] && echo loop; \
          grep -c -E ' /proc/(sys|kcore|keys|bus) ' /proc/mounts; \
-         mkdir /sys/fs/cgroup/pids/inner && rmdir /sys/fs/cgroup/pids/inner && echo group; \
+         cd /sys/fs/cgroup; [ ! -d pids ] || cd pids; mkdir inner && rmdir inner && echo group; \
          ls /dev/pts /dev/.files 2>/dev/null | tr '\\n' ' '; true";
     let mut spec = host.shell(script);
     spec.privileged = true;
@@ -123,12 +123,10 @@ async fn privileged_containers_get_all_capabilities_and_devices() {
         "fuse".into(),
         "loop".into(),
         "0".into(),
+        "group".into(),
     ];
     let lines: Vec<&str> = output.lines().collect();
     assert_eq!(lines[..expected.len()], expected, "{output}");
-    // Only if the pids controller is in v1.
-    let v1 = std::path::Path::new("/sys/fs/cgroup/pids").exists();
-    assert_eq!(lines.contains(&"group"), v1, "{output}");
     let spec = host.shell("[ -c /dev/fuse ] || echo none; grep -E ' /sys ' /proc/mounts | cut -d ' ' -f 4 | cut -c 1-2");
     assert_eq!(host.output(&spec).await, "none\nro\n");
 }

@@ -107,20 +107,25 @@ async fn a_stale_cgroup_does_not_block_a_start() {
 
 /// Processes read their resource usage from these controllers.
 #[tokio::test]
-async fn all_v1_controllers_are_visible() {
+async fn the_accounting_controllers_are_visible() {
     let mut host = Host::new().await;
-    for (controller, file) in [
-        ("cpuacct", "cpuacct.usage"),
-        ("blkio", "blkio.throttle.io_serviced"),
-    ] {
-        let path = format!("/sys/fs/cgroup/{controller}/{file}");
+    // Each file, with a pattern for its hierarchy in /proc/self/cgroup.
+    let files = match std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+        true => [("^0::", "cpu.stat"), ("^0::", "io.stat")],
+        false => [
+            ("cpuacct", "cpuacct/cpuacct.usage"),
+            ("blkio", "blkio/blkio.throttle.io_serviced"),
+        ],
+    };
+    for (hierarchy, file) in files {
+        let path = format!("/sys/fs/cgroup/{file}");
         if !std::path::Path::new(&path).exists() {
             test_support::not_checked("cgroup-controller", &format!("this host has no {path}"));
             continue;
         }
         // The container sees its own cgroup, not the host's.
         let spec = host.shell(&format!(
-            "cat {path} >/dev/null && grep {controller} /proc/self/cgroup | cut -d : -f 3"
+            "cat {path} >/dev/null && grep '{hierarchy}' /proc/self/cgroup | cut -d : -f 3"
         ));
         assert_eq!(host.output(&spec).await, "/\n");
     }
