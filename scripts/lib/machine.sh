@@ -1,6 +1,7 @@
 # Virtual machines with Debian's kernel: sourced after common.sh by the scripts that try something on one. Their processor is
 # emulated, so they are slow. `kernel` is the file to boot, `release` its version.
-# With `arm64_root`, a directory with an unpacked kernel for arm64, the machine is an arm64 without AppArmor.
+# `kernel_root` may name a directory with an unpacked kernel, instead of the installed one. With `arm64_root`, such a directory
+# for arm64, the machine is an arm64 without AppArmor.
 
 is_root || die "this needs root"
 need cpio busybox modprobe
@@ -10,9 +11,12 @@ else
     qemu="qemu-system-x86_64 -M q35 -cpu max" console=console=ttyS0
 fi
 need "${qemu%% *}"
-kernel=$(ls "${arm64_root:-}"/boot/vmlinuz-*cloud* 2>/dev/null | tail -n 1)
+kernel_root=${arm64_root:-${kernel_root:-}}
+kernel=$(ls "$kernel_root"/boot/vmlinuz-*cloud* 2>/dev/null | tail -n 1)
 [ -n "$kernel" ] || die "no kernel for the machine: apt-get install linux-image-cloud-amd64"
 release=${kernel##*/vmlinuz-}
+# Scripts may change these before try_machine.
+hardware="-accel tcg,thread=multi -smp 2 -m 3000" machine_seconds=900
 
 # add_modules ROOT MODULE...: with what they need, in ROOT/modules, named in the order in which they have to be loaded.
 add_modules() {
@@ -20,7 +24,7 @@ add_modules() {
     shift
     mkdir -p "$into"
     for module in "$@"; do
-        modprobe -d "${arm64_root:-/}" -S "$release" --show-depends "$module" | sed -n 's/^insmod \([^ ]*\).*/\1/p'
+        modprobe -d "${kernel_root:-/}" -S "$release" --show-depends "$module" | sed -n 's/^insmod \([^ ]*\).*/\1/p'
     done | while read -r file; do
         [ -e "$into/"*"-${file##*/}" ] || cp "$file" "$into/$(date +%s%N)-${file##*/}"
     done
@@ -40,13 +44,27 @@ add_program() {
 # archive DIRECTORY: packs it as an initramfs.
 archive() { (cd "$1" && find . | cpio -o -H newc --quiet | gzip -1); }
 
+# boot_from_disk ROOT COMMAND: writes ROOT/init, which loads the modules, makes the first disk the root, and runs COMMAND there.
+boot_from_disk() {
+    cat >"$1/init" <<INIT
+#!/bin/busybox sh
+busybox mkdir -p /dev /new
+busybox mount -t devtmpfs dev /dev
+for module in /modules/*; do busybox insmod "\$module"; done
+busybox mount -t ext4 /dev/vda /new
+exec busybox switch_root /new $2
+INIT
+    chmod 755 "$1/init"
+}
+
 # try_machine DIRECTORY [OPTION OF QEMU]...: boots DIRECTORY/root, whose init must print ALL-IS-WELL.
 try_machine() {
     machine=$1
     shift
     archive "$machine/root" >"$machine/initrd"
+    # Without --foreground, Ctrl-C would not reach QEMU.
     # shellcheck disable=SC2086 # words on purpose
-    timeout 900 $qemu -accel tcg,thread=multi -m 3000 -smp 2 -nodefaults -no-reboot -display none \
+    timeout --foreground -k 5 "$machine_seconds" $qemu $hardware -nodefaults -no-reboot -display none \
         -serial stdio -monitor none -nic none "$@" -kernel "$kernel" -initrd "$machine/initrd" \
         -append "$console quiet panic=-1 mitigations=off" </dev/null 2>&1 | tee "$machine/console"
     grep -q '^ALL-IS-WELL' "$machine/console" || die "a test failed, or the machine did: see $machine/console"

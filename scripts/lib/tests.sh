@@ -1,4 +1,4 @@
-# Shared by verify, check and soak: sourced after common.sh. How tests are built, what they need, and what they left out.
+# Shared by verify, check, soak and try-cgroup2: sourced after common.sh. How tests are built, what they need, and what they left out.
 
 target=$(cargo_target_dir)
 
@@ -66,6 +66,27 @@ check_web_application() {
     fi
 }
 
+# QEMU, and Debian's kernel in target/kernel, for scripts/try-cgroup2. Does nothing except on Debian for x86-64.
+install_test_kernel() {
+    grep -qsx ID=debian /etc/os-release && [ "$(uname -m)" = x86_64 ] || return 0
+    need qemu-system-x86_64 cpio depmod
+    [ ! -d "$target/kernel" ] || return 0
+    # Unpacked, not installed: the package would change how this machine boots.
+    run rm -rf "$target/kernel.partial"
+    run mkdir -p "$target/kernel.partial"
+    (
+        cd "$target/kernel.partial"
+        download() { run apt-get download -q "$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/^ *Depends: \(linux-image-\)/\1/p')"; }
+        download || { run apt-get update -q && download; }
+        run dpkg -x ./*.deb .
+        rm ./*.deb
+        # Newer Debian has everything below /usr.
+        [ -d lib ] || ln -s usr/lib lib
+        run depmod -b . "$(ls lib/modules)"
+    ) </dev/null
+    run mv "$target/kernel.partial" "$target/kernel"
+}
+
 # The programs that tests drive, and Docker's clients that Debian does not have.
 install_test_tools() {
     # The package enables its service for the next boot. Tests start their own sshd, with their own keys and users.
@@ -85,6 +106,7 @@ install_test_tools() {
         echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/starling-tests.conf
     fi
     need postgres mke2fs
+    install_test_kernel
     # Unpacked, not installed: the package would enable its service, and bring another `docker` command.
     if [ -z "${STARLING_DOCKERD:-}" ] && [ ! -d "$target/dockerd" ] && is_root && have apt-get; then
         run rm -rf "$target/dockerd.partial"
@@ -128,9 +150,12 @@ export_test_tools() {
 }
 
 # Tests write here what they could not check on this machine; see `test_support::not_checked`.
+# A script that another one runs adds to that one's list.
 mkdir -p "$target"
-export STARLING_NOT_CHECKED="$target/not-checked"
-: >"$STARLING_NOT_CHECKED"
+if [ -z "${STARLING_NOT_CHECKED:-}" ]; then
+    export STARLING_NOT_CHECKED="$target/not-checked"
+    : >"$STARLING_NOT_CHECKED"
+fi
 
 # Each line starts with the name of a prerequisite. In CI, this exits with an error unless all of them are allowed.
 list_not_checked() {
