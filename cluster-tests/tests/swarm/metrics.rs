@@ -226,7 +226,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     sh(worker, "nft flush ruleset")?;
     exceeds(worker, "starling_network_repairs_total", "", 0.0)?;
 
-    let manual = fs::read_to_string(format!("{DOCS}/guides/monitoring.md"))?;
+    let manual = fs::read_to_string(format!("{DOCS}/reference/metrics.md"))?;
     for (host, page, faults) in [
         (leader, of_leader.0, DOCKERS_FAULTS),
         (worker, worker.scrape()?.0, ""),

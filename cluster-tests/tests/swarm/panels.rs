@@ -1,5 +1,5 @@
 //! Requests of Portainer, Dokploy, CapRover, Coolify and Terraform, replayed with our binary under the name `docker`.
-//! `docs/reference/panels.md` lists them. Needs root.
+//! `docs/reference/differences.md` names the panels. Needs root.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::sh;

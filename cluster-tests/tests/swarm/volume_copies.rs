@@ -29,7 +29,7 @@ fn listed(manager: &Host, words: &str) -> Result<String> {
 
 /// The commands of the manual's section, with `archive` as their file.
 fn manual(section: &str, archive: &str) -> Result<Vec<String>> {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/concepts/volumes.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/lost-host.md");
     let page = fs::read_to_string(page)?;
     let (_, rest) = page.split_once(section).context("no such section")?;
     let example = rest.split("```").nth(1).context("no example")?;
@@ -79,7 +79,7 @@ fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<(
     story.step(
         "the manual's commands start the database with the archive",
         || {
-            for line in manual("## Recover from a lost host", &archive)? {
+            for line in manual("# Recover from a lost host", &archive)? {
                 m1.cli_words(&line, &[])?;
             }
             has_started(w2, 2)?;

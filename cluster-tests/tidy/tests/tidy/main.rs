@@ -2,6 +2,7 @@
 
 mod architecture;
 mod dependencies;
+mod manual;
 mod messages;
 mod promises;
 mod prose;

@@ -1,4 +1,4 @@
-//! Tests that the commands which messages and the troubleshooting page advise exist, with their flags.
+//! Tests that the commands which messages and the pages on failures advise exist, with their flags.
 
 use clap::error::ErrorKind;
 use std::ffi::OsString;
@@ -58,7 +58,7 @@ fn fault(command: &str) -> Option<ErrorKind> {
 }
 
 #[test]
-fn every_command_that_a_message_or_the_troubleshooting_page_quotes_is_known() {
+fn every_command_that_a_message_or_a_page_on_failures_quotes_is_known() {
     assert!(fault("swarm repair").is_some() && fault("node rm --hard w1").is_some());
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut commands = std::collections::BTreeMap::new();
@@ -77,11 +77,18 @@ fn every_command_that_a_message_or_the_troubleshooting_page_quotes_is_known() {
             commands.extend(found.map(|it| (it.to_owned(), file.clone())));
         }
     }
-    let file = root.join("docs/guides/troubleshooting.md");
-    let page = fs::read_to_string(&file).unwrap();
-    let blocks = page.lines().filter_map(|it| it.strip_prefix("starling "));
-    let inline = [quoted(&page, '`', "starling "), quoted(&page, '`', "")].concat();
-    commands.extend(blocks.chain(inline).map(|it| (it.to_owned(), file.clone())));
+    for name in [
+        "guides/troubleshooting.md",
+        "guides/recover-managers.md",
+        "guides/repair-manager.md",
+        "concepts/failures.md",
+    ] {
+        let file = root.join("docs").join(name);
+        let page = fs::read_to_string(&file).unwrap();
+        let blocks = page.lines().filter_map(|it| it.strip_prefix("starling "));
+        let inline = [quoted(&page, '`', "starling "), quoted(&page, '`', "")].concat();
+        commands.extend(blocks.chain(inline).map(|it| (it.to_owned(), file.clone())));
+    }
 
     assert!(commands.len() > 60, "{commands:?}");
     commands.retain(|command, _| fault(command).is_some());

@@ -1,4 +1,4 @@
-//! One test for each way to the host or to another stack's data, as `docs/reference/deployers.md` lists them.
+//! One test for each way to the host or to another stack's data, as `docs/reference/roles.md` lists them.
 
 use super::*;
 use model::container::{

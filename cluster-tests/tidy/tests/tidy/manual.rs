@@ -1,0 +1,80 @@
+//! The manual stays short enough to read, and each of its pages can be found.
+
+use std::path::PathBuf;
+
+use crate::support::{root, sources};
+
+/// The words of all written pages: about two hours of reading.
+const MANUAL_WORDS: usize = 30_000;
+/// A guide that needs more has a second task, or material for the reference.
+const GUIDE_WORDS: usize = 600;
+/// Enough for one current figure of each thing, with its command.
+const PERFORMANCE_WORDS: usize = 1_000;
+
+/// The Markdown files in `docs`, by their paths in it.
+fn pages() -> Vec<(PathBuf, String)> {
+    let docs = root().join("docs");
+    let mut pages = Vec::new();
+    for (path, content) in sources() {
+        if let Ok(path) = path.strip_prefix(&docs) {
+            pages.push((path.to_owned(), content));
+        }
+    }
+    pages.retain(|(path, _)| path.extension().is_some_and(|end| end == "md"));
+    pages
+}
+
+fn words(page: &str) -> usize {
+    page.split_whitespace().count()
+}
+
+#[test]
+fn the_written_pages_are_short() {
+    let mut pages = pages();
+    pages.retain(|(_, page)| !page.starts_with("<!-- Generated"));
+    let total: usize = pages.iter().map(|(_, page)| words(page)).sum();
+    assert!(total <= MANUAL_WORDS, "the manual has {total} words");
+}
+
+#[test]
+fn each_guide_and_the_performance_page_are_short() {
+    let pages = pages();
+    for (part, limit) in [
+        ("guides", GUIDE_WORDS),
+        ("reference/performance.md", PERFORMANCE_WORDS),
+    ] {
+        let found = Vec::from_iter(pages.iter().filter(|(path, _)| path.starts_with(part)));
+        assert!(!found.is_empty(), "{part} is missing");
+        for (path, page) in found {
+            let count = words(page);
+            assert!(count <= limit, "{} has {count} words", path.display());
+        }
+    }
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let index = std::fs::read_to_string(root().join("docs/SUMMARY.md")).expect("an index");
+    for (path, _) in pages() {
+        let link = format!("]({})", path.display());
+        assert!(
+            path.ends_with("SUMMARY.md") || index.contains(&link),
+            "SUMMARY.md lacks {}",
+            path.display()
+        );
+    }
+}
+
+#[test]
+fn pages_that_the_source_names_exist() {
+    let mut wrong = Vec::new();
+    for (path, content) in sources() {
+        let names = content.split(|c: char| !c.is_alphanumeric() && !"/._-".contains(c));
+        for name in names.map(|name| name.trim_matches(['.', '/'])) {
+            if name.starts_with("docs/") && name.ends_with(".md") && !root().join(name).exists() {
+                wrong.push(format!("{}: {name}", path.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
