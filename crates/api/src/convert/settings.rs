@@ -59,7 +59,7 @@ impl Setting<i64> for Option<HostWait> {
 }
 
 macro_rules! conversions {
-    ($($setting:ident = $name:literal,)+) => {
+    ($($setting:ident = $name:literal, $role:ident;)+) => {
         /// Applies the settings of `sent` to `spec`. Omitted ones come from `current`.
         pub(super) fn settle(
             spec: &mut ServiceSpec,

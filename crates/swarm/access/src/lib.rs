@@ -10,6 +10,7 @@ mod names;
 mod objects;
 mod references;
 mod service;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod volumes;

@@ -1,7 +1,8 @@
 //! Services: the spec that a deployer sends, and the one that it replaces.
 
 use crate::{
-    Verdict, aliases, container, names, only_if, own_stack, owned, references, require, volumes,
+    Verdict, aliases, container, names, only_if, own_stack, owned, references, require, settings,
+    volumes,
 };
 use model::actor::Grant;
 use model::network::{FREE_PORTS, Port};
@@ -77,22 +78,12 @@ fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a 
         task,
         endpoint,
         depends_on,
-        // `credentials` checks it.
-        registry_auth: _,
-        // These decide only how many tasks run, and when.
-        mode: _,
-        schedule: _,
-        update: _,
-        rollback: _,
-        progress_deadline: _,
-        update_canary: _,
-        stopped: _,
-        auto_rebalance: _,
-        host_wait: _,
-        stop_delay: _,
+        // `settings::check` lists every field.
+        ..
     } = spec;
     let stack = own_stack(grant, labels)?;
     names::labels(stack, labels)?;
+    settings::check(spec)?;
     template(stack, name, task)?;
     references::check(view, grant, stack, task)?;
     if let Some(EndpointSpec { ports, mode: _ }) = endpoint {

@@ -51,16 +51,17 @@ pub struct ServiceSpec {
     pub stop_delay: Option<Duration>,
 }
 
-/// Calls the macro `$then` with the table of Starling's plain settings: each field of [`ServiceSpec`] and its name in the
-/// API. The conversions to protobuf and JSON, and the random specs of tests, are generated from it.
+/// Calls the macro `$then` with the table of Starling's plain settings: each field of [`ServiceSpec`], its name in the
+/// API, and the role that may set it. Write `Deployer` only if no value reaches outside the service's stack, else `Admin`.
+/// The conversions to protobuf and JSON, the check of the role, and the random specs of tests are generated from it.
 #[macro_export]
 macro_rules! service_settings {
     ($then:ident) => {
         $then! {
-            progress_deadline = "Starling.ProgressDeadline",
-            update_canary = "Starling.UpdateCanary",
-            auto_rebalance = "Starling.AutoRebalance",
-            host_wait = "Starling.HostWait",
+            progress_deadline = "Starling.ProgressDeadline", Deployer;
+            update_canary = "Starling.UpdateCanary", Deployer;
+            auto_rebalance = "Starling.AutoRebalance", Deployer;
+            host_wait = "Starling.HostWait", Deployer;
         }
     };
 }

@@ -14,7 +14,7 @@ use model::{Service, ServiceSpec, Timestamp, UpdateStatus};
 use std::sync::Arc;
 
 macro_rules! service_spec {
-    ($($setting:ident = $name:literal,)+) => {
+    ($($setting:ident = $name:literal, $role:ident;)+) => {
         messages! {
             ServiceSpec = pb::ServiceSpec {
                 name, labels,

@@ -38,7 +38,7 @@ impl Setting for Option<HostWait> {
 }
 
 macro_rules! generator {
-    ($($setting:ident = $name:literal,)+) => {
+    ($($setting:ident = $name:literal, $role:ident;)+) => {
         /// Specs whose other fields have their defaults.
         pub fn only_settings() -> BoxedStrategy<ServiceSpec> {
             let mut specs = Just(ServiceSpec::default()).boxed();
