@@ -1,7 +1,7 @@
 //! The limits on the lists, maps and strings of JSON requests.
 //!
 //! They are checked on the JSON before it is decoded, so they cover every field of every request, also a future one.
-//! A field is named by its path without list positions. `docs/reference/limits.md` has the table.
+//! A field is named by its path without list positions. `docs/reference/limits.md` lists the limits.
 
 use crate::ApiError;
 use crate::body::MAX_JSON;

@@ -1,4 +1,4 @@
-// What the roles of docs/guides/users.md may do. This only decides what the page offers: the daemon checks every request.
+// What the roles of docs/reference/roles.md may do. This only decides what the page offers: the daemon checks every request.
 
 const ROLES = {
   /** History, logs, usage, secrets' names and volumes. */
