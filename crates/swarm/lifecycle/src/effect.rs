@@ -11,6 +11,8 @@ pub enum Effect {
     ReadLock,
     /// Reads the stored identity, and lets the agent use it.
     ReadIdentity,
+    /// Replaces the Raft ID of the state by that of the state file, if any, unless they are the same.
+    ReadRaftId,
     /// Asks the CA for a certificate. The result is [`Input::Issued`].
     Renew,
     /// Answers whether the swarm has this node as a manager that is not in the Raft group.

@@ -17,8 +17,8 @@ pub enum Cause {
     Start {
         /// Whether they are not on disk yet.
         is_unstored: bool,
-        /// Whether the state has a Raft ID.
-        has_raft_id: bool,
+        /// The role of the identity.
+        role: Role,
     },
     /// The node has its first certificate, with this role.
     Join(Role),
@@ -84,12 +84,13 @@ impl Machine {
         };
         match cause {
             Cause::Open => machine.then(&[ReadState]),
-            Cause::Start {
-                is_unstored,
-                has_raft_id,
-            } => {
+            Cause::Start { is_unstored, role } => {
+                // A repair that failed since the last attempt may have given up the ID.
+                if role == Role::Manager {
+                    machine.then(&[ReadRaftId]);
+                }
                 if is_unstored {
-                    machine.store(has_raft_id);
+                    machine.store(role);
                 }
                 machine.start();
             }
@@ -205,14 +206,15 @@ impl Machine {
     /// Takes the role immediately, even if the disk is full.
     fn switch(&mut self, role: Role) {
         self.then(&[UseUnstoredIdentity]);
-        self.store(role == Role::Manager);
+        self.store(role);
         self.start();
         self.end = End::Changed(role);
     }
 
-    fn store(&mut self, has_raft_id: bool) {
+    fn store(&mut self, role: Role) {
         self.then(&[StoreIdentity, StoreState]);
-        if !has_raft_id {
+        // A manager has no Raft ID during a repair, but its log is yet to be set aside and its key needs the lock file.
+        if role == Role::Worker {
             self.then(&[RemoveLog, RemoveLock]);
         }
         self.then(&[MarkStored]);

@@ -6,6 +6,7 @@ use super::transition::Transition;
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, ca_client};
 use isolation::Mutex;
 use lifecycle::Cause;
+use model::Role;
 use pki::Credentials;
 use pki::Identity;
 use pki::random;
@@ -37,6 +38,12 @@ impl Found {
             state: local_node.state().clone(),
             unwritten: None,
         }
+    }
+
+    /// The role in which the node starts.
+    fn role(&self) -> Role {
+        let used = || self.credentials.get().identity.role();
+        self.unwritten.as_ref().map_or_else(used, Identity::role)
     }
 
     /// Renews the certificate if due, since no background task does so while the node is not running.
@@ -134,7 +141,7 @@ impl Swarm {
     pub(super) async fn start(&self, found: &mut Option<Found>) -> Result<(), SwarmError> {
         let cause = found.as_ref().map_or(Cause::Open, |found| Cause::Start {
             is_unstored: found.unwritten.is_some(),
-            has_raft_id: found.state.raft.is_some(),
+            role: found.role(),
         });
         let mut transition = Transition::new(self, cause);
         transition.identity = found.as_ref().and_then(|it| it.unwritten.clone());

@@ -140,6 +140,16 @@ impl RaftState {
 }
 
 impl State {
+    /// Takes the membership in the Raft group from `stored`, unless that has the same ID. Then this state may be the
+    /// newer one, because a write has failed.
+    pub(super) fn follow_raft_id(&mut self, stored: State) {
+        let both = self.raft.as_ref().zip(stored.raft.as_ref());
+        let is_same = both.is_some_and(|(own, it)| own.id == it.id || Some(own.id) == it.forced_id);
+        if !is_same {
+            (self.raft, self.alone, self.deposed) = (stored.raft, stored.alone, stored.deposed);
+        }
+    }
+
     /// The advertised address, without its port.
     pub(super) fn advertised(&self) -> Option<IpAddr> {
         Some(self.advertise_addr.parse::<SocketAddr>().ok()?.ip())

@@ -125,6 +125,11 @@ impl Transition {
                 swarm.publish(&found.credentials, &found.state);
                 self.found = Some(found);
             }
+            Effect::ReadRaftId => {
+                if let Some(stored) = State::load(&paths).map_err(SwarmError::refused)? {
+                    self.state().follow_raft_id(stored);
+                }
+            }
             Effect::Renew => return self.renew().await,
             Effect::AskIfLeftOut => {
                 let identity = present(self.identity.as_ref());
