@@ -6,7 +6,7 @@ use lifecycle::{Cause, Command, Effect, End, Input, Machine, Output, Status};
 use model::Role::{self, Manager, Worker};
 use std::collections::BTreeSet;
 
-const SEEDS: u64 = 1000;
+const SEEDS: u64 = 3000;
 /// Actions with faults in one run.
 const ACTIONS: usize = 150;
 /// Rounds without faults after which the node must have its role.
@@ -169,6 +169,12 @@ impl World {
                 return Input::Answer(is_closed(self));
             }
             Effect::ReadIdentity => *found = self.stored(),
+            Effect::ReadRaftId => {
+                let (own, stored) = (&mut found.as_mut().unwrap().raft, self.disk.state.flatten());
+                if own.map(|it| it.id) != stored.map(|it| it.id) {
+                    *own = stored;
+                }
+            }
             Effect::Renew => return Input::Issued(*issued.insert(self.record.role)),
             Effect::AskIfLeftOut => {
                 return Input::Answer(self.record.role == Manager && self.record.member.is_none());
@@ -203,7 +209,11 @@ impl World {
             }
             Effect::RemoveLog | Effect::SetLogAside => {
                 self.check(self.record.member.is_none(), "a member loses its log");
-                let is_in_doubt = matches!(cause, Cause::Repair { .. }) && self.disk.log.is_some();
+                let is_repairing = match cause {
+                    Cause::Start { .. } => self.disk.certificate == Some(Manager),
+                    _ => matches!(cause, Cause::Repair { .. }),
+                };
+                let is_in_doubt = is_repairing && self.disk.log.is_some();
                 self.check(
                     !is_in_doubt || effect == Effect::SetLogAside,
                     "a repair deletes a log",
@@ -223,7 +233,7 @@ impl World {
                 (self.disk, self.memory) = Default::default();
             }
             Effect::Listen => *found = self.memory.running,
-            Effect::Launch => return self.launch(cause, found.unwrap()),
+            Effect::Launch => return self.launch(found.unwrap()),
             Effect::JoinGroup => return self.join_group(),
             Effect::TryJoinGroup if !self.fault(30) => _ = self.join_group(),
             Effect::Activate => {
@@ -249,7 +259,7 @@ impl World {
         })
     }
 
-    fn launch(&mut self, cause: Cause, found: Found) -> Input {
+    fn launch(&mut self, found: Found) -> Input {
         self.check(self.memory.running.is_none(), "two nodes run");
         self.check(
             self.disk.certificate == Some(found.role),
@@ -272,9 +282,7 @@ impl World {
                 is_new || self.disk.log == Some(raft.id),
                 "a Raft ID outlives its log",
             );
-            // After a failed repair, a retry still has the ID that the repair has taken out of the state file.
-            let is_stored =
-                self.disk.state == Some(Some(raft)) || matches!(cause, Cause::Start { .. });
+            let is_stored = self.disk.state == Some(Some(raft));
             self.check(is_stored, "the Raft ID is not on disk");
             self.disk.log = Some(raft.id);
         }
@@ -305,7 +313,7 @@ impl World {
     fn start(&mut self, found: Option<Found>) {
         let cause = found.map_or(Cause::Open, |it| Cause::Start {
             is_unstored: it.is_unstored,
-            has_raft_id: it.raft.is_some(),
+            role: it.role,
         });
         self.transition(cause, found);
     }
@@ -324,6 +332,12 @@ impl World {
                 is_unstored: true,
             })),
             Status::Retrying => {
+                // A certificate that is due is renewed, unless that would change the role.
+                if self.rng.chance(20)
+                    && let Some(retry) = &mut self.memory.retry
+                {
+                    retry.is_unstored |= retry.role == self.record.role;
+                }
                 self.start(self.memory.retry);
                 let is_manager = self.memory.retry.is_some_and(|it| it.role == Manager);
                 if let Some(found) = self.stored().filter(|_| is_manager) {
@@ -416,7 +430,14 @@ impl World {
 
 fn can_fail(effect: Effect) -> bool {
     use Effect::*;
-    let asks = [ReadState, ReadLock, ReadIdentity, Renew, AskIfLeftOut];
+    let asks = [
+        ReadState,
+        ReadLock,
+        ReadIdentity,
+        ReadRaftId,
+        Renew,
+        AskIfLeftOut,
+    ];
     let writes = [
         StoreState,
         StoreIdentity,
@@ -430,12 +451,9 @@ fn can_fail(effect: Effect) -> bool {
     asks.contains(&effect) || writes.contains(&effect) || starts.contains(&effect)
 }
 
-/// `STARLING_SEEDS=n` runs more seeds, and `STARLING_SEED=n` only that one.
 #[test]
 fn a_node_reaches_its_role_through_failures_and_crashes() {
-    let number = |name| std::env::var(name).ok().map(|it| it.parse().unwrap());
-    let seeds = number("STARLING_SEED").map(|seed: u64| seed..seed + 1);
-    let seeds = seeds.unwrap_or(0..number("STARLING_SEEDS").unwrap_or(SEEDS));
+    let seeds = crate::tests::seeds(SEEDS);
     let mut seen = BTreeSet::new();
     for seed in seeds.clone() {
         let mut world = World {

@@ -1,6 +1,7 @@
 //! Runs the simulator over many seeds: `STARLING_SEEDS=n` for more, `STARLING_SEED=n` for one with its trace.
 
 use crate::{self as sim, Summary};
+use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -20,6 +21,15 @@ fn env_number(name: &str) -> Option<u64> {
         text.parse()
             .unwrap_or_else(|_| panic!("{name}={text}: a number is wanted")),
     )
+}
+
+/// The seeds of a simulation: `STARLING_SEEDS` from `STARLING_FIRST_SEED` on, or only `STARLING_SEED`.
+pub(crate) fn seeds(default: u64) -> Range<u64> {
+    if let Some(seed) = env_number("STARLING_SEED") {
+        return seed..seed + 1;
+    }
+    let first = env_number("STARLING_FIRST_SEED").unwrap_or(0);
+    first..first + env_number("STARLING_SEEDS").unwrap_or(default)
 }
 
 /// Runs one seed with its trace, to investigate a failure.

@@ -213,13 +213,10 @@ impl World {
     }
 }
 
-/// `STARLING_SEEDS=n` runs more seeds, and `STARLING_SEED=n` only that one.
 #[test]
 fn no_task_starts_on_an_older_copy_while_a_newer_one_is_known() {
-    let number = |name| std::env::var(name).ok().map(|it| it.parse().unwrap());
-    let seeds = number("STARLING_SEED").map(|seed: u64| seed..seed + 1);
     let mut total: BTreeMap<&str, u64> = BTreeMap::new();
-    let seeds = seeds.unwrap_or(0..number("STARLING_SEEDS").unwrap_or(SEEDS));
+    let seeds = crate::tests::seeds(SEEDS);
     for seed in seeds.clone() {
         let mut world = World::new(seed);
         world.run();

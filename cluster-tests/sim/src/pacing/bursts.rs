@@ -230,7 +230,7 @@ impl World {
 
 #[test]
 fn bursts_reach_every_agent_in_order_and_within_the_rates() {
-    for seed in super::seeds(SEEDS) {
+    for seed in crate::tests::seeds(SEEDS) {
         let mut rng = Rng::new(seed);
         let mut world = World {
             seed,

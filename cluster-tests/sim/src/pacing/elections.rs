@@ -215,7 +215,7 @@ impl World {
 
 #[test]
 fn every_agent_reaches_a_new_leader_in_time_and_in_its_turn() {
-    for seed in super::seeds(SEEDS) {
+    for seed in crate::tests::seeds(SEEDS) {
         World::new(seed).run();
     }
 }
