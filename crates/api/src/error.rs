@@ -86,7 +86,9 @@ impl From<ControlError> for ApiError {
         let rpc =
             |status, code| ApiError::new(status, format!("rpc error: code = {code} desc = {text}"));
         let response = match error {
-            ControlError::InvalidArgument(_) => rpc(StatusCode::BAD_REQUEST, "InvalidArgument"),
+            ControlError::InvalidArgument(_) | ControlError::InvalidValue { .. } => {
+                rpc(StatusCode::BAD_REQUEST, "InvalidArgument")
+            }
             // Docker looks objects up itself, so this text has no wrapper there.
             ControlError::NotFound(_) => ApiError::not_found(text),
             ControlError::AlreadyExists(_) => rpc(StatusCode::CONFLICT, "AlreadyExists"),
@@ -101,7 +103,7 @@ impl From<ControlError> for ApiError {
             ControlError::Internal(_) => ApiError::internal(text),
             ControlError::NotManager(_) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text),
         };
-        response.with_code(error.code())
+        response.with_code(error.code()).about(error.field())
     }
 }
 

@@ -2,10 +2,11 @@
 
 use crate::{Api, ApiError, scope};
 use api_types::starling::Difference;
-use api_types::swarm_images::{IMAGE_ID, KEEPS_IMAGE};
+use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use images::{ImageRecord, Reference};
 use model::control::{ControlError, Query};
 use model::image::{ImagePin, SHARE_LABEL};
+use model::reason::ImageReason;
 use model::task::Platform;
 use model::{Actor, Service, ServiceSpec, Timestamp};
 use std::collections::BTreeMap;
@@ -133,7 +134,7 @@ pub(crate) async fn settle(
     spec: &mut ServiceSpec,
     service: Option<&Service>,
     resolves: bool,
-) -> Result<Option<String>, ApiError> {
+) -> Result<Option<ImageNote>, ApiError> {
     if let Some(value) = spec.labels.get(SHARE_LABEL)
         && !matches!(value.as_str(), "true" | "false")
     {
@@ -173,15 +174,25 @@ pub(crate) async fn settle(
     }
     Arc::make_mut(&mut spec.task).image_pin = pin;
     let replaces_tasks = service.is_some_and(|it| it.spec.task != spec.task);
-    Ok(match passed_over {
-        Some(PassedOver::Older) => Some(format!(
-            "{KEEPS_IMAGE}, because {name} on this manager is older: build or tag it again to use it"
-        )),
-        Some(PassedOver::NotAsked) if replaces_tasks => Some(format!(
-            "{KEEPS_IMAGE}, although {name} on this manager is newer: run `service update --force` to use it"
-        )),
-        _ => note,
-    })
+    let (reason, message) = match passed_over {
+        Some(PassedOver::Older) => (
+            ImageReason::Kept,
+            Some(format!(
+                "the service keeps its image, because {name} on this manager is older: build or tag it again to use it"
+            )),
+        ),
+        Some(PassedOver::NotAsked) if replaces_tasks => (
+            ImageReason::Kept,
+            Some(format!(
+                "the service keeps its image, although {name} on this manager is newer: run `service update --force` to use it"
+            )),
+        ),
+        _ => (ImageReason::Pinned, note),
+    };
+    Ok(message.map(|message| ImageNote {
+        reason: reason.name().into(),
+        message,
+    }))
 }
 
 /// The change of a pin, which the JSON of specs does not show.

@@ -6,14 +6,12 @@ use crate::support::{root, sources};
 const READERS: &[&str] = &[
     // What older versions and Docker send.
     "notation/src/reason/released.rs",
-    // The output of git and of the kernel, and the name of a missing file in a failed step.
+    // The output of git and of the kernel.
     "builder/src/context/git.rs",
     "builder/src/error.rs",
+    // These add a line number or a name to an error unless it is there.
     "api/src/build/text.rs",
-    // Adds a name to an error unless it is there.
     "deploy/src/compose/containers.rs",
-    // The log has only the text of a failed move, which this file also writes.
-    "model/src/moves.rs",
 ];
 
 fn searches_a_message(line: &str) -> bool {

@@ -97,7 +97,10 @@ pub(super) fn reworded(mut error: Error) -> Error {
             .find('\n')
             .map_or("", |at| &error.message[at..]);
         error.message = format!("The command '{command}' returned a non-zero code: {code}{cause}");
-    } else if let Some(path) = missing_in_context(&error.message) {
+    } else if let Some(path) = error.missing_path.as_ref().filter(|_| error.is_in_context) {
+        // Escaped, but without the quotes and the leading slash.
+        let quoted = format!("{path:?}");
+        let path = &quoted[2..quoted.len() - 1];
         error.message = format!(
             "COPY failed: file not found in build context or excluded by .dockerignore: stat {path}: file does not exist"
         );
@@ -107,11 +110,6 @@ pub(super) fn reworded(mut error: Error) -> Error {
         error.message += &format!(" (line {})", at.first);
     }
     error
-}
-
-fn missing_in_context(message: &str) -> Option<&str> {
-    let (_, rest) = message.split_once("checksum of ref context: \"/")?;
-    Some(rest.rsplit_once("\": not found")?.0)
 }
 
 #[cfg(test)]
@@ -124,5 +122,20 @@ mod tests {
         assert_eq!(whole_characters(&mut half, b"a\xe2\x82"), "a");
         assert_eq!(whole_characters(&mut half, b"\xac \xff\n"), "€ \u{fffd}\n");
         assert!(half.is_empty());
+    }
+
+    #[test]
+    fn a_file_that_the_context_lacks_gets_the_classic_wording() {
+        let missing = |is_in_context| Error {
+            missing_path: Some("/a/b".into()),
+            is_in_context,
+            ..Error::not_found("gone")
+        };
+        let message = reworded(missing(true)).message;
+        assert!(
+            message.ends_with("stat a/b: file does not exist"),
+            "{message}"
+        );
+        assert_eq!(reworded(missing(false)).message, "gone");
     }
 }

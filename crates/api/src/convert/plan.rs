@@ -33,6 +33,7 @@ pub(crate) fn plan(plan: &WritePlan, diff: Vec<json::Difference>) -> json::DryRu
         unplaced: unplaced.collect(),
         unchanged: plan.unchanged,
         notes: plan.notes.clone(),
+        image_note: None,
         fails: plan.fails,
     }
 }

@@ -7,6 +7,7 @@ use api_types::network::NetworkAttachmentConfig;
 use api_types::service as json;
 use api_types::task as json_task;
 use model::Driver;
+use model::reason::Field;
 use model::service::{
     DEFAULT_REPLICAS, EndpointMode, EndpointSpec, FailureAction, Mode, ServiceSpec, UpdateConfig,
     UpdateOrder,
@@ -268,7 +269,13 @@ pub(super) fn log_driver(driver: api_types::Driver, field: &str) -> Result<Drive
         options: labels(driver.options),
     };
     match model::validate::unbuilt_log(&driver) {
-        Some(what) => Err(ApiError::not_built(&format!("{field} {what}"))),
+        Some(what) => {
+            let about = match Field::named(field) {
+                Some(_) if what != driver.name => Some(Field::LogOptions),
+                about => about,
+            };
+            Err(ApiError::not_built(&format!("{field} {what}")).about(about))
+        }
         None => Ok(driver),
     }
 }

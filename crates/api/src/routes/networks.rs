@@ -264,8 +264,14 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         }
     } else {
         let (network, engine) = (local_network::read(asked)?, engine?);
-        let made =
-            run_to_completion(async move { engine.networks().create(network).await }).await?;
+        let create = async move { Ok(engine.networks().create(network).await) };
+        let made = run_to_completion(create).await?;
+        let made = made.map_err(|error| match error {
+            NetworkError::Conflict(_) => {
+                ApiError::from(error).with_code(model::reason::Code::AlreadyExists)
+            }
+            _ => ApiError::from(error),
+        })?;
         warnings.extend(made.unused_pools.iter().map(|pool| {
             let flag = if pool.gateway().is_ipv4() {
                 "--ipv4"

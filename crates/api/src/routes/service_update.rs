@@ -124,7 +124,9 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         plan.diff
             .extend(pins::difference(Some(&*service.spec), &new));
         plan.notes.extend(warnings);
-        plan.notes.extend(note);
+        plan.notes
+            .extend(note.as_ref().map(|it| it.message.clone()));
+        plan.image_note = note;
         plan.notes.extend(convert::selinux_warning(&new));
         return Ok(json(&plan));
     }
@@ -134,7 +136,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         return Err(model::control::ControlError::OutOfSequence.into());
     }
     api.write(write).await?;
-    warnings.extend(note);
+    warnings.extend(note.as_ref().map(|it| it.message.clone()));
     warnings.extend(convert::selinux_warning(&new));
     let old = &service.spec;
     if old.task.log_driver != new.task.log_driver {
@@ -153,6 +155,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     }
     Ok(json(&json_service::ServiceUpdateResponse {
         warnings: (!warnings.is_empty()).then_some(warnings),
+        image_note: note,
     }))
 }
 

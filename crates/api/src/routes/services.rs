@@ -154,12 +154,13 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
                     .as_ref()
                     .and_then(model::validate::log_warning),
             );
-            warnings.extend(note);
+            warnings.extend(note.as_ref().map(|it| it.message.clone()));
             warnings.extend(bind_warnings(&call.api, &spec));
             warnings.extend(convert::selinux_warning(&spec));
             let answer = json_service::ServiceCreateResponse {
                 id: id.to_string(),
                 warnings: (!warnings.is_empty()).then_some(warnings),
+                image_note: note,
             };
             Ok(json_with(StatusCode::CREATED, &answer))
         }

@@ -19,6 +19,10 @@ pub struct Error {
     pub message: String,
     /// The instruction that caused the error.
     pub location: Option<Location>,
+    /// The absolute path of the source that a step did not find.
+    pub missing_path: Option<String>,
+    /// Whether that source was expected in the build context.
+    pub is_in_context: bool,
 }
 
 /// The error categories that clients distinguish.
@@ -68,6 +72,8 @@ impl Error {
             kind,
             message: message.to_string(),
             location: None,
+            missing_path: None,
+            is_in_context: false,
         }
     }
 

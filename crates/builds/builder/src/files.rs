@@ -202,12 +202,17 @@ impl Files {
         if let Some(known) = key.as_ref().and_then(|key| hashes().get(key).cloned()) {
             return Ok(known);
         }
+        let is_in_context = matches!(source, Source::Context(_));
         let (files, source) = (self.clone(), source.clone());
         let hashed = blocking(move |cancel| work(&*files.tree(&source)?, cancel)).await;
         let hashed = hashed.map_err(|error| match error.kind {
-            ErrorKind::NotFound => Error::not_found(format!(
+            ErrorKind::NotFound => Error {
+ message: format!(
                 "failed to compute cache key: failed to calculate checksum of ref {name}: {error}"
-            )),
+),
+ is_in_context,
+ ..error
+},
             _ => error,
         })?;
         if let Some(key) = key {

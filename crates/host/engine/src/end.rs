@@ -87,7 +87,7 @@ impl Engine {
         let is_first_oom = state.oom_kills == 0;
         state.end(exit);
         let ran = Duration::from_nanos(state.finished_at.saturating_sub(state.started_at));
-        if exit.error != sandbox::STOPPED_WITH_HOST {
+        if !notation::reason::released::stopped_with_host(&exit.error) {
             self.plan_restart(container, &mut state, ran);
         }
         container.state.send_replace(state);

@@ -42,3 +42,16 @@ impl StopRule {
         Duration::from_millis(self.grace_ms)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_errors_keep_their_released_wording() {
+        use notation::reason::released::{stopped_by_supervisor, stopped_with_host};
+        assert!(stopped_with_host(STOPPED_WITH_HOST));
+        assert!(!stopped_with_host(STOPPED_WITHOUT_DAEMON));
+        assert!(stopped_by_supervisor(STOPPED_WITHOUT_DAEMON));
+    }
+}

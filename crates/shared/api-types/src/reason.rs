@@ -2,8 +2,9 @@
 
 use crate::ErrorResponse;
 use crate::service::UpdateStatus;
+use crate::swarm_images::ImageNote;
 use crate::task::TaskStatus;
-use notation::reason::{Code, Field, Reason, released};
+use notation::reason::{Code, Field, ImageReason, Reason, released};
 
 impl UpdateStatus {
     /// Why the update waits, if it does.
@@ -29,6 +30,16 @@ impl TaskStatus {
         match self.reason.as_str() {
             "" => released::task_reason(&self.err),
             name => Reason::named(name),
+        }
+    }
+}
+
+impl ImageNote {
+    /// What `note` says about the image, in a response that has the image note `sent`.
+    pub fn reason_of(note: &str, sent: Option<&ImageNote>) -> Option<ImageReason> {
+        match sent {
+            Some(sent) => ImageReason::named(&sent.reason).filter(|_| sent.message == note),
+            None => released::image_reason(note),
         }
     }
 }
@@ -62,6 +73,13 @@ mod tests {
         assert!(update(r#"{"Message":"after db","Reason":"dependency"}"#).is_held());
         assert!(update(r#"{"Message":"waits for db to be started"}"#).is_held());
         assert!(!update(r#"{"Message":"waits for the night","Reason":"window"}"#).is_held());
+
+        let sent: ImageNote = from_json(br#"{"Reason":"kept","Message":"as before"}"#).unwrap();
+        let kept = Some(ImageReason::Kept);
+        assert_eq!(ImageNote::reason_of("as before", Some(&sent)), kept);
+        let old = "the service keeps its image, because";
+        assert_eq!(ImageNote::reason_of(old, Some(&sent)), None);
+        assert_eq!(ImageNote::reason_of(old, None), kept);
 
         let task = br#"{"Err":"nothing fits","Reason":"no-suitable-node"}"#;
         let task: TaskStatus = from_json(task).unwrap();

@@ -3,6 +3,7 @@
 use crate::macros::go_json;
 use crate::network::NetworkAttachmentConfig;
 use crate::starling::{StarlingService, StarlingServiceSpec};
+use crate::swarm_images::ImageNote;
 use crate::task::TaskSpec;
 use crate::{StringMap, Timestamp, Version};
 
@@ -138,10 +139,12 @@ go_json! {
     pub struct ServiceCreateResponse {
         id: String = "ID" omitempty,
         warnings: Option<Vec<String>> = "Warnings",
+        image_note: Option<ImageNote> = "ImageNote" omitempty,
     }
 
     /// The response to `POST /services/{id}/update`. Docker prints `null` if there are no warnings.
     pub struct ServiceUpdateResponse {
         warnings: Option<Vec<String>> = "Warnings",
+        image_note: Option<ImageNote> = "ImageNote" omitempty,
     }
 }

@@ -318,6 +318,7 @@ go_json! {
         unplaced: Vec<Unplaced> = "Unplaced",
         unchanged: u64 = "Unchanged",
         notes: Vec<String> = "Notes",
+        image_note: Option<crate::swarm_images::ImageNote> = "ImageNote" omitempty,
         /// Whether tasks would be left without a node, or an update would not complete.
         fails: bool = "Fails" omitempty,
     }

@@ -6,10 +6,15 @@ use crate::macros::go_json;
 pub const RESOLVE_IMAGE: &str = "resolveImage";
 /// The path of the difference with which a dry run reports another pinned image.
 pub const IMAGE_ID: &str = "ImageID";
-/// The start of a note which says that the manager has another image of the name than the service runs.
-pub const KEEPS_IMAGE: &str = "the service keeps its image";
 
 go_json! {
+    /// The note or warning of a response that is about the service's image.
+    pub struct ImageNote {
+        /// `pinned` or `kept`.
+        reason: String = "Reason",
+        message: String = "Message",
+    }
+
     /// An image that services name. `GET /swarm/images` returns a list of them.
     pub struct SwarmImage {
         image: String = "Image",

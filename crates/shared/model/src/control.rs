@@ -11,7 +11,7 @@ use crate::{
     NodeSpec, Role, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
     Service, ServiceId, ServiceSpec, Task, TaskId,
 };
-use notation::reason::{Code, Reason, released};
+use notation::reason::{Code, Field, Reason, released};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -324,6 +324,16 @@ pub enum ControlError {
     /// The request itself is wrong.
     #[error("{0}")]
     InvalidArgument(String),
+    /// An invalid argument that clients tell from the others.
+    #[error("{text}")]
+    InvalidValue {
+        /// What is wrong.
+        code: Code,
+        /// The field that is wrong.
+        field: Option<Field>,
+        /// The message for the user.
+        text: String,
+    },
     /// An object that the request names does not exist.
     #[error("{0}")]
     NotFound(String),
@@ -397,6 +407,32 @@ impl ControlError {
         ControlError::Unavailable(Outage { code, text })
     }
 
+    /// An invalid argument with a code of its own.
+    pub fn invalid(code: Code, text: impl Into<String>) -> ControlError {
+        let (field, text) = (None, text.into());
+        ControlError::InvalidValue { code, field, text }
+    }
+
+    /// An invalid argument that another manager has reported. Managers up to 0.3.0 send no `code` and no `field`.
+    pub fn invalid_received(code: &str, field: &str, text: String) -> ControlError {
+        let code = match code {
+            "" => released::invalid_code(&text),
+            name => Code::named(name),
+        };
+        match (code.unwrap_or(Code::InvalidArgument), Field::named(field)) {
+            (Code::InvalidArgument, None) => ControlError::InvalidArgument(text),
+            (code, field) => ControlError::InvalidValue { code, field, text },
+        }
+    }
+
+    /// The field of the request that is wrong.
+    pub fn field(&self) -> Option<Field> {
+        match self {
+            ControlError::InvalidValue { field, .. } => *field,
+            _ => None,
+        }
+    }
+
     /// The managers have no quorum, and the request had no effect.
     pub fn no_leader() -> ControlError {
         ControlError::unavailable(Code::NoLeader, ControlError::NO_LEADER)
@@ -417,6 +453,7 @@ impl ControlError {
     pub fn code(&self) -> Code {
         match self {
             ControlError::InvalidArgument(_) => Code::InvalidArgument,
+            ControlError::InvalidValue { code, .. } => *code,
             ControlError::NotFound(_) => Code::NotFound,
             ControlError::AlreadyExists(_) => Code::AlreadyExists,
             ControlError::FailedPrecondition(_) => Code::FailedPrecondition,

@@ -5,6 +5,7 @@
 
 use crate::service::RegistryAuth;
 use crate::{Claim, MoveId, NodeId, Timestamp};
+use notation::reason::released;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,8 +95,8 @@ impl Move {
     /// Whether it has failed in a way that another target may avoid. Once tasks were stopped for it, only the target's
     /// own error is worth another pause.
     pub fn may_succeed_elsewhere(&self) -> bool {
-        let is_on = |host: &str| self.error.starts_with(&Move::error_on(host, ""));
-        let is_open = self.error != Move::CANCELED && self.stopped_at.is_none();
+        let is_on = |host: &str| released::move_failed_on(&self.error, host);
+        let is_open = !released::move_was_canceled(&self.error) && self.stopped_at.is_none();
         self.phase == Phase::Failed && (is_on(&self.to) || (is_open && !is_on(&self.from)))
     }
 
@@ -352,4 +353,17 @@ pub enum News {
     Failed(String),
     /// The retired copy no longer exists.
     Gone,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_errors_keep_their_released_wording() {
+        let error = Move::error_on("a", "the disk is full");
+        assert!(released::move_failed_on(&error, "a"));
+        assert!(!released::move_failed_on(&error, "b"));
+        assert!(released::move_was_canceled(Move::CANCELED));
+    }
 }

@@ -49,10 +49,22 @@ named! {
         RestartDelay = "restart-delay",
     }
 
+    /// What a note says about the image of a service.
+    pub enum ImageReason {
+        /// The service now runs an image that was built or loaded on the manager.
+        Pinned = "pinned",
+        /// The manager has another image of the name than the service runs.
+        Kept = "kept",
+    }
+
     /// Why a request failed.
     pub enum Code {
         /// The request itself is wrong.
         InvalidArgument = "invalid-argument",
+        /// The update changes more of a secret or config than its labels.
+        Immutable = "immutable",
+        /// The host has no address to advertise, or several.
+        NoAdvertiseAddress = "no-advertise-address",
         /// An object of the swarm does not exist.
         NotFound = "not-found",
         /// The image is not on this host.

@@ -28,7 +28,7 @@ pub(crate) fn exit(state: &State) -> Exit {
         oom_killed: state.ended_by_oom(),
         at: Timestamp(i64::try_from(state.finished_at).unwrap_or(i64::MAX)),
         error: error.to_owned(),
-        stopped: [sandbox::STOPPED_WITHOUT_DAEMON, sandbox::STOPPED_WITH_HOST].contains(&error),
+        stopped: notation::reason::released::stopped_by_supervisor(error),
     }
 }
 

@@ -125,7 +125,13 @@ pub(super) fn warnings(advertised: &str) -> Vec<String> {
 }
 
 fn wrong(error: network::AddressError) -> ControlError {
-    ControlError::InvalidArgument(error.to_string())
+    use network::AddressError::{Interface, Interfaces};
+    match error {
+        network::AddressError::None | Interface { .. } | Interfaces { .. } => {
+            ControlError::invalid(model::reason::Code::NoAdvertiseAddress, error.to_string())
+        }
+        _ => ControlError::InvalidArgument(error.to_string()),
+    }
 }
 
 fn no_interfaces(error: network::NetlinkError) -> ControlError {

@@ -7,7 +7,9 @@ use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::ZonedDateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+use model::reason::Field;
 use model::schedule::JobSchedule;
+use model::validate::Invalid;
 use model::{Timestamp, cron};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
@@ -24,10 +26,16 @@ enum Times {
     Every(i64),
 }
 
-fn zone(name: &str, field: &str) -> Result<TimeZone, String> {
+fn invalid(field: Field, why: &str) -> Invalid {
+    Invalid(format!("{}: {why}", field.name()), Some(field))
+}
+
+fn zone(name: &str, field: Field) -> Result<TimeZone, Invalid> {
     let zone = TimeZoneDatabase::bundled().get(name).ok();
     zone.filter(|zone| !zone.is_unknown()).ok_or_else(|| {
-        format!("Starling.Schedule.{field}: the time zone {name:?} is unknown: write a name such as Europe/Berlin or UTC")
+        let why =
+            format!("the time zone {name:?} is unknown: write a name such as Europe/Berlin or UTC");
+        invalid(field, &why)
     })
 }
 
@@ -59,12 +67,13 @@ impl Calendar {
     ///
     /// # Errors
     /// Fails with a message for the user if the expression is invalid or never matches, or the time zone is unknown.
-    pub fn of(schedule: &JobSchedule) -> Result<Calendar, String> {
+    pub fn of(schedule: &JobSchedule) -> Result<Calendar, Invalid> {
         let text = schedule.cron.as_str();
         let wrong = |why: &str| {
-            format!(
-                "Starling.Schedule.Cron: {text:?} {why}: write MINUTE HOUR DAY MONTH WEEKDAY, such as '0 3 * * *', or a name such as @daily"
-            )
+            let why = format!(
+                "{text:?} {why}: write MINUTE HOUR DAY MONTH WEEKDAY, such as '0 3 * * *', or a name such as @daily"
+            );
+            invalid(Field::Cron, &why)
         };
         let (prefix, times) = match cron::split_zone(text) {
             (prefix, rest) if schedule.extended_cron => (prefix, parse_extended(rest)),
@@ -72,12 +81,13 @@ impl Calendar {
         };
         let zone = match (prefix, schedule.time_zone.as_str()) {
             (None, "") => TimeZone::UTC,
-            (None, name) => zone(name, "TimeZone")?,
-            (Some(name), other) if other.is_empty() || other == name => zone(name, "Cron")?,
+            (None, name) => zone(name, Field::TimeZone)?,
+            (Some(name), other) if other.is_empty() || other == name => zone(name, Field::Cron)?,
             (Some(name), other) => {
-                return Err(format!(
-                    "Starling.Schedule.TimeZone: {other:?} differs from {name:?} in the expression: remove one of them"
-                ));
+                let why = format!(
+                    "{other:?} differs from {name:?} in the expression: remove one of them"
+                );
+                return Err(invalid(Field::TimeZone, &why));
             }
         };
         let times = times.map_err(|why| wrong(&why))?;

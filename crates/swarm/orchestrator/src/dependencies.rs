@@ -4,7 +4,7 @@
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Decision, global, jobs, schedule, slot};
 use model::dependency::{Condition, Dependency};
-use model::reason::Reason;
+use model::reason::{Reason, released};
 use model::service::{UpdateState, UpdateStatus};
 use model::{Change, Feature, Service, ServiceSpec, TaskState, Timestamp};
 use std::borrow::Cow;
@@ -219,7 +219,7 @@ fn check_tasks(
         if members.iter().filter(current).any(has_reached) {
             reached += 1;
         } else if let Some(task) = last.filter(|_| is_done) {
-            let error = task.status.error.trim_start_matches("task: ");
+            let error = released::without_task_prefix(&task.status.error);
             return Err(Unmet::Stuck(format!(
                 "its task {} has failed: {error}",
                 task.id

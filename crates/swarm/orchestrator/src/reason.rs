@@ -26,6 +26,8 @@ pub fn waits_for(view: &Store, task: &Task, now: Timestamp) -> Option<Reason> {
     } else if volumes.iter().any(|it| view.claim(&it.name).is_some()) {
         Some(Reason::Volume)
     } else {
-        task.node.is_none().then_some(Reason::NoSuitableNode)
+        // A task that is bound to a node has another error, unless it takes the place of a predecessor.
+        let is_searched = task.node.is_none() || view.predecessor(task).is_some();
+        is_searched.then_some(Reason::NoSuitableNode)
     }
 }

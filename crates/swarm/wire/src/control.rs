@@ -9,6 +9,7 @@ use crate::convert::rules::{Required, Rule};
 use crate::error::need;
 use crate::pb::control::{self as pb, write_request};
 use model::control::{ControlError, Outage, Write, WriteRequest, Written};
+use model::reason::Field;
 use model::{NodeId, ServiceId, TaskId};
 use std::sync::Arc;
 
@@ -129,7 +130,9 @@ impl From<&ControlError> for pb::Error {
     fn from(error: &ControlError) -> Self {
         use pb::ErrorKind as Kind;
         let (kind, text) = match error {
-            ControlError::InvalidArgument(text) => (Kind::InvalidArgument, text.as_str()),
+            ControlError::InvalidArgument(text) | ControlError::InvalidValue { text, .. } => {
+                (Kind::InvalidArgument, text.as_str())
+            }
             ControlError::NotFound(text) => (Kind::NotFound, text.as_str()),
             ControlError::AlreadyExists(text) => (Kind::AlreadyExists, text.as_str()),
             ControlError::FailedPrecondition(text) => (Kind::FailedPrecondition, text.as_str()),
@@ -144,6 +147,7 @@ impl From<&ControlError> for pb::Error {
             kind: kind.into(),
             text: text.into(),
             code: error.code().name().into(),
+            field: error.field().map_or("", Field::name).into(),
         }
     }
 }
@@ -154,7 +158,11 @@ impl TryFrom<pb::Error> for ControlError {
         use pb::ErrorKind as Kind;
         let text = error.text;
         match Kind::try_from(error.kind) {
-            Ok(Kind::InvalidArgument) => Ok(ControlError::InvalidArgument(text)),
+            Ok(Kind::InvalidArgument) => Ok(ControlError::invalid_received(
+                &error.code,
+                &error.field,
+                text,
+            )),
             Ok(Kind::NotFound) => Ok(ControlError::NotFound(text)),
             Ok(Kind::AlreadyExists) => Ok(ControlError::AlreadyExists(text)),
             Ok(Kind::FailedPrecondition) => Ok(ControlError::FailedPrecondition(text)),

@@ -206,5 +206,10 @@ impl<'a> Members<'a> {
 }
 
 fn not_found(path: &[u8]) -> Error {
-    Error::not_found(format!("{:?}: not found", shown(path)))
+    let path = shown(path);
+    let error = Error::not_found(format!("{path:?}: not found"));
+    Error {
+        missing_path: Some(path),
+        ..error
+    }
 }

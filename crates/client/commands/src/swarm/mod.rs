@@ -14,7 +14,7 @@ use api_types::system::Info;
 use clap::{Args, Subcommand};
 use client::{BoxedFuture, Error, Result};
 use console::session::{Session, object};
-use notation::reason::released;
+use notation::reason::Code;
 use notation::units::parse_positive_duration;
 
 const DEFAULT_LISTEN_ADDRESS: &str = "0.0.0.0:2377";
@@ -392,9 +392,9 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
     let node = match answer {
         Err(Error::Api {
             status,
-            code,
+            code: code @ Some(Code::NoAdvertiseAddress),
             message,
-        }) if released::lacks_address_hint(&message, HINT) => {
+        }) => {
             return Err(Error::Api {
                 status,
                 code,

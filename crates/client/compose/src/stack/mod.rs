@@ -26,8 +26,6 @@ use crate::{Error, Files, Project, Texts, Warning};
 pub const NAMESPACE: &str = "com.docker.stack.namespace";
 /// The service label that records the image as written in the file.
 pub const IMAGE: &str = "com.docker.stack.image";
-/// The warning about a `build` key.
-pub const NOT_BUILT: &str = "ignored: a stack builds its images only with `stack deploy --build`";
 /// The label of a service whose platform comes from the file rather than the image.
 const PLATFORM: &str = "starling.stack.platform";
 

@@ -75,7 +75,10 @@ pub(super) fn convert(
     ignore!("join an external network instead": external_links);
     let image = project.image_of(name);
     if build.is_some() {
-        remarks.warn("build", super::NOT_BUILT.to_owned());
+        remarks.warn(
+            "build",
+            "ignored: a stack builds its images only with `stack deploy --build`",
+        );
     }
     let devices = devices
         .into_iter()

@@ -26,12 +26,13 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     }
     let mut warnings = Vec::new();
     let stack = stack::convert(&project, &Disk, &mut warnings).map_err(invalid)?;
-    if args.build {
-        warnings.retain(|it| it.message != stack::NOT_BUILT);
-    }
-    project::warn(session, &warnings);
     let built = project.services.iter().filter(|it| it.1.build.is_some());
     let built: Vec<String> = built.map(|it| it.0.clone()).collect();
+    if args.build {
+        let keys = Vec::from_iter(built.iter().map(|name| format!("services.{name}.build")));
+        warnings.retain(|it| !keys.contains(&it.about));
+    }
+    project::warn(session, &warnings);
     if args.build {
         // A build on a worker would be wasted.
         super::parts::<Service>(session, "/services", &stack.name).await?;

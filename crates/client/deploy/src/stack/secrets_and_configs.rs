@@ -1,7 +1,7 @@
 //! A stack's secrets and configs: finds the version that matches the files, and removes superseded versions.
 
 use client::{DRY_RUN, Error, Result};
-use notation::reason::released;
+use notation::reason::Code;
 use std::collections::BTreeSet;
 
 use api_types::secret_or_config::{Secret, SecretSpec};
@@ -92,7 +92,10 @@ async fn has_content(
         )
         .await
         {
-            Err(Error::Api { message, .. }) if released::is_other_content(&message) => Ok(false),
+            Err(Error::Api {
+                code: Some(Code::Immutable),
+                ..
+            }) => Ok(false),
             answer => answer
                 .map(|()| true)
                 .map_err(about("secret", &version.spec.name)),

@@ -4,7 +4,7 @@ use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeMap;
 
 use api_types::starling::DryRunPlan as Outcome;
-use api_types::swarm_images::{IMAGE_ID, KEEPS_IMAGE};
+use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use compose::Warning;
 use compose::stack::{Action, DeployPlan, Step};
 
@@ -13,6 +13,7 @@ use super::survey::Survey;
 use super::{DeployArgs, about};
 use commands::plan;
 use console::session::Session;
+use notation::reason::ImageReason;
 
 /// The path of the difference with which a dry run reports changed credentials.
 const CREDENTIALS: &str = "RegistryAuth";
@@ -62,7 +63,11 @@ pub(super) async fn try_all(
         match action {
             Action::Keep if outcome.diff.is_empty() => {
                 // No update follows that could warn of this.
-                if let Some(note) = outcome.notes.iter().find(|it| it.starts_with(KEEPS_IMAGE)) {
+                let sent = outcome.image_note.as_ref();
+                let mut notes = outcome.notes.iter();
+                let kept =
+                    notes.find(|it| ImageNote::reason_of(it, sent) == Some(ImageReason::Kept));
+                if let Some(note) = kept {
                     let warning = format!("WARNING: {}: {note}", spec.name);
                     session.console.line_err(warning);
                 }

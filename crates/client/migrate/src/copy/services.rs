@@ -11,12 +11,11 @@ use crate::decide::volumes::Users;
 use crate::report::Level;
 use api_types::service::{Service, ServiceCreateResponse, ServiceSpec};
 use api_types::starling::DryRunPlan;
+use api_types::swarm_images::ImageNote;
 use client::{DRY_RUN, Error, Query, Result, escape};
+use notation::reason::ImageReason;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-/// Part of the daemon's remark on each image that it pins, which is expected here.
-const PIN_REMARK: &str = "starling.image.share";
 
 impl Run<'_> {
     pub(super) async fn service(&mut self, migrant: &Migrant<'_>, users: &Users<'_>) -> Result<()> {
@@ -155,7 +154,7 @@ impl Run<'_> {
             .await
         {
             Ok(plan) => {
-                self.remarks(object, plan.notes);
+                self.remarks(object, plan.notes, plan.image_note.as_ref());
                 return Ok(plan
                     .unplaced
                     .into_iter()
@@ -182,13 +181,19 @@ impl Run<'_> {
     async fn write(&mut self, object: &str, exists: bool, spec: &ServiceSpec) -> Result<()> {
         if !self.args.check {
             let answer: ServiceCreateResponse = self.send(&spec.name, exists, spec, &[]).await?;
-            self.remarks(object, answer.warnings.unwrap_or_default());
+            self.remarks(
+                object,
+                answer.warnings.unwrap_or_default(),
+                answer.image_note.as_ref(),
+            );
         }
         Ok(())
     }
 
-    fn remarks(&mut self, object: &str, remarks: Vec<String>) {
-        for remark in remarks.into_iter().filter(|it| !it.contains(PIN_REMARK)) {
+    fn remarks(&mut self, object: &str, mut remarks: Vec<String>, image: Option<&ImageNote>) {
+        // Pinning each copied image is expected here.
+        remarks.retain(|it| ImageNote::reason_of(it, image) != Some(ImageReason::Pinned));
+        for remark in remarks {
             self.report.add(Level::Note, object, remark);
         }
     }

@@ -1,7 +1,7 @@
 //! The one reader of messages, for what arrives without a value: from Docker, from a node or daemon up to 0.3.0, or from
-//! a status in a log format below 5. The texts are those of the releases, so they never change with today's wording.
+//! a record whose released format has only a text. The texts are those of the releases, so they never change with today's wording.
 
-use super::{Code, Field, Reason};
+use super::{Code, Field, ImageReason, Reason};
 
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 
@@ -21,6 +21,51 @@ pub fn task_reason(error: &str) -> Option<Reason> {
     error
         .starts_with("no suitable node")
         .then_some(Reason::NoSuitableNode)
+}
+
+/// The reason in a note or warning about a service.
+pub fn image_reason(note: &str) -> Option<ImageReason> {
+    if note.starts_with("the service keeps its image") {
+        Some(ImageReason::Kept)
+    } else {
+        note.contains("starling.image.share")
+            .then_some(ImageReason::Pinned)
+    }
+}
+
+/// Whether the stored error of a move was reported by `host`.
+pub fn move_failed_on(error: &str, host: &str) -> bool {
+    error.starts_with(&format!("on {host}: "))
+}
+
+/// Whether the stored error of a move says that an operator canceled it.
+pub fn move_was_canceled(error: &str) -> bool {
+    error == "the move was canceled"
+}
+
+/// Whether the stored error of a container's exit says that its host shut down.
+pub fn stopped_with_host(error: &str) -> bool {
+    error == "stopped because its host shuts down"
+}
+
+/// Whether the stored error of a container's exit says that the supervisor stopped it by itself.
+pub fn stopped_by_supervisor(error: &str) -> bool {
+    stopped_with_host(error)
+        || error == "stopped on its host, whose daemon had not come back in time"
+}
+
+/// The code of an invalid argument, if it has one of its own.
+pub fn invalid_code(message: &str) -> Option<Code> {
+    let lacks_address = message.contains("could not choose an IP address to advertise")
+        || message.contains("could not find the system's IP address");
+    // Docker's error names the flag, so there is nothing to add to it.
+    if lacks_address && !message.contains("specify one with --advertise-addr") {
+        Some(Code::NoAdvertiseAddress)
+    } else {
+        message
+            .ends_with("only updates to Labels are allowed")
+            .then_some(Code::Immutable)
+    }
 }
 
 /// The code of a manager's "unavailable" error.
@@ -45,7 +90,7 @@ pub fn code(status: u16, message: &str) -> Option<Code> {
         404 if message.contains("image") => Some(Code::NoSuchImage),
         409 if message.contains("already exists") => Some(Code::AlreadyExists),
         _ if message.contains("= FailedPrecondition") => Some(Code::FailedPrecondition),
-        _ => None,
+        _ => invalid_code(message),
     }
 }
 
@@ -112,21 +157,14 @@ pub fn shell_exit_code(message: &str) -> Option<i32> {
     }
 }
 
-/// Whether the update of a secret was refused because it has other content.
-pub fn is_other_content(message: &str) -> bool {
-    message.ends_with("only updates to Labels are allowed")
+/// The error of a task without the prefix that agents add.
+pub fn without_task_prefix(error: &str) -> &str {
+    error.strip_prefix("task: ").unwrap_or(error)
 }
 
 /// Whether the volume of a request does not exist.
 pub fn is_missing_volume(message: &str) -> bool {
     message.ends_with("no such volume")
-}
-
-/// Whether the daemon could not choose an address to advertise, and does not name the flag that sets one.
-pub fn lacks_address_hint(message: &str, hint: &str) -> bool {
-    (message.contains("could not choose an IP address to advertise")
-        || message.contains("could not find the system's IP address"))
-        && !message.contains(hint)
 }
 
 #[cfg(test)]
@@ -181,6 +219,12 @@ mod tests {
         let twice = "EndpointSpec: duplicate published ports provided";
         assert_eq!(field(twice), Some(Field::Ports));
         assert_eq!(field(taken), None);
+        let changed = "rpc error: code = InvalidArgument desc = only updates to Labels are allowed";
+        assert_eq!(code(400, changed), Some(Code::Immutable));
+        let lost = "could not find the system's IP address";
+        assert_eq!(code(400, lost), Some(Code::NoAdvertiseAddress));
+        let hinted = format!("{lost} - specify one with --advertise-addr");
+        assert_eq!(code(400, &hinted), None);
         assert_eq!(shell_exit_code("exec: permission denied"), Some(126));
         assert_eq!(shell_exit_code("executable file not found"), Some(127));
         assert_eq!(shell_exit_code(taken), None);

@@ -2,6 +2,7 @@
 
 use super::{Planned, Rejected, RequestContext, in_sequence, invalid, not_found};
 use model::control::{ControlError, Written};
+use model::reason::Code;
 use model::{
     Change, Meta, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
     validate,
@@ -46,7 +47,8 @@ pub(super) fn update(
     if spec.name != secret_or_config.spec.name
         || (has_data && spec.data != secret_or_config.spec.data)
     {
-        return invalid("only updates to Labels are allowed");
+        let text = "only updates to Labels are allowed";
+        return Err(Rejected(ControlError::invalid(Code::Immutable, text)));
     }
     let labels = spec.labels.clone();
     let merged = SecretOrConfigSpec {

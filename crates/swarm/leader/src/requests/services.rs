@@ -210,7 +210,10 @@ fn injected_bytes(view: &Store, spec: &ServiceSpec) -> usize {
 
 fn schedule_is_valid(spec: &ServiceSpec) -> Result<(), Rejected> {
     match spec.schedule.as_ref().map(orchestrator::Calendar::of) {
-        Some(Err(why)) => invalid(why),
+        Some(Err(validate::Invalid(text, field))) => {
+            let code = model::reason::Code::InvalidArgument;
+            Err(Rejected(ControlError::InvalidValue { code, field, text }))
+        }
         _ => Ok(()),
     }
 }

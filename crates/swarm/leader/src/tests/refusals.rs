@@ -314,7 +314,10 @@ fn secrets_and_configs() {
         version,
         spec,
     };
-    let labels_only = invalid("only updates to Labels are allowed");
+    let labels_only = ControlError::invalid(
+        model::reason::Code::Immutable,
+        "only updates to Labels are allowed",
+    );
     case.refused(
         update(version, secret_or_config_spec("other", 4)),
         &labels_only,

@@ -21,7 +21,8 @@ fn a_bad_schedule_is_refused() {
     assert!(why.contains("job mode"), "{why}");
     let job = harness.create(scheduled("@daily", Mode::GlobalJob));
     let refusal = harness.update(&job, scheduled("daily", Mode::GlobalJob));
-    assert!(matches!(refusal, Err(ControlError::InvalidArgument(_))));
+    let field = refusal.err().as_ref().and_then(ControlError::field);
+    assert_eq!(field, Some(model::reason::Field::Cron));
 }
 
 #[test]

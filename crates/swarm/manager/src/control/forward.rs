@@ -333,7 +333,9 @@ fn was_not_sent(status: &Status) -> bool {
 /// Converts an error to the gRPC status that is sent to another node.
 pub(crate) fn status(error: &ControlError) -> Status {
     let code = match error {
-        ControlError::InvalidArgument(_) => Code::InvalidArgument,
+        ControlError::InvalidArgument(_) | ControlError::InvalidValue { .. } => {
+            Code::InvalidArgument
+        }
         ControlError::NotFound(_) => Code::NotFound,
         ControlError::AlreadyExists(_) => Code::AlreadyExists,
         ControlError::FailedPrecondition(_) | ControlError::NotManager(_) => {

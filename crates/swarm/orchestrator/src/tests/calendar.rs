@@ -11,7 +11,7 @@ fn calendar(cron: &str, time_zone: &str) -> Result<Calendar, String> {
         ..stored(cron)
     };
     schedule.settle_syntax(None);
-    Calendar::of(&schedule)
+    Calendar::of(&schedule).map_err(|it| it.0)
 }
 
 /// As 0.3.0 stored it.

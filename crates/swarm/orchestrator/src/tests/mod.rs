@@ -11,6 +11,7 @@ mod jobs;
 mod nodes;
 mod random;
 mod reaper;
+mod reason;
 mod replicated;
 mod restart;
 mod rollback;

@@ -221,7 +221,7 @@ impl Cause {
     fn message(self, what: &str) -> String {
         match self {
             Cause::Failure(task, why) => {
-                let why = match why.strip_prefix("task: ").unwrap_or(&why) {
+                let why = match model::reason::released::without_task_prefix(&why) {
                     "" => String::new(),
                     why => format!(": {why}"),
                 };

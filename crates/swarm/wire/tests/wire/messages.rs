@@ -560,3 +560,23 @@ proptest! {
         prop_assert_eq!(model::moves::Report::try_from(pb::Report::from(&report)).unwrap(), report);
     }
 }
+
+#[test]
+fn an_invalid_argument_keeps_its_code_and_field() {
+    use model::reason::{Code, Field};
+    use wire::pb::control::Error;
+    let cron = ControlError::InvalidValue {
+        code: Code::InvalidArgument,
+        field: Some(Field::Cron),
+        text: "no such time".into(),
+    };
+    let changed = ControlError::invalid(Code::Immutable, "only updates to Labels are allowed");
+    for error in [&cron, &changed] {
+        assert_eq!(&ControlError::try_from(Error::from(error)).unwrap(), error);
+    }
+    let of_0_3_0 = Error {
+        code: String::new(),
+        ..Error::from(&changed)
+    };
+    assert_eq!(ControlError::try_from(of_0_3_0).unwrap(), changed);
+}

@@ -2,9 +2,7 @@
 
 use super::{RUNNING, Snapshot, step};
 use api_types::task::Task;
-
-/// The prefix that Docker's daemon adds to errors from its agents.
-const PREFIX: &str = "task: ";
+use notation::reason::released::without_task_prefix;
 
 /// Returns why the previous task in this slot exited, if this task is not running yet.
 pub(super) fn before<'a>(snapshot: &'a Snapshot, task: &Task) -> Option<&'a str> {
@@ -27,7 +25,7 @@ pub(super) fn before<'a>(snapshot: &'a Snapshot, task: &Task) -> Option<&'a str>
 fn reason(task: &Task) -> Option<&str> {
     let err = task.status.err.as_str();
     match task.status.state.as_str() {
-        "failed" | "rejected" if !err.is_empty() => Some(err.strip_prefix(PREFIX).unwrap_or(err)),
+        "failed" | "rejected" if !err.is_empty() => Some(without_task_prefix(err)),
         "failed" | "rejected" => Some("failed"),
         "complete" => Some("exited by itself with code 0"),
         _ => None,
