@@ -4,6 +4,7 @@ mod architecture;
 mod dependencies;
 mod manual;
 mod messages;
+mod openapi;
 mod promises;
 mod prose;
 mod support;

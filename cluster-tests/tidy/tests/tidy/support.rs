@@ -12,6 +12,7 @@ const GENERATED: &[&str] = &[
     "node_modules",
     "package-lock.json",
     "dashboard/dist",
+    "reference/openapi.json",
 ];
 
 /// Root of the checkout.

@@ -9,6 +9,12 @@ use api_types::audit::{AuditList, AuditRecord};
 use http::Response;
 use model::control::Query;
 
+/// Route `system.audit`: Returns the records of an audit log.
+/// - Query `scope` (`String`): `swarm` or `local`. The default is `swarm` on a manager.
+/// - Query `since` (`String`): The earliest time, as for events.
+/// - Query `until` (`String`): The latest time, as for events.
+/// - Query `user` (`String`): Only the records of this user.
+/// - Response 200 (`audit::AuditList`)
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let since = point(call.query.get("since"))?.map_or(i64::MIN, |at| at.0);
     let until = point(call.query.get("until"))?.map_or(i64::MAX, |at| at.0);

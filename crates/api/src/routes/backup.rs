@@ -23,17 +23,31 @@ const MAX_RECIPIENTS: usize = 32;
 /// The default time that a recovery waits for its nodes. They return within seconds unless something must be repaired.
 const NODE_WAIT: Duration = Duration::from_secs(120);
 
+/// Route `swarm.backup`: Returns an unencrypted backup of the swarm's state.
+/// - Query `stale` (`bool`): Uses this manager's copy of the state, which needs no quorum and may be outdated.
+/// - Response 200 (`application/octet-stream`)
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let archive = call.api.swarm.backup(call.query.boolean("stale")?).await?;
     let chunks = stream::iter([Ok(archive.into())]);
     Ok(body::stream("application/octet-stream", chunks))
 }
 
+/// Route `swarm.backup_saved`: Records that a client has stored a backup.
+/// - Response 204
+///
+/// Route `swarm.remove_schedule`: Removes the schedule of backups.
+/// - Response 204
+///
+/// Route `swarm.run_backup`: Starts a scheduled backup now.
+/// - Response 204
 pub(crate) async fn change(call: Call, change: BackupChange) -> Result<Response<Body>, ApiError> {
     call.api.write(Write::Backup(change)).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
+/// Route `swarm.schedule_backup`: Sets the schedule of backups.
+/// - Body (`backup::Schedule`)
+/// - Response 204
 pub(crate) async fn set_schedule(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: types::Schedule = read_json(&call.headers, call.body).await?;
     let every = Duration::from_nanos(u64::try_from(asked.every).unwrap_or(0));
@@ -68,6 +82,8 @@ pub(crate) async fn set_schedule(call: Call) -> Result<Response<Body>, ApiError>
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
+/// Route `swarm.backup_schedule`: Returns the schedule of backups and its progress.
+/// - Response 200 (`backup::ScheduleStatus`)
 pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
     let cluster = cluster(&call.api).await?;
     let backups = &cluster.backups;
@@ -100,6 +116,16 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
     }))
 }
 
+/// Route `swarm.restore`: Makes this host the manager of the swarm in an unencrypted backup.
+/// - Query `listenAddr` (`Required<String>`): As in `POST /swarm/init`, such as `0.0.0.0:2377`.
+/// - Query `advertiseAddr` (`String`): As in `POST /swarm/init`.
+/// - Query `dataPathAddr` (`String`): As in `POST /swarm/init`.
+/// - Query `availability` (`String`): `active`, `pause` or `drain`.
+/// - Query `clone` (`bool`): Creates a new swarm from the backup instead of recovering the old one.
+/// - Query `nodeWait` (`u64`): Seconds that a recovery waits for its nodes; 120 by default.
+/// - Query `dryRun` (`bool`): Changes nothing.
+/// - Body (`application/octet-stream`)
+/// - Response 200 (`backup::Restored`)
 pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
     let query = &call.query;
     let node_wait = query.number("nodeWait")?;
@@ -141,6 +167,8 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&restored))
 }
 
+/// Route `swarm.restore_status`: Returns what is left of a restore.
+/// - Response 200 (`backup::RestoreStatus`)
 pub(crate) async fn restore_status(call: Call) -> Result<Response<Body>, ApiError> {
     let (cluster, nodes) = state(&call.api).await?;
     Ok(json(&status(&cluster, &nodes)))

@@ -20,6 +20,8 @@ const REMOVED: &str = "removed";
 /// The slots of one service whose volumes' names are expanded. A job may have a million.
 const MAX_SLOTS: u64 = 1_000;
 
+/// Route `volume.release_claim`: Releases a volume's claim. To remove a copy, use `DELETE /nodes/NODE/engine/volumes/NAME`.
+/// - Response 204
 pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let write = Write::ReleaseClaim(volume.into());
     call.api.write(write).await?;

@@ -84,7 +84,9 @@ pub(super) fn new_mark(api: &Api) -> TaskId {
     format!("{:032x}", api.host.random()).into()
 }
 
-/// Gives the claim to the copy on the node that the request names, even if others are newer.
+/// Route `volume.claim`: Gives the claim to the copy on a node, even if others are newer.
+/// - Query `node` (`Required<String>`): The node that has the copy.
+/// - Response 204
 pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let node = match call.query.get("node") {
         "" => return Err(ApiError::bad_request("name the node that has the copy")),

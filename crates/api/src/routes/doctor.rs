@@ -8,7 +8,8 @@ use http::Response;
 use model::control::{ControlError, Query};
 use model::doctor::{Diagnosis, Finding};
 
-/// Takes some seconds, and changes nothing.
+/// Route `swarm.doctor`: Looks for problems between the hosts. It takes some seconds, and changes nothing.
+/// - Response 200 (`starling::Diagnosis`)
 pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
     let found = call.api.swarm.query(Query::Diagnosis).await;
     let diagnosis = match found {

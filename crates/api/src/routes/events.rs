@@ -40,6 +40,13 @@ const JSON_SEQUENCE: &str = "application/json-seq";
 /// The content types that a client may choose. The others have one event on each line, like the default.
 const CONTENT_TYPES: [&str; 3] = ["application/x-ndjson", "application/jsonl", JSON_SEQUENCE];
 
+/// Route `system.events`: On a manager, the filter `type=task` selects events of tasks, which are not sent otherwise.
+/// Service events have the attributes `canary.old` and `canary.new`. A stream that follows an index ends, without an error,
+/// instead of skipping events: when its manager has missed some or is demoted, or when the reader is too slow. Connect
+/// again with the last index.
+/// - Query `sinceIndex` (`u64`): Continues after this `Starling.Index`, on any manager.
+/// - Response 200 (`events::Event`): A stream of events.
+/// - Response 410 (`ErrorResponse`): The events after `sinceIndex` are no longer kept: list the objects again.
 pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
     let since = point(call.query.get("since"))?.map(|t| t.0);

@@ -40,6 +40,8 @@ pub(crate) async fn create(call: Call, container: &str) -> Result<Response<Body>
     ))
 }
 
+/// Route `exec.start`: A second request reconnects to the exec, and returns the last 64 KiB of undelivered output.
+/// - Response 200 (`*/*`): The output, as in Docker.
 pub(crate) async fn start(mut call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let engine = call.engine()?;
     let hijack = Hijack::of(&mut call);

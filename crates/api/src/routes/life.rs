@@ -151,7 +151,10 @@ pub(crate) async fn rename(call: Call, name: &str) -> HandlerResult {
     Err(ApiError::new(status, error.to_string()))
 }
 
-/// A Starling extension, for updates without downtime.
+/// Route `container.take_over`: Lets a container take over from the one that it succeeds, for an update without downtime.
+/// Create it with the annotation `starling.succeeds=ID`, where `ID` is the full ID of the old one, and start it first. If
+/// either container exits, the other one serves.
+/// - Response 204
 pub(crate) async fn take_over(call: Call, name: &str) -> HandlerResult {
     call.engine()?.take_over(name).await?;
     done()

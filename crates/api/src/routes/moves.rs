@@ -10,6 +10,10 @@ use http::{Response, StatusCode};
 use model::control::{Query, Write};
 use model::moves::Move;
 
+/// Route `volume.move`: Starts to move a claimed volume. Follow it in the claim's `Move` in `GET /volumes?claims=1`.
+/// - Query `node` (`String`): The target. Without it, the scheduler chooses one.
+/// - Query `avoid` (`Vec<String>`): Nodes that the scheduler must not choose.
+/// - Response 202 (`IdResponse`): The move's ID.
 pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let target = match call.query.get("node") {
         "" => None,
@@ -36,6 +40,8 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     Ok(body::json_with(StatusCode::ACCEPTED, &IdResponse { id }))
 }
 
+/// Route `volume.cancel_move`: Cancels the move of a volume.
+/// - Response 204
 pub(crate) async fn cancel(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     call.api.write(Write::CancelMove(volume.into())).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))

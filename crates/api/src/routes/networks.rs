@@ -210,6 +210,9 @@ pub(super) async fn find(api: &Api, text: &str, scope: &str) -> Result<Network, 
     }
 }
 
+/// Route `network.create`: Creates a network. Only a network of the swarm has a dry run.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let engine = call.engine();
     let asked: CreateRequest = read_json(&call.headers, call.body).await?;

@@ -46,6 +46,10 @@ impl Target {
     }
 }
 
+/// Route `node.forward`: Sends the request to `path` of a node's API, as in `GET /nodes/NODE/engine/containers/ID/top`. The
+/// node admits only the routes that managers may use. Viewers and deployers may ping it, and inspect and measure the
+/// containers of tasks; deployers may also use `top` and exec.
+/// - Response 200 (`*/*`): The node's response, with its status.
 pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let target = Target::of(&call.uri).ok_or_else(|| {
         ApiError::not_found("page not found").with_code(model::reason::Code::NoSuchRoute)

@@ -71,12 +71,18 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&nodes))
 }
 
+/// Route `node.inspect`: Returns a node.
+/// - Response 200 (`swarm::Node`)
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let node = find(&call.api, id).await?;
     let tls = tls(&call.api).await?;
     Ok(json(&convert::node(&node, tls(&node))))
 }
 
+/// Route `node.update`: Updates a node.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Body (`swarm::NodeSpec`)
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let version = call.query.version("node")?;
     let dry_run = call.query.boolean("dryRun")?;

@@ -73,6 +73,13 @@ pub(crate) async fn inspect(
     })
 }
 
+/// Route `secret.create`: Creates a secret.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
+///
+/// Route `config.create`: Creates a config.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn create(
     call: Call,
     kind: SecretOrConfigKind,
@@ -109,6 +116,13 @@ pub(crate) async fn create(
     }
 }
 
+/// Route `secret.update`: Updates a secret.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
+///
+/// Route `config.update`: Updates a config.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn update(
     call: Call,
     kind: SecretOrConfigKind,

@@ -16,12 +16,17 @@ use std::sync::Arc;
 /// How often a restart is tried when the service is changed concurrently.
 const RESTART_TRIES: u32 = 5;
 
+/// Route `service.history`: Lists a service's revisions, oldest first.
+/// - Response 200 (`Vec<starling::Revision>`)
 pub(crate) async fn history(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let service = find(&call.api, id).await?;
     Ok(json(&convert::history(&service)))
 }
 
-/// Lets an update continue beyond its canaries. With `revision`, only if no other update has replaced that one.
+/// Route `service.promote`: Lets an update continue beyond its canaries.
+/// - Query `revision` (`u64`): Promotes only if no other update has replaced this revision.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`starling::DryRunPlan`): The body is empty without `dryRun`.
 pub(crate) async fn promote(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let (revision, dry_run) = (
         call.query.number("revision")?,
@@ -48,7 +53,9 @@ pub(crate) async fn promote(call: Call, id: &str) -> Result<Response<Body>, ApiE
     Ok(body::empty(StatusCode::OK))
 }
 
-/// Restarts all tasks (like `service update --force`), or the named ones.
+/// Route `service.restart`: Restarts all tasks (like `service update --force`), or the named ones.
+/// - Body (`Option<starling::RestartRequest>`)
+/// - Response 200
 pub(crate) async fn restart(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let request: Option<RestartRequest> = read_json_if_any(&call.headers, call.body).await?;
     let request = request.unwrap_or_default();
@@ -113,7 +120,10 @@ async fn tasks_of(
     Ok(ids)
 }
 
-/// Responds with the moves that will happen, or that would happen in a dry run.
+/// Route `service.rebalance`: Spreads the tasks of replicated services over the nodes again.
+/// - Query `dryRun` (`bool`): Moves nothing.
+/// - Body (`Option<starling::RebalanceRequest>`)
+/// - Response 200 (`starling::RebalanceResponse`): The moves that will happen, or that would happen in a dry run.
 pub(crate) async fn rebalance(call: Call) -> Result<Response<Body>, ApiError> {
     let request: Option<RebalanceRequest> = read_json_if_any(&call.headers, call.body).await?;
     let mut ids = Vec::new();

@@ -71,6 +71,12 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
     })
 }
 
+/// Route `service.update`: Updates a service. Raising `TaskTemplate.ForceUpdate` starts a run of a scheduled job.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
+/// - Query `revision` (`u64`): With `rollback=previous`, the revision to return to.
+/// - Body (`service::ServiceSpec`)
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let params = params(&call)?;
     let service = find(&call.api, id).await?;

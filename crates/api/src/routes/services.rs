@@ -95,6 +95,8 @@ async fn count(
     Ok(services.iter().map(count).collect())
 }
 
+/// Route `service.inspect`: Returns a service.
+/// - Response 200 (`service::Service`)
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let defaults = call.query.boolean("insertDefaults")?;
     let (service, cluster) = tokio::join!(find(&call.api, id), super::swarm::cluster(&call.api));
@@ -116,6 +118,11 @@ fn with_freeze(
     shown
 }
 
+/// Route `service.create`: Creates a service.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
+/// - Body (`service::ServiceSpec`)
+/// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let auth = auth::of_service(&call.headers)?;
     let mut sent: json_service::ServiceSpec = read_json(&call.headers, call.body).await?;

@@ -30,6 +30,8 @@ pub(super) fn availability(text: &str) -> Result<Availability, ApiError> {
         .ok_or_else(|| ApiError::bad_request(format!("invalid Availability: {text:?}")))
 }
 
+/// Route `swarm.inspect`: Returns the swarm.
+/// - Response 200 (`swarm::Swarm`)
 pub(crate) async fn inspect(call: Call) -> Result<Response<Body>, ApiError> {
     let cluster = cluster(&call.api).await?;
     let swarm = &call.api.swarm;
@@ -87,7 +89,9 @@ fn set_autolock(api: &Api, spec: &mut ClusterSpec, on: bool, rotate: bool) {
     spec.unlock_key = on.then(|| kept.unwrap_or_else(|| api.swarm.new_unlock_key()));
 }
 
-/// Creates a join token that applies labels to the nodes that use it.
+/// Route `swarm.create_token`: Creates a join token that applies labels to the nodes that use it.
+/// - Body (`starling::Token`)
+/// - Response 201 (`starling::Token`)
 pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: Token = read_json(&call.headers, call.body).await?;
     if !asked.token.is_empty() {
@@ -118,6 +122,8 @@ pub(crate) async fn create_token(call: Call) -> Result<Response<Body>, ApiError>
     Ok(json_with(StatusCode::CREATED, &answer))
 }
 
+/// Route `swarm.remove_token`: Removes a named join token.
+/// - Response 204
 pub(crate) async fn remove_token(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let write = Write::RemoveToken { name: name.into() };
     call.api.write(write).await?;
@@ -214,6 +220,9 @@ pub(crate) async fn join(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(body::empty(StatusCode::OK))
 }
 
+/// Route `swarm.change_address`: Changes this node's addresses, or names a manager to try.
+/// - Body (`starling::AddressRequest`)
+/// - Response 200
 pub(crate) async fn change_address(call: Call) -> Result<Response<Body>, ApiError> {
     let request: AddressRequest = read_json(&call.headers, call.body).await?;
     if request == AddressRequest::default() {
@@ -230,6 +239,11 @@ pub(crate) async fn leave(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(body::empty(StatusCode::OK))
 }
 
+/// Route `swarm.update`: Updates the swarm. The present root as `SigningCACert` aborts a rotation of the CA, and a
+/// `ForceRotate` of 0 leaves the CA unchanged.
+/// - Query `skipAbsentNodes` (`bool`): Finishes a rotation of the CA without the nodes that are down.
+/// - Body (`swarm::Spec`)
+/// - Response 200
 pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
     let mut version = call.query.version("swarm")?;
     let rotate_unlock_key = call.query.boolean("rotateManagerUnlockKey")?;

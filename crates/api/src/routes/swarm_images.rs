@@ -7,6 +7,8 @@ use api_types::swarm_images::SwarmImage;
 use http::Response;
 use model::control::Query;
 
+/// Route `swarm.images`: Lists the images of services, with the nodes that hold them.
+/// - Response 200 (`Vec<swarm_images::SwarmImage>`)
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let found = call.api.swarm.query(Query::Images(None)).await?;
     let images = found.images.into_iter().map(|image| SwarmImage {

@@ -119,6 +119,8 @@ async fn nodes(call: &Call, references: Vec<&str>) -> Result<Option<Vec<NodeId>>
     Ok((!references.is_empty()).then_some(ids))
 }
 
+/// Route `task.inspect`: Returns a task.
+/// - Response 200 (`task::Task`)
 pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let found = find(&call.api, id).await?;
     let mut tasks = [with_reason(&found)];

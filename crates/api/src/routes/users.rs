@@ -25,6 +25,8 @@ const MAX_EXPIRY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The length limit of a DNS name, in bytes.
 const MAX_HOST_LEN: usize = 253;
 
+/// Route `user.whoami`: Returns the caller's name and rights.
+/// - Response 200 (`user::Caller`)
 pub(crate) fn whoami(call: &Call) -> Response<Body> {
     let actor = &call.api.actor;
     json(&out::Caller {
@@ -33,16 +35,23 @@ pub(crate) fn whoami(call: &Call) -> Response<Body> {
     })
 }
 
+/// Route `user.list`: Lists the users.
+/// - Response 200 (`Vec<user::User>`)
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let cluster = cluster(&call.api).await?;
     Ok(json(&Vec::from_iter(cluster.users.list.iter().map(shown))))
 }
 
+/// Route `user.inspect`: Returns a user.
+/// - Response 200 (`user::User`)
 pub(crate) async fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let cluster = cluster(&call.api).await?;
     Ok(json(&shown(find(&cluster, name)?)))
 }
 
+/// Route `user.create`: Creates a user and its certificate. Users connect to `Starling.APIPort` of the swarm's spec.
+/// - Body (`user::UserCreateRequest`)
+/// - Response 201 (`user::UserCredentials`)
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let request: UserCreateRequest = read_json(&call.headers, call.body).await?;
     let grant = grant(&request.name, request.spec)?;
@@ -69,6 +78,10 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     }
 }
 
+/// Route `user.update`: Replaces a user's rights.
+/// - Query `version` (`Required<u64>`): The `Version.Index` that was read.
+/// - Body (`user::UserSpec`)
+/// - Response 200
 pub(crate) async fn update(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let version = call.query.version("user")?;
     let grant = grant(name, read_json(&call.headers, call.body).await?)?;
@@ -77,6 +90,9 @@ pub(crate) async fn update(call: Call, name: &str) -> Result<Response<Body>, Api
     Ok(body::empty(StatusCode::OK))
 }
 
+/// Route `user.renew`: Replaces a user's certificate.
+/// - Body (`user::CertificateRequest`)
+/// - Response 200 (`user::UserCredentials`)
 pub(crate) async fn renew(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let request: CertificateRequest = read_json(&call.headers, call.body).await?;
     let cluster = cluster(&call.api).await?;
@@ -96,6 +112,8 @@ pub(crate) async fn renew(call: Call, name: &str) -> Result<Response<Body>, ApiE
     Ok(json(&issued.answer))
 }
 
+/// Route `user.remove`: Removes a user.
+/// - Response 204
 pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     write(&call.api, call.login.as_deref(), name, UserAction::Remove).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))

@@ -125,6 +125,11 @@ fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
     }
 }
 
+/// Route `volume.export`: Returns a volume's files.
+/// - Query `node` (`String`): The node that has the volume. The default is the node of its claim, or else this host.
+/// - Query `noClaim` (`bool`): Ignores the volume's claim.
+/// - Query `live` (`bool`): Exports the volume although it is being written.
+/// - Response 200 (`application/x-tar`)
 pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     if let Some(to) = Destination::of(&call, name)
         .await?
@@ -139,6 +144,13 @@ pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, Api
     Ok(container_files::tar(tar))
 }
 
+/// Route `volume.import`: Fills a volume from an archive. In a swarm, it also claims the volume.
+/// - Query `node` (`String`): The node that has the volume. The default is the node of its claim, or else this host.
+/// - Query `noClaim` (`bool`): Ignores the volume's claim, and makes none.
+/// - Query `force` (`bool`): Replaces the volume's files, and takes the claim from a node that is lost.
+/// - Query `label` (`Vec<String>`): Labels of the volume, each as `KEY=VALUE`.
+/// - Body (`application/x-tar`)
+/// - Response 200 (`starling::VolumeImported`)
 pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     if !matches!(call.peer, Peer::Manager { .. }) {
         call.headers.remove(MARK_HEADER);

@@ -33,6 +33,10 @@ fn has_labels(filters: &Filters, volume: &Volume) -> bool {
     filters.labels("label", labels) && without
 }
 
+/// Route `volume.list`: Lists volumes.
+/// - Query `claims` (`bool`): On a manager, adds `Starling.Claims` and `Starling.Copies`.
+/// - Query `services` (`bool`): With `claims`, adds the services that mount each claimed volume.
+/// - Response 200 (`volume::VolumeList`)
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&LIST_FILTERS)?;
     let dangling = filters.boolean("dangling").map_err(bad)?;
@@ -131,6 +135,9 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
 const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
 /// Removes unused anonymous volumes and, with `all`, unused named volumes too.
+///
+/// Route `volume.prune`: The response warns about the volumes that were kept for the swarm.
+/// - Response 200 (`volume::VolumePruneResponse`)
 pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&PRUNE_FILTERS)?;
     let all = filters.boolean("all").map_err(bad)?.unwrap_or(false);

@@ -6,7 +6,7 @@ use crate::macros::go_json;
 go_json! {
     /// The records of one log, oldest first.
     pub struct AuditList {
-        /// `swarm` for the cluster's log, or `local` for the host's.
+        /// `swarm` or `local`: the cluster's log or the host's.
         scope: String = "Scope",
         records: Vec<AuditRecord> = "Records",
     }

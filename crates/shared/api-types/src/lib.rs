@@ -63,9 +63,9 @@ macros::go_json! {
     /// The body of every error response.
     pub struct ErrorResponse {
         message: String = "message",
-        /// Starling's addition: why the request failed. Read [`ErrorResponse::known_code`].
+        /// Starling's addition: why the request failed, a [`notation::reason::Code`]. Read [`ErrorResponse::known_code`].
         code: String = "code" omitempty,
-        /// Starling's addition: the field that is wrong. Read [`ErrorResponse::known_field`].
+        /// Starling's addition: the field that is wrong, a [`notation::reason::Field`]. Read [`ErrorResponse::known_field`].
         field: String = "field" omitempty,
     }
 

@@ -24,7 +24,7 @@ go_json! {
 
     /// The progress of a schedule, only in responses.
     pub struct ScheduleStatus {
-        /// Absent while the job is stopped or frozen, and for a moment after the schedule was set.
+        /// Absent while the job is stopped or frozen, and for a moment after the schedule was set. In the past while a run waits.
         next_run: Option<Timestamp> = "NextRun" omitempty,
         last_run: Option<JobRun> = "LastRun" omitempty,
         /// When the latest successful run ended.
@@ -39,7 +39,7 @@ go_json! {
         /// Absent if a client forced the run.
         scheduled_at: Option<Timestamp> = "ScheduledAt" omitempty,
         started_at: Timestamp = "StartedAt",
-        /// `running`, `succeeded`, `failed`, `timed out`, `stopped` or `unknown`.
+        /// `running`, `succeeded`, `failed`, `timed out`, `stopped` or `unknown`, which follows a restore.
         state: String = "State",
     }
 

@@ -87,7 +87,7 @@ go_json! {
         started_at: Option<Timestamp> = "StartedAt" omitempty,
         completed_at: Option<Timestamp> = "CompletedAt" omitempty,
         message: String = "Message" omitempty,
-        /// Starling's addition: why the update waits. Read [`UpdateStatus::waits_for`].
+        /// Starling's addition: why the update waits, a [`notation::reason::Reason`]. Read [`UpdateStatus::waits_for`].
         reason: String = "Reason" omitempty,
     }
 

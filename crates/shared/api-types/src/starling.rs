@@ -61,7 +61,7 @@ pub const STOP_DELAY_LABEL: &str = "starling.stop-delay";
 pub const WAIT_FOREVER: i64 = -1;
 
 go_json! {
-    /// Part of a service's spec.
+    /// Part of a service's spec. An update keeps the values that it omits, and `null` clears one.
     pub struct StarlingServiceSpec {
         /// Nanoseconds without progress after which an update has failed.
         progress_deadline: Change<i64> = "ProgressDeadline" omitempty,
@@ -71,14 +71,19 @@ go_json! {
         drain_period: Change<i64> = "DrainPeriod" omitempty,
         /// Set while the service is stopped.
         stopped: Change<Stopped> = "Stopped" omitempty,
+        /// When a job runs.
         schedule: Change<Schedule> = "Schedule" omitempty,
+        /// Whether tasks may be moved, slowly, to nodes that joined later.
         auto_rebalance: Change<bool> = "AutoRebalance" omitempty,
+        /// The devices of the host that the containers get.
         devices: Change<Vec<Device>> = "Devices" omitempty,
+        /// Whether the containers are privileged.
         privileged: Change<bool> = "Privileged" omitempty,
+        /// The secrets that are passed in environment variables.
         secret_env: Change<Vec<SecretEnv>> = "SecretEnv" omitempty,
         /// The dependencies that the first start and each update wait for.
         depends_on: Change<Vec<ServiceDependency>> = "DependsOn" omitempty,
-        /// Nanoseconds that tasks wait for a node that is down, or [`WAIT_FOREVER`].
+        /// Nanoseconds that tasks wait for a node that is down, or -1 ([`WAIT_FOREVER`]) to wait forever.
         host_wait: Change<i64> = "HostWait" omitempty,
     }
 
@@ -144,7 +149,8 @@ go_json! {
         /// The revision that a rollback without a number targets. It is the current revision if the last change did not
         /// create a new one, and 0 if there is none.
         rollback_to: u64 = "RollbackTo" omitempty,
-        /// `starting`, `healthy` or `failed`, until the current revision is promoted.
+        /// `starting`, `healthy` or `failed`, until the current revision is promoted. `UpdateStatus.State` is `updating` while
+        /// the canaries start or are monitored, and `paused` once they are healthy or have failed.
         canary: String = "Canary" omitempty,
         /// The ID to which the image is pinned, if it was built or loaded on a manager.
         image_id: String = "ImageID" omitempty,
@@ -165,7 +171,7 @@ go_json! {
     pub struct RevisionSummary {
         number: u64 = "Number",
         created_at: Timestamp = "CreatedAt",
-        /// `create`, `update`, `rollback`, `rollback to N` or `failed update`.
+        /// One of `create`, `update`, `rollback`, `rollback to N` or `failed update`.
         cause: String = "Cause",
         image: String = "Image",
     }
@@ -245,7 +251,7 @@ go_json! {
 
     /// A volume on some node that has or once had a claim.
     pub struct VolumeCopy {
-        /// Its name on that node, which differs from `volume` if it is retired.
+        /// Its name on that node, which differs from `Volume` if it is retired.
         name: String = "Name",
         volume: String = "Volume",
         /// `claimed`, `retired`, `released`, or `unclaimed` for one that may be the current copy but lacks the claim.
@@ -269,9 +275,9 @@ go_json! {
         to: String = "To",
         /// The target's ID, if the move has failed in a way that another target may avoid.
         avoid: String = "Avoid" omitempty,
-        /// `waiting`, `copying`, `stopping`, `finishing`, `starting`, `done` or `failed`.
+        /// `waiting`, `copying`, `stopping`, `finishing`, `starting`, `done` or `failed`. The last two are final.
         phase: String = "Phase",
-        /// The bytes that the current or last copy has received, of `total` if that is known.
+        /// The bytes that the current or last copy has received, of `Total` if that is known.
         bytes: u64 = "Bytes",
         total: u64 = "Total",
         /// Why it failed, or what is wrong although it is done.
@@ -403,7 +409,7 @@ go_json! {
 
     /// A problem that a check found.
     pub struct Finding {
-        /// `error` when it breaks services now, else `warning`.
+        /// `error` or `warning`. An error breaks services now.
         severity: String = "Severity",
         /// The name of the check, such as `tunnels` or `clocks`.
         check: String = "Check",

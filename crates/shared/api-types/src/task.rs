@@ -37,7 +37,7 @@ go_json! {
         state: String = "State" omitempty,
         message: String = "Message" omitempty,
         err: String = "Err" omitempty,
-        /// Starling's addition: why the task waits. Read [`TaskStatus::waits_for`].
+        /// Starling's addition: why the task waits, a [`notation::reason::Reason`]. Read [`TaskStatus::waits_for`].
         reason: String = "Reason" omitempty,
         container_status: Option<ContainerStatus> = "ContainerStatus" omitempty,
         port_status: PortStatus = "PortStatus",

@@ -28,7 +28,10 @@ pub(crate) async fn distribution(call: Call, name: &str) -> Result<Response<Body
     }))
 }
 
-/// A Starling extension. Docker's CLI queries registries itself, but Starling's only talks to the daemon.
+/// Route `registry.manifest`: Returns a manifest from its registry. Docker's CLI queries registries itself, but Starling's
+/// only talks to the daemon. Credentials are sent in `X-Registry-Auth`.
+/// - Query `insecure` (`bool`): Allows a registry without trusted TLS.
+/// - Response 200 (`image::RemoteManifest`)
 pub(crate) async fn manifest(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let access = access(&call)?;
     let found = call.api.images.remote_manifest(name, &access).await;
@@ -43,7 +46,10 @@ pub(crate) async fn manifest(call: Call, name: &str) -> Result<Response<Body>, A
     }))
 }
 
-/// A Starling extension, for `manifest push`.
+/// Route `registry.push_list`: Pushes a list of manifests, for `manifest push`. Credentials are sent in `X-Registry-Auth`.
+/// - Query `insecure` (`bool`): Allows a registry without trusted TLS.
+/// - Body (`Vec<image::RemoteManifest>`)
+/// - Response 200 (`image::Descriptor`)
 pub(crate) async fn push_list(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let access = access(&call)?;
     let sent: Vec<out::RemoteManifest> = read_json(&call.headers, call.body).await?;
