@@ -2,6 +2,29 @@
 //!
 //! This crate knows nothing of the kernel, Raft or scheduling; it reaches the host and the cluster through the traits
 //! in [`backend`]. Unimplemented features respond with 501 and a message that names them.
+//!
+//! # Invariants
+//!
+//! Every request is identified and admitted in one place, by the route table. The router finds the request's route in
+//! `ROUTES` and calls `peer::admit` before the request is handled, forwarded or upgraded. A client of the host's
+//! sockets may use every route. A manager's tunnel may use only routes marked `Tunnel`: those of volume archives and of
+//! the removal of a copy, and those of containers that belong to tasks. A forwarded request is admitted again on the
+//! node that receives it.
+//!
+//! Every list, map and string of a JSON body has a limit (`api::limits`), which is checked before the body is decoded,
+//! so a new field has one too. `model::validate::size` limits a service's totals. Work on a request is at most n log n
+//! in its size.
+//!
+//! Limits apply only to new or changed values. An update is compared with the stored specs (`body::Update`).
+//!
+//! Handlers write the newest fields and those of 1.50. The router derives other versions from one table
+//! (`version::history`). A handler tests the version only for values, and for what is costly to compute.
+//!
+//! The router records requests in the host's audit log (`router::audit`), by their route, so a handler need not.
+//!
+//! A user's role is read from the leader for each request, and `router::roles` lists what it opens; every other route
+//! is for admins. A forwarded request is judged by the route that it has on the node. Losing rights closes the user's
+//! connections (`login`), so no handler has to end its own stream.
 #![forbid(unsafe_code)]
 
 mod address;

@@ -1,4 +1,4 @@
-//! What it takes to start one large service: the table of `docs/reference/performance.md`.
+//! What it takes to start one large service, by the number of workers.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

@@ -1,5 +1,25 @@
 //! Real daemons under faults, while clients write and an operator takes backups and rotates keys. `scripts/soak cluster`
-//! runs it; `docs/contributing.md` says what it checks.
+//! runs it.
+//!
+//! Six clients read, create, update and remove configs through all managers. Meanwhile a service is updated, backups are
+//! made, and the unlock key, the join tokens and the CA are rotated. One or two faults at a time last for 1 to 8 s, and
+//! hit the leader more often than other hosts:
+//!
+//! - A daemon gets SIGKILL or SIGSTOP. At the end, all daemons are killed at once. `scripts/try-power-loss` covers the
+//!   loss of unsynced data.
+//! - nftables drops the packets from or to one host.
+//! - A host's own ext4 on a loop device is limited to 10 writes per second, or filled.
+//! - One daemon's wall clock moves by up to 50 minutes, and back. This works only on x86-64.
+//!
+//! The run fails unless all of this holds:
+//!
+//! - The history is linearizable. It includes reads after the last restart, and the content of each backup, which a
+//!   spare host restores.
+//! - No daemon exits or panics, the swarm recovers within 90 s after each fault, and no replaced key or token returns.
+//! - Each kind of fault took effect, and each kind of operation succeeded.
+//! - Memory, descriptors and disk stay flat: the median of the last quarter exceeds that of the second by at most 10%
+//!   plus 8 MiB or 16 descriptors. Memory counts on the manager and the worker that are not killed before the end. Runs
+//!   under 10 minutes only print this.
 #![forbid(unsafe_code)]
 
 mod backups;

@@ -1,4 +1,7 @@
 //! A deployer's view of the API: its own stacks, what is shared with them, and the nodes.
+//!
+//! A deployer's handlers get filtered backends and no engine, so a route that is opened to it shows no other stack. The
+//! leader's refusals name a service only if `RequestContext::may_name` allows it.
 
 pub(crate) mod exec;
 mod swarm;

@@ -2,6 +2,16 @@
 //!
 //! [`Builder::solve`] creates the layers, and [`Builder::export`] writes them to the outputs. The client is a
 //! [`Session`] and listens to [`Progress`]; this crate does not know the transport. `docs/reference/builds.md` is the user's manual.
+//!
+//! # Invariants
+//!
+//! A build's layers are drafts in `images/tmp` until one sync, shared by many steps, admits them to the store. The
+//! index lists only synced layers, so a crash loses the most recent steps but corrupts none. The contents of cache
+//! mounts are not synced.
+//!
+//! A step's container has no record, so the next daemon removes it.
+//!
+//! The builder opens and holds its layers before the first image collection.
 #![forbid(unsafe_code)]
 
 mod attributes;

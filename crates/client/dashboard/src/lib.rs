@@ -4,6 +4,9 @@
 //! Every user of the machine and every page in the browser can reach loopback. So only the static files are public, and
 //! the rest needs a token, which the page gets for a one-time code. There is no cookie, because browsers send cookies
 //! to every port of a host.
+//!
+//! Only the embedded files are pages, and only they are public. Headers pass between the browser and the daemon by
+//! allow-lists.
 #![forbid(unsafe_code)]
 
 mod answer;

@@ -2,6 +2,11 @@
 //!
 //! `survey` reads both swarms, `decide` derives what to copy without any I/O, and `copy` does it. The command keeps no
 //! state: each run compares the two swarms, and each write is atomic, so a run can be interrupted and repeated.
+//!
+//! An import sees the end of its archive only after Docker has confirmed that no writer started.
+//!
+//! Only `migrate::docker` has a client for Docker. It offers reads, and an exec of `cat` that needs the user's flag as
+//! an argument.
 #![forbid(unsafe_code)]
 
 mod copy;

@@ -1,5 +1,8 @@
 //! GPUs and other devices by the Container Device Interface (CDI): a vendor's files say what a container needs to use
 //! each device. They are read at each start, because an upgrade of the driver rewrites them.
+//!
+//! A hook never gets the container's environment, because it runs as the host's root on the image's files. Its time is
+//! limited, and its process group is killed when it ends.
 
 mod edits;
 mod file;

@@ -21,6 +21,19 @@
 //! # After a restart
 //! After a daemon restart, the supervisor's containers are adopted. After a supervisor restart, the new one kills the
 //! old one's containers and reports them as exited. After a reboot, containers that were running have exit code 255.
+//!
+//! # Invariants
+//!
+//! Each container has one authoritative record file. At startup, only data marked as unfinished or removed is deleted.
+//! Nothing is deleted because something else is missing or unreadable. sled holds only the agent's journal, which is
+//! safe to lose.
+//!
+//! Runs are numbered, so the exit of an earlier run never ends a later one. A run starts and ends under its container's
+//! lock, and no code holds that lock while it waits for an exit. Addresses and ports are released before the exit is
+//! reported; veth pairs are removed in the background.
+//!
+//! Either a container or its successor has the names and ports, never both. When one of them exits, the other one
+//! serves.
 #![forbid(unsafe_code)]
 
 pub mod cdi;

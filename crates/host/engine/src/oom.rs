@@ -1,5 +1,7 @@
 //! Reports when the kernel kills a process of a container for lack of memory. The daemon watches the cgroup itself, so
 //! this works with a supervisor of any version. A kill that no daemon saw is reported by the next one, or at the exit.
+//!
+//! The container's record has the number of kills that were reported.
 
 use crate::clock;
 use crate::engine::{Container, Engine, Inner};

@@ -3,6 +3,27 @@
 //! This crate lists interfaces and addresses through netlink, and chooses the addresses that a node listens on and
 //! advertises, with Docker's rules and messages. It also contains the data plane, which configures the kernel as the
 //! managers decide, and the networks that exist only on this host ([`local`]).
+//!
+//! # Invariants
+//!
+//! A host's networks are derived from facts: the networks, and the services and tasks on them. The leader sends facts
+//! before the tasks that need them. The cost of a message is proportional to what it changes, because derived state is
+//! kept in persistent maps whose versions share unchanged data (`Shards`). The leader builds a network's facts once for
+//! all hosts, and sends them at a limited rate. Otherwise it would be too busy to answer heartbeats, and the agents
+//! would reconnect and add to its load.
+//!
+//! When a task starts or stops, each host on its networks updates a few kernel entries, and each container on them
+//! updates one element of an nftables map, whatever the size of the service. A new container receives the whole map
+//! once. Changing a service's names or ports costs time in proportion to its tasks.
+//!
+//! nftables tables are changed incrementally, not replaced. A connection that starts while a table is being replaced
+//! may pass neither the old table nor the new one.
+//!
+//! Tasks see their clients' addresses. A host that forwards a connection to a task on another host rewrites only the
+//! destination. The container remembers which host endpoint the connection came from, and replies through that host.
+//!
+//! The host is not on any overlay network. Overlay bridges and the ports of Starling's bridges are in one device group.
+//! The host's nftables table lets no traffic from that group into the host's own stack.
 
 mod address;
 mod bag;

@@ -5,6 +5,9 @@
 //! * the **supervisor** ([`supervisor_main`]): a small, single-threaded process per host, parent of
 //!   all containers. It clones them, writes their log files, reaps them and outlives the daemon;
 //! * the **client** ([`client::Supervisor`]): what the daemon uses, on tokio, to drive it.
+//!
+//! A client that does not read slows down only the process that it is attached to, never the supervisor. Its stream has
+//! its own socket. Only an empty chunk closes the process's input, so the input stays open if the daemon dies.
 
 mod base64_bytes;
 mod cgroup;

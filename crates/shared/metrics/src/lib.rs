@@ -2,6 +2,14 @@
 //!
 //! What happens over time is [recorded](RECORDED) where it happens. Everything else is read at the scrape and written
 //! to a [`Page`], so that it costs nothing between scrapes and no series outlives its object.
+//!
+//! # Invariants
+//!
+//! A scrape does not hold up Raft or the engine. It reads local state on a blocking thread, and holds the locks of the
+//! store and the engine only to copy pointers. Scrapes that overlap, or follow within a second, share one reading.
+//!
+//! Only the leader reports the replicated state, so sums over nodes are right. A value that cannot be read is absent,
+//! never 0.
 #![forbid(unsafe_code)]
 
 mod page;

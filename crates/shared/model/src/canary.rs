@@ -1,4 +1,7 @@
 //! Canaries: an update replaces only a few tasks, and the others keep their spec until an operator promotes it.
+//!
+//! Until an update is promoted, only its canary slots get its spec. The service records the stable spec, and the store
+//! creates tasks from either. The slots are derived from the tasks in each pass (`orchestrator::updater::canary`).
 
 use crate::service::{RevisionCause, Service, ServiceSpec, UpdateState};
 use std::sync::Arc;

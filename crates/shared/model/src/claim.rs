@@ -1,5 +1,16 @@
 //! Volume claims. A claim ties a local volume to the node that has its data, so that no task starts with an empty
 //! volume on another node.
+//!
+//! A claimed volume has one node. The claim is part of the proposal of the first assignment, the store refuses an
+//! assignment to another node, and only a client's request releases the claim. A node may create the volume only until
+//! it has reported that a task was prepared with it.
+//!
+//! A claim changes its node only by a move, an operator's request, or at the end of a restore's wait. No task has
+//! started on an older copy by then, so the chain has not forked.
+//!
+//! The limits of new specs do not apply to the log. Applying it expands volume names with `Budget::for_claims`. The one
+//! difference from 0.3.0: a name that needs more than 1,000,000 steps, 64 MiB of values, 16 MiB of results or 100
+//! levels refers to no claim.
 
 use crate::container::{Mount, MountKind};
 use crate::moves::{Leftover, Move};

@@ -6,6 +6,10 @@
 //! A swarm normally knows of each copy, because it made the claim. A node's first report, after it has joined or the
 //! swarm was restored, may have others. They are *unsettled*: no task starts with their volume until they are claimed,
 //! are known to be older, or an operator has chosen.
+//!
+//! Since 0.4.0, no task starts on an empty or older copy while a newer one is known. What a node reports is in the log,
+//! and the store assigns no task with the volume of an unsettled copy until `leader::copies` or an operator has settled
+//! it.
 
 use crate::validate::is_volume_name;
 use crate::{Claim, Timestamp};

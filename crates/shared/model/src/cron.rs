@@ -1,5 +1,8 @@
 //! The forms of robfig/cron, which Kubernetes and swarm-cronjob use, that the basic syntax refuses or reads differently.
 //! See [`JobSchedule::extended_cron`](crate::schedule::JobSchedule::extended_cron).
+//!
+//! A stored cron expression keeps its meaning. Since 0.4.0, `JobSchedule::extended_cron` marks those that 0.3.0 refuses
+//! or reads differently. It is decided when the text changes, and needs log format 5.
 
 /// The first and the last value of each field, from the seconds to the weekday.
 const RANGES: [(u8, u8); 6] = [(0, 59), (0, 59), (0, 23), (1, 31), (1, 12), (0, 6)];

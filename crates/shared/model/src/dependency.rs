@@ -1,5 +1,7 @@
 //! Dependencies between services. A service waits before its first start and before an update, but never to replace a
 //! task.
+//!
+//! A held service keeps running its previous spec. Tasks, ports and names follow `Service::serving_spec`.
 
 use crate::service::{RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;

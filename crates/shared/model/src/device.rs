@@ -2,6 +2,10 @@
 //!
 //! A node offers each of its devices once, as a named resource of the kind `vendor/class`. A task requests a number of
 //! them, or some by name. Several names may stand for one device, and one name for several.
+//!
+//! A CDI device is one named generic resource, whatever other names it has. The store refuses to give it to a second
+//! task, except to a successor that waits. The node also delays a start while another task's container runs with the
+//! device.
 
 use crate::NodeDescription;
 use crate::task::{GenericResource, GenericValue};

@@ -1,6 +1,8 @@
 //! Stored specs that the leader does not work on. Versions up to 0.3.0 accepted lists of any length.
 //!
 //! This is derived from the spec and not stored, so it ends with the update that corrects the spec.
+//!
+//! The allocator and the scheduler skip the tasks of such a spec, and the orchestrator still updates and removes them.
 
 use crate::{Service, ServiceSpec, TaskSpec};
 use std::fmt;

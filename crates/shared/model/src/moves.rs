@@ -2,6 +2,10 @@
 //!
 //! The target copies the volume while its tasks run, and again after they have stopped. One change then gives the claim
 //! to the target, with the move's ID as its mark. Until that change, a failure leaves the claim as it was.
+//!
+//! A move switches a claim in one entry, and gives it a new mark. The store refuses the last copy and the switch while
+//! a task uses the volume, assignments in between, and reports of another move or pass. A target deletes a verified
+//! copy only on the leader's order.
 
 use crate::service::RegistryAuth;
 use crate::{Claim, MoveId, NodeId, Timestamp};

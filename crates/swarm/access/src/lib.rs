@@ -2,6 +2,12 @@
 //!
 //! The rules are allow-lists on the decoded model. Specs are destructured without `..`, so a new field does not compile
 //! until it has a rule here. A write that has no rule is for admins only.
+//!
+//! The rules run on the leader, which cannot see a node's volumes. So it marks the task (`TaskSpec::volumes_of`), and
+//! only nodes that check the mark get the task.
+//!
+//! A rule judges the names that result from a text: after templates, and as the resolver compares them
+//! (`access::aliases`).
 #![forbid(unsafe_code)]
 
 mod aliases;

@@ -7,6 +7,8 @@
 //! ```
 //! The [`worker`] and the [`search`] make the decisions and the other modules execute them. The agent leaves all container
 //! handling to the [`Executor`]. Tasks keep running when the session is lost or the agent stops.
+//!
+//! The journal is written before the report. An agent records an assignment before it reports that assignment's status.
 #![forbid(unsafe_code)]
 
 mod actions;

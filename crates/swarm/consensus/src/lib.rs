@@ -2,6 +2,20 @@
 //!
 //! Nothing of openraft appears in the public API. The owner brings a [`StateMachine`] and a [`Connector`], mounts
 //! [`Raft::service`] into its gRPC server and proposes opaque entries.
+//!
+//! # Invariants
+//!
+//! Data is durable before it is acknowledged. The log, the vote and snapshots are synced to disk first.
+//!
+//! Entries and snapshots are encrypted on disk with the member's key, because they contain the CA's key, the join
+//! tokens and users' secrets.
+//!
+//! `consensus` runs its own elections on top of openraft's log replication. It records contact when a message arrives,
+//! so a slow disk is not mistaken for a dead leader. A peer whose port refuses connections counts as dead immediately.
+//!
+//! An idle group does little but heartbeats, and a lone member sends none. A heartbeat is one message on an open
+//! stream. It does not reach openraft, so `consensus` also keeps the leader's lease. Leadership is polled only while
+//! heartbeats are late.
 
 #![forbid(unsafe_code)]
 

@@ -6,6 +6,12 @@
 //!
 //! Proposals are applied or refused atomically. Each loop has at most one in flight, and no loop runs while another's
 //! is, so nothing is decided twice. Client requests and reports are proposed independently of the loops.
+//!
+//! The release of a claim holds back the loops too. Each service's changes are a separate proposal, so one refusal does
+//! not delay other services.
+//!
+//! A heartbeat costs the same in any swarm. Deadlines are kept in order (`leader::agenda`). Services that a change
+//! concerns only indirectly, or that a new leader must check, are reconciled in bounded passes (`leader::backlog`).
 #![forbid(unsafe_code)]
 
 mod agenda;

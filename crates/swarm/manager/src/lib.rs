@@ -1,4 +1,23 @@
 //! A manager node: it runs the leader on Raft, and serves the control interface, the dispatcher and the CA.
+//!
+//! # Invariants
+//!
+//! After a loss of leadership, the result of a proposal is unknown. It is retried only with the same request ID.
+//!
+//! A refusal is returned after the read barrier, like a query's result, because a partitioned leader may have stale
+//! state.
+//!
+//! No certificate is issued before all nodes have its root on disk, except for skipped nodes, which follow signed
+//! endorsements.
+//!
+//! A removed node stays locked out by replicated state until none of its certificates can be valid.
+//!
+//! Raft's tasks and connections have their own runtime, where nothing else may run or block; a large entry is applied
+//! while another thread takes over. The handshakes of Raft and of forwarded requests do not wait behind those of
+//! agents.
+//!
+//! Writes that arrive together share a call from the follower to the leader, and a log entry with its sync. No write
+//! waits for a timer.
 #![forbid(unsafe_code)]
 
 mod auth;

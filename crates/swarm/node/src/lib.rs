@@ -1,5 +1,9 @@
 //! A daemon as a member of a swarm: it initializes, joins or leaves one, starts its manager and its agent, and connects
 //! the agent to this host's engine and networks.
+//!
+//! With autolock, a manager's stored keys are useless without the unlock key. That key wraps its storage key
+//! (`swarm/lock`), which wraps its TLS key and its Raft key. Keys that were once stored unwrapped are replaced. `node`
+//! stores identities only through `Paths`.
 #![forbid(unsafe_code)]
 
 mod address;

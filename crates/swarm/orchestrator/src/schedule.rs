@@ -2,6 +2,10 @@
 //!
 //! The change that starts a run also moves the schedule's next time past it, so neither a new leader nor a clock that
 //! is set back repeats a run. Of several times that are due, only the latest one runs.
+//!
+//! A time of a schedule starts at most one run. The change that starts it moves `ScheduleStatus::next` past it, and the
+//! store refuses to move that back. Only the leader evaluates expressions and time zones. Schedules alone follow steps
+//! of the wall clock.
 
 use crate::calendar::Calendar;
 use crate::global::{self, NodeEligibility};

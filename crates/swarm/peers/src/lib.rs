@@ -4,6 +4,21 @@
 //! The leader knows who has an image and who may get it ([`Directory`]). A node serves an image to two others at a
 //! time, and lets them wait while it is still fetching that image itself. Nodes that need an image together therefore
 //! form a binary tree, and only verified data is passed on.
+//!
+//! # Invariants
+//!
+//! Bulk data has its own port and connections, whose send buffers follow the link's speed, so no heartbeat queues
+//! behind it.
+//!
+//! Neither side trusts the other. The sender of an image asks the leader for each connection, and serves nothing
+//! without an answer. The receiver trusts only the image's ID, takes no name from the sender, and passes on only images
+//! that it has verified.
+//!
+//! A volume is served only to the node that the leader's order names, on one connection, and only while that order
+//! stands (`node::moves`).
+//!
+//! A receiver that waits holds no upload that another image needs. Two nodes never wait for each other; a longer cycle
+//! ends with the time limit of a wait.
 #![forbid(unsafe_code)]
 
 pub mod channel;

@@ -3,6 +3,10 @@
 //! Each manager has one [`Store`]. [`Store::apply`] is its only writer: it applies each proposal of a log entry
 //! atomically or refuses it. The result is the same on every manager, because it reads no clock, generates no IDs and
 //! uses only ordered maps. Objects are shared ([`std::sync::Arc`]) and never changed in place.
+//!
+//! The store checks invariants when it applies an entry: versions match, addresses and ports are unique, task states
+//! only advance, and a drained node gets no new task. Each proposal of an entry is applied atomically or refused,
+//! independently of the others and with its own result.
 #![forbid(unsafe_code)]
 
 mod apply;

@@ -7,6 +7,9 @@
 //!
 //! Neither the tree nor the stream is trusted. Both sides open one name at a time, without following symlinks or
 //! entering mounts, and then act on the descriptor.
+//!
+//! A move skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
+//! time, so that a later write through a mapping sets another. Every other file is hashed again.
 
 mod frame;
 mod metadata;

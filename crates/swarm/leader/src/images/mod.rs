@@ -2,6 +2,8 @@
 //!
 //! Nothing here is in the log, because nodes report again to each new leader. An *image* is what
 //! [`model::TaskSpec::exact_image`] returns: the ID of a pin, or a reference with a digest.
+//!
+//! A node may fetch an image only for a task or a copy order, and only managers are believed about the ID of a digest.
 
 mod copies;
 
