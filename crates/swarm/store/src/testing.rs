@@ -1,9 +1,10 @@
 //! A test fixture: a store with shorthands for common changes.
 
-use crate::{Applied, Store};
+use crate::{Applied, Dirty, Store};
+use model::backup::Recovery;
 use model::cluster::{JoinSecret, RootCa};
 use model::node::{Availability, NodeDescription, NodeSpec, NodeState, NodeStatus};
-use model::service::{Mode, ServiceSpec};
+use model::service::{Mode, RevisionCause, Service, ServiceSpec};
 use model::task::{ResourceRequirements, Resources, TaskSpec};
 use model::{
     Change, Cluster, ClusterSpec, DesiredState, Meta, NewTask, Node, Proposal, Refusal, Role, Task,
@@ -167,6 +168,45 @@ impl Fixture {
         assert_eq!(self.store.snapshot(), before.snapshot());
     }
 
+    pub(crate) fn service(&self) -> &Arc<Service> {
+        self.store.service(&"s".into()).expect("the service exists")
+    }
+
+    /// Updates the service `s` with its current spec after `edit`.
+    #[track_caller]
+    pub(crate) fn update(&mut self, cause: RevisionCause, edit: impl FnOnce(&mut ServiceSpec)) {
+        let mut spec = self.service().spec.clone();
+        edit(Arc::make_mut(&mut spec));
+        self.must_apply([Change::UpdateService { id: "s".into(), if_version: self.service().meta.version, spec, cause, status: None }]);
+    }
+
+    /// Creates the cluster with volume claims. If `is_restored`, it came from a backup and waits for `n1` and `n2`.
+    pub(crate) fn in_cluster(mut self, format: u32, is_restored: bool) -> Fixture {
+        let Change::CreateCluster(mut cluster) = cluster() else { unreachable!("it creates the cluster") };
+        cluster.spec.volume_claims = true;
+        cluster.backups.recovery = is_restored.then(|| Recovery {
+            unheard: ["n1".into(), "n2".into()].into(),
+            awaited: ["n1".into(), "n2".into()].into(),
+            ..Recovery::default()
+        });
+        self.must_apply([Change::CreateCluster(cluster), Change::RaiseFormat { format }]);
+        self
+    }
+
+    /// Creates a pending task of the service `s` in a slot.
+    #[track_caller]
+    pub(crate) fn pending_in(&mut self, id: &str, slot: u64, desired: DesiredState) {
+        let task = NewTask { slot, desired, ..new_task(id, "s", self.service().spec_version) };
+        self.must_apply([Change::CreateTask(task), set_state(id, TaskState::Pending)]);
+    }
+
+    /// What the last entry marks for the loops.
+    pub(crate) fn dirty(&self) -> Dirty {
+        let mut dirty = Dirty::default();
+        self.last.events.iter().for_each(|event| dirty.note(event));
+        dirty
+    }
+
     pub(crate) fn task(&self, id: &str) -> &Arc<Task> {
         self.store.task(&id.into()).expect("the task exists")
     }
@@ -174,15 +214,7 @@ impl Fixture {
     /// A task in slot 1 of `s` that waits for a node.
     #[track_caller]
     pub(crate) fn pending(&mut self, id: &str) {
-        let version = self
-            .store
-            .service(&"s".into())
-            .expect("service")
-            .spec_version;
-        self.must_apply([
-            Change::CreateTask(new_task(id, "s", version)),
-            set_state(id, TaskState::Pending),
-        ]);
+        self.pending_in(id, 1, DesiredState::Running);
     }
 
     /// A task that runs on `node`.

@@ -5,3 +5,8 @@ mod removed;
 mod secrets_and_configs;
 mod services;
 mod size;
+mod cluster;
+mod networks;
+mod resources;
+mod rollouts;
+mod volumes;
