@@ -67,6 +67,7 @@ package_of() {
     go-gelf) echo golang-github-graylog2-go-gelf-dev ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
+    prlimit) echo util-linux ;;
     promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;
     script) echo bsdutils ;;
     seccomp-profile) echo golang-github-containers-common ;;

@@ -99,7 +99,7 @@ pub(crate) fn mark_due(due: &mut Agenda<ServiceId, Timestamp>, now: Timestamp, d
 }
 
 /// The service of a task that has only come closer to running, if it replaces no other and no update waits for it.
-fn plain_progress<'a>(view: &Store, event: &'a Event) -> Option<&'a ServiceId> {
+pub(crate) fn plain_progress<'a>(view: &Store, event: &'a Event) -> Option<&'a ServiceId> {
     let Event::Task(Changed {
         old: Some(old),
         new: Some(new),

@@ -1,5 +1,7 @@
 //! The copies of a volume: no task starts on an empty or older one while a newer one is known.
 
+mod doubts;
+
 use super::claims::{db, harness_with_db, mounting};
 use super::*;
 use model::copies::{Copies, VolumeCopy};

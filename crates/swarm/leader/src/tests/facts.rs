@@ -1,5 +1,7 @@
 //! The network facts that hosts receive.
 
+mod hosts;
+
 use super::*;
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
 use model::service::EndpointSpec;

@@ -295,3 +295,24 @@ fn a_pin_keeps_tasks_off_other_platforms() {
     let running = [plain, web, agent].map(|id| harness.running(&id).len());
     assert_eq!(running, [1, 0, 0]);
 }
+
+#[test]
+fn sources_are_other_nodes_that_serve_the_image_or_still_fetch_it() {
+    let mut case = Case::new();
+    case.assign(on("w1", "one", pin(ID)));
+    case.assign(on("w2", "two", pin(ID)));
+    case.holds("m1");
+    case.holds("m2");
+    let held = [(ID.into(), ID.into())].into();
+    case.directory.report(&"w3".into(), Holdings { held, ..Holdings::default() });
+    assert_eq!(case.directory.ports()["w3"], 0);
+    assert_eq!(case.find("w1", ID).unwrap(), "sha256:1 m2 m1");
+    case.holds("w2");
+    for (failed, sources) in [(&[][..], "sha256:1 m2 m1 w1?"), (&[ID], "sha256:1 m2 m1")] {
+        case.report("w1", &[], failed);
+        assert_eq!(case.find("w2", ID).unwrap(), sources);
+    }
+    let list = |only| case.directory.list(&case.harness.store, Some(only));
+    assert!(list("other").is_empty());
+    assert_eq!((&*list(ID)[0].name, list(ID)[0].is_pinned), ("image:1", true));
+}

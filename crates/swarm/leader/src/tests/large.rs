@@ -119,3 +119,26 @@ fn a_mass_start_causes_no_pass_for_each_report_but_one_later() {
     harness.advance(Duration::from_secs(6));
     assert_eq!(harness.leader.due.get(&web), None);
 }
+
+#[test]
+fn only_the_progress_of_a_lone_task_outside_of_an_update_may_be_looked_at_later() {
+    use TaskState::{Assigned, Failed, Running};
+    let mut h = Harness::new(&["a"]);
+    let id = h.start(replicated("web", 1));
+    let task = h.store.tasks().next().unwrap().clone();
+    let is_plain = |h: &Harness, desired, states: [TaskState; 2]| {
+        let [old, new] = states.map(|state| {
+            let status = TaskStatus::new(state, h.now, "");
+            Some(Arc::new(model::Task { desired, status, ..model::Task::clone(&task) }))
+        });
+        let (id, kind) = (task.id.clone(), store::Kind::Updated { spec: false });
+        crate::loops::plain_progress(&h.store, &store::Event::Task(store::Changed { id, kind, old, new })).is_some()
+    };
+    assert!(is_plain(&h, DesiredState::Running, [Assigned, Running]));
+    assert!(!is_plain(&h, DesiredState::Shutdown, [Assigned, Running]));
+    assert!(!is_plain(&h, DesiredState::Running, [Running, Running]));
+    assert!(!is_plain(&h, DesiredState::Running, [Running, Failed]));
+    h.update(&id, changed(&replicated("web", 1), |it| it.force_update = 1)).unwrap();
+    h.settle();
+    assert!(!is_plain(&h, DesiredState::Running, [Assigned, Running]));
+}

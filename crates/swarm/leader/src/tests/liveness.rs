@@ -1,5 +1,7 @@
 //! Nodes that fall silent, alone and together.
 
+mod deadlines;
+
 use super::*;
 use model::node::Away;
 

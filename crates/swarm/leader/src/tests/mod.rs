@@ -14,7 +14,10 @@ mod large;
 mod limits;
 mod liveness;
 mod moves;
+mod pacing;
 mod plan;
+mod ports;
+mod reports;
 mod rebalance;
 mod recovery;
 mod refusals;
@@ -228,7 +231,7 @@ fn description(id: &str) -> NodeDescription {
     }
 }
 
-fn node(id: &str) -> Node {
+pub(crate) fn node(id: &str) -> Node {
     Node {
         certificate: None,
         copies: Default::default(),
@@ -568,6 +571,10 @@ impl Harness {
             spec: Arc::new(spec),
         };
         self.execute(write)
+    }
+
+    fn session(&self, node: &str) -> SessionId {
+        self.agents[node].session.expect("a session")
     }
 
     fn state(&self, id: &str) -> NodeState {

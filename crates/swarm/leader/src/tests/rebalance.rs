@@ -157,3 +157,37 @@ fn freed_capacity_triggers_a_rebalance() {
     harness.advance(Limits::default().rebalance_quiet + LOOK_AGAIN * 4);
     assert_eq!(harness.spread(&web), even_spread());
 }
+
+#[test]
+fn only_what_may_allow_a_move_makes_the_leader_look_again() {
+    type Edit = fn(&mut Harness, &ServiceId);
+    let scale = |h: &mut Harness, id: &ServiceId| {
+        let mode = Mode::Replicated { replicas: Some(6) };
+        h.update(id, ServiceSpec { mode, ..ServiceSpec::clone(&h.service(id).spec) }).unwrap();
+    };
+    let edits: [(bool, Edit, bool); 3] = [
+        (true, scale, true),
+        (false, scale, false),
+        (false, |h, id| drop(h.execute(Write::RemoveService(id.clone()))), true),
+    ];
+    for (auto_rebalance, edit, looks) in edits {
+        let mut h = Harness::new(&["a"]);
+        let id = h.start(ServiceSpec { auto_rebalance, ..replicated("web", 1) });
+        let quiet = Limits::default().rebalance_quiet;
+        h.advance(quiet);
+        assert_eq!(h.leader.rebalance.due(), None);
+        edit(&mut h, &id);
+        h.settle();
+        assert_eq!(h.leader.rebalance.due(), looks.then(|| h.now + quiet));
+    }
+}
+
+#[test]
+fn a_service_with_a_task_that_does_not_run_is_left_alone() {
+    let (mut h, services) = crowded(1, true);
+    let before = h.running(&services[0]);
+    h.agents.get_mut("b").unwrap().fails = true;
+    h.update(&services[0], ServiceSpec { auto_rebalance: true, ..replicated("s0", 5) }).unwrap();
+    h.advance(Duration::from_secs(35));
+    assert_eq!(h.running(&services[0]), before);
+}

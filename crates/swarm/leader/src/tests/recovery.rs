@@ -1,5 +1,7 @@
 //! A cluster that is restored from an older state, while its nodes run newer tasks.
 
+mod adoption;
+
 use super::*;
 use crate::recovery::{adopt, copies_of_tasks, stopped_tasks};
 use model::assignment::Inventory;

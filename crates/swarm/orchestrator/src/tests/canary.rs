@@ -410,3 +410,36 @@ fn canaries_wait_for_dependencies_and_dependents_for_the_promotion() {
     promote(&mut world);
     assert_eq!(world.show_as("last"), "1:running");
 }
+
+#[test]
+fn the_canary_is_a_slot_that_is_down_anyway_and_never_one_on_a_doubtful_node() {
+    type Edit = fn(&mut World);
+    let cases: [(Edit, &str); 2] = [
+        (|world| world.end(3, TaskState::Failed), "good good v2"),
+        (|world| world.node_state("n1", model::NodeState::Down), "good v2 good"),
+    ];
+    for (edit, expected) in cases {
+        let mut world = World::new();
+        world.create(3, |s| (s.update_canary, s.host_wait) = (1, Some(model::service::HostWait::Forever)));
+        edit(&mut world);
+        world.update(|s| image(s, "v2"));
+        assert_awaits(&mut world, expected);
+        // The slot stays the canary, even when a lower one would do.
+        world.node_state("n1", model::NodeState::Ready);
+        world.update(|s| image(s, "hung"));
+        assert_eq!(world.status().message, "starting canaries");
+        world.update(|s| image(s, "v3"));
+        assert_awaits(&mut world, &expected.replace("v2", "v3"));
+    }
+}
+
+#[test]
+fn a_global_canary_stays_on_its_paused_node_and_a_stopped_service_has_none() {
+    let mut world = World::new();
+    world.create_as("s", Mode::Global, |s| s.update_canary = 1);
+    world.update(|s| image(s, "v2"));
+    world.node("n1", model::NodeState::Ready, model::Availability::Pause);
+    assert_awaits(&mut world, "v2 good good");
+    world.update(|s| s.stopped = Some(0));
+    assert_awaits(&mut world, "");
+}

@@ -221,3 +221,62 @@ fn a_migration_blocks_indirect_dependents_through_an_unchanged_service() {
     world.advance(5 * SECOND);
     assert_eq!(images(&world), ["v2"]);
 }
+
+#[test]
+fn a_dependency_says_whether_it_is_under_way_or_stuck() {
+    use Condition::*;
+    type Edit = fn(&mut World);
+    fn canary(world: &mut World, name: &'static str) {
+        world.update_as("db", |s| {
+            image(s, name);
+            s.update_canary = 1;
+        });
+    }
+    fn lose_all(world: &mut World) {
+        world.update_as("db", |s| s.host_wait = Some(model::service::HostWait::Forever));
+        world.node_state("n1", model::NodeState::Down);
+    }
+    let cases: [(Edit, Condition, UpdateState, &str); 6] = [
+        (|w| w.update_as("db", |s| s.stopped = Some(1)), Started, UpdateState::Paused, "it is stopped"),
+        (|w| canary(w, "bad"), Started, UpdateState::Paused, "its canaries have failed"),
+        (|w| canary(w, "hung"), Started, UpdateState::Updating, "to be started"),
+        (|w| w.update_as("db", |s| image(s, "bad")), Healthy, UpdateState::Paused, "its update is paused"),
+        (lose_all, Started, UpdateState::Updating, "to be started"),
+        (|_| {}, Completed, UpdateState::Updating, "to be completed"),
+    ];
+    for (edit, condition, state, text) in cases {
+        let mut world = World::new();
+        world.create_as("db", Mode::Replicated { replicas: Some(1) }, |_| {});
+        edit(&mut world);
+        world.create(1, |s| after(s, "db", condition));
+        assert_status(&world, state, text);
+    }
+}
+
+#[test]
+fn a_job_that_is_done_counts_as_healthy_and_blocks_nobody_indirectly_once_it_is_removed() {
+    let mut world = World::new();
+    world.create_as("migrate", JOB, |s| image(s, "short"));
+    world.create_as("api", Mode::Replicated { replicas: Some(1) }, |s| {
+        after(s, "migrate", Condition::Completed);
+        after(s, "migrate", Condition::Healthy);
+    });
+    world.commit(vec![model::Change::RemoveService { id: "migrate".into() }]);
+    world.create(1, |s| after(s, "api", Condition::Healthy));
+    world.check("1:running");
+}
+
+#[test]
+fn a_task_of_an_earlier_run_or_one_that_is_restarted_meets_no_condition() {
+    let mut world = World::new();
+    world.create_as("job", JOB, |s| image(s, "short"));
+    world.silent = Vec::from_iter(world.store.nodes().map(|node| node.id.clone()));
+    world.update_as("job", |s| s.auto_rebalance = true);
+    world.create(1, |s| after(s, "job", Condition::Completed));
+    assert_status(&world, UpdateState::Updating, "waits for job");
+
+    let mut world = World::new();
+    world.create_as("db", Mode::Replicated { replicas: Some(1) }, |s| image(s, "short"));
+    world.create(1, |s| after(s, "db", Condition::Healthy));
+    assert_status(&world, UpdateState::Updating, "waits for db");
+}

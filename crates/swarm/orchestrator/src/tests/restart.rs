@@ -298,3 +298,28 @@ fn a_task_ends_under_the_policy_that_it_was_created_with() {
         "the replacement has the current spec"
     );
 }
+
+#[test]
+fn a_wait_is_called_a_back_off_from_the_fourth_restart_on_and_ends_on_time() {
+    let mut world = World::new();
+    world.create(1, |_| {});
+    waits(&mut world, 2, SECOND);
+    for is_back_off in [false, true] {
+        world.end(1, TaskState::Failed);
+        let task = world.live(1).clone();
+        let reason = |at| waiting_reason(&task, at).unwrap();
+        assert_eq!(reason(world.now).contains("back-off"), is_back_off);
+        assert!(!reason(task.start_after.unwrap()).starts_with("restart in"));
+        world.advance(10 * SECOND);
+    }
+}
+
+#[test]
+fn a_drain_and_a_stable_run_shorter_than_ten_minutes_do_not_reset_the_back_off() {
+    let mut world = World::with_nodes(&["n1"]);
+    world.create(1, |s| restart(s, RestartCondition::Any, 20));
+    assert_eq!(waits(&mut world, 4, 590 * SECOND), [5, 5, 5, 10]);
+    world.join("n2");
+    world.drain("n1", 1, model::service::UpdateOrder::StartFirst);
+    assert_eq!(waits(&mut world, 1, SECOND), [20]);
+}

@@ -344,3 +344,18 @@ fn a_run_does_not_wait_for_the_promotion_of_a_dependency() {
     assert!(world.service_as("web").hold.is_some());
     assert_eq!(world.run_state(), RunState::Succeeded);
 }
+
+#[test]
+fn between_runs_only_the_unfinished_tasks_of_removed_nodes_are_deleted() {
+    let mut world = world(Mode::GlobalJob, |s| schedule(s).timeout = Some(MINUTE));
+    world.advance(12 * MINUTE);
+    world.remove_node("n1");
+    world.check("n2:shutdown n3:shutdown");
+}
+
+#[test]
+fn a_stopped_job_has_no_next_run() {
+    let mut world = world(ONCE, |_| {});
+    world.update(|s| s.stopped = Some(0));
+    assert_eq!(world.progress().next, None);
+}

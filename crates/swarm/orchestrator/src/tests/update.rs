@@ -662,3 +662,14 @@ fn scaling_down_in_the_middle_removes_what_does_not_run() {
     assert_eq!(old.count(), 2, "the update continues: {}", world.show());
     assert_eq!(world.ids().len(), 3, "{}", world.show());
 }
+
+#[test]
+fn an_update_is_monitored_a_second_longer_than_a_delay_that_exceeds_the_monitoring_time() {
+    let mut world = World::new();
+    world.create(1, |s| s.update = config(|it| it.delay = 10 * SECOND));
+    world.update(force);
+    world.advance(20 * SECOND);
+    assert_eq!(world.update_state(), Some(UpdateState::Updating));
+    world.advance(SECOND);
+    assert_eq!(world.update_state(), Some(UpdateState::Completed));
+}

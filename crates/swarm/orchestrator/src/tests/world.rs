@@ -275,6 +275,8 @@ impl World {
     fn place(&self, task: &Task) -> Option<Change> {
         let needs = NodeRequirements::of(&task.spec);
         let asked = task.spec.reservations();
+        let volumes = task.local_volumes();
+        let claims = || volumes.iter().filter_map(|it| self.store.claim(&it.name));
         let claim = |node: &Node| {
             let free = self
                 .store
@@ -298,6 +300,7 @@ impl World {
             .filter(|node| task.node.as_ref().is_none_or(|own| *own == node.id))
             .filter(|node| node.status.state == NodeState::Ready)
             .filter(|node| node.spec.availability == Availability::Active)
+            .filter(|node| claims().all(|it| it.node == node.id && !it.is_paused()))
             .filter(|node| needs.suit(node) && claim(node).is_some())
             .filter(|node| store::fits(node, self.store.node_usage(&node.id).reserved, asked))
             .min_by_key(|node| load(node))?;

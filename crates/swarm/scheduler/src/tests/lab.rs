@@ -1,6 +1,8 @@
 //! A fixture that describes nodes and services as short texts.
 
 use crate::{Context, Decision, Limits, Scheduler, reconcile};
+use model::cluster::{JoinSecret, RootCa};
+use model::container::{Mount, MountKind};
 use model::feature::Release;
 use model::network::{Port, Protocol, PublishMode};
 use model::node::{Availability, NodeDescription, NodeSpec, NodeState, NodeStatus};
@@ -9,7 +11,7 @@ use model::task::{
     GenericResource, GenericValue, Placement, Platform, ResourceRequirements, Resources, TaskSpec,
 };
 use model::{
-    Change, DesiredState, Labels, Meta, NewTask, Node, Proposal, Role, TaskState, TaskStatus,
+    Change, Claim, ClaimState, Cluster, ClusterSpec, DesiredState, Labels, Meta, NewTask, Node, Proposal, Role, TaskState, TaskStatus,
     Timestamp,
 };
 use std::sync::Arc;
@@ -96,6 +98,7 @@ pub(super) fn node(line: &str) -> Node {
             }
             None if word == "old" => description.features = Release::V0_1.features(),
             None if word == "0.2.0" => description.features = Release::V0_2.features(),
+            None if word == "full" => description.disk_nearly_full = true,
             None if word == "drain" => node.spec.availability = Availability::Drain,
             None if word == "manager" => node.role = Role::Manager,
             None if word == "trusting" => description.allows_privileged = true,
@@ -128,7 +131,8 @@ fn endpoint(text: &str) -> Option<EndpointSpec> {
 }
 
 /// `mem=50 gpu=1 constraint=node.labels.disk==ssd prefer=node.labels.zone max=1 platform=linux/amd64 privileged=1`.
-fn task_spec(text: &str) -> TaskSpec {
+/// `writes=data#` and `reads=data` mount volumes, with `#` for the slot.
+pub(super) fn task_spec(text: &str) -> TaskSpec {
     let mut spec = TaskSpec::default();
     let mut asked = Resources::default();
     let mut placement = Placement::default();
@@ -142,6 +146,13 @@ fn task_spec(text: &str) -> TaskSpec {
             ("constraint", text) => placement.constraints.push(text.into()),
             ("max", n) => placement.max_replicas = n.parse().expect("max"),
             ("prefer", text) => placement.preferences.push(text.into()),
+            (mode @ ("writes" | "reads"), name) => spec.container.mounts.push(Mount {
+                kind: MountKind::Volume(None),
+                source: name.replace('#', "{{.Task.Slot}}"),
+                target: format!("/{name}"),
+                read_only: mode == "reads",
+                consistency: String::new(),
+            }),
             ("privileged", _) => spec.container.privileged = true,
             ("monitor", path) => spec.container.monitor_socket = Some(path.into()),
             ("card", name) => {
@@ -184,6 +195,52 @@ impl Fixture {
                 .collect(),
         );
         fixture
+    }
+
+    /// As `new`, in a cluster with volume claims.
+    pub(super) fn with_claims(nodes: &str) -> Fixture {
+        let mut fixture = Fixture::new(nodes);
+        fixture.apply(vec![Change::CreateCluster(Box::new(Cluster {
+            id: "c".into(),
+            meta: Meta::default(),
+            spec: ClusterSpec { volume_claims: true, ..ClusterSpec::default() },
+            ca: RootCa { cert_pem: String::new(), key_pem: String::new() },
+            users: Default::default(),
+            trust: Default::default(),
+            backups: Default::default(),
+            worker_token: JoinSecret(String::new()),
+            manager_token: JoinSecret(String::new()),
+            tokens: Vec::new(),
+        }))]);
+        fixture
+    }
+
+    pub(super) fn claim(&mut self, volume: &str, node: &str) {
+        let node = self.store.node(&node.into()).expect("node");
+        let claim = Claim::with_mark(volume.into(), "m".into(), "", node, ClaimState::Marked);
+        self.apply(vec![Change::CreateClaim(Box::new(claim))]);
+    }
+
+    pub(super) fn desire(&mut self, task: &str, desired: DesiredState) {
+        self.apply(vec![Change::SetDesired { id: task.into(), desired }]);
+    }
+
+    pub(super) fn set_state(&mut self, task: &str, state: TaskState) {
+        self.apply(vec![self.state(task, state)]);
+    }
+
+    /// Updates a service with its current spec after `edit`.
+    pub(super) fn update(&mut self, name: &str, edit: impl FnOnce(&mut ServiceSpec)) {
+        let service = self.store.service(&name.into()).expect("service");
+        let mut spec = service.spec.clone();
+        edit(Arc::make_mut(&mut spec));
+        self.apply(vec![Change::UpdateService {
+            id: name.into(),
+            if_version: service.meta.version,
+            spec,
+            cause: model::service::RevisionCause::Update,
+            status: None,
+        }]);
     }
 
     #[track_caller]

@@ -6,3 +6,7 @@ mod plain;
 mod preferences;
 mod random;
 mod same;
+mod moves;
+mod rebalance;
+mod tied;
+mod caches;

@@ -271,3 +271,37 @@ fn a_full_decision_reports_postponed_services() {
     assert_eq!(decision.changes.len(), 3);
     assert_eq!(decision.postponed, ["job".into(), "web".into()]);
 }
+
+#[test]
+fn cpus_are_counted_across_the_services_of_one_decision() {
+    let mut fixture = Fixture::new("a cpu=10 mem=1");
+    fixture.service("db", "cpu=2", 1..=3);
+    fixture.service("web", "cpu=2 mem=1", 1..=1);
+    fixture.service("worker", "cpu=1", 1..=3);
+    let needs = "no suitable node (insufficient resources on 1 node): needs 0.000000001 CPUs";
+    fixture.check("worker", &format!("1: a\n2: a\n3: {needs}"));
+}
+
+#[test]
+fn a_reason_names_only_what_lacks_in_readable_units_and_is_bounded() {
+    let long = format!("constraint=node.id=={}", "x".repeat(400));
+    for (spec, end) in [
+        ("cpu=1000000000 mem=1", ": needs 1 CPU"),
+        ("mem=1572864", ": needs 1.5MiB of memory"),
+        ("mem=2251799813685248", ": needs 2048TiB of memory"),
+        (&long, "xx…"),
+    ] {
+        let mut fixture = Fixture::new("a mem=1");
+        fixture.service("web", spec, 1..=1);
+        fixture.schedule();
+        assert!(fixture.show("web").ends_with(end), "{}", fixture.show("web"));
+    }
+}
+
+#[test]
+fn a_count_of_zero_and_a_port_that_is_chosen_later_exclude_no_node() {
+    let mut fixture = Fixture::new("a");
+    fixture.service("gpu", "gpu=1 port=0", 1..=1);
+    fixture.service("web", "gpu=0 port=0", 1..=2);
+    fixture.check("web", "1: a\n2: a");
+}

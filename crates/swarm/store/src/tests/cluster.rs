@@ -4,13 +4,13 @@ use super::networks::network;
 use crate::testing::*;
 use crate::{MAX_REQUESTS, Store};
 use model::audit::AuditRecord;
-use model::backup::{BackupChange, Backups, FORMAT_WITH_OUTDATED_BACKUPS, RecoveryChange, Run, Schedule};
+use model::backup::{BackupChange, Backups, RecoveryChange, Run, Schedule};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
 use model::control::Written;
 use model::service::RevisionCause;
 use model::trust::{JoinSecrets, Trust};
-use model::{Change, Proposal, Task, Timestamp};
+use model::{Change, Feature, Proposal, Task, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn set_trust(serial: u64, secrets: Option<Box<JoinSecrets>>) -> [Change; 1] {
 
 #[test]
 fn a_backup_counts_once_and_only_if_it_wrote_a_file() {
-    let mut f = Fixture::new().in_cluster(FORMAT_WITH_OUTDATED_BACKUPS, false);
+    let mut f = Fixture::new().in_cluster(Feature::OutdatedBackups.format(), false);
     let ran = |due, file: &str| BackupChange::Ran(Run { due, at: due, file: file.into(), ..Run::default() });
     for change in [BackupChange::RemoveSchedule, BackupChange::RunNow, ran(Timestamp(0), "f")] {
         f.assert_refused([Change::Backup(change)], "backup schedule not found");
@@ -42,7 +42,7 @@ fn a_backup_counts_once_and_only_if_it_wrote_a_file() {
 
 #[test]
 fn a_new_root_outdates_the_backups_that_exist() {
-    let format = FORMAT_WITH_OUTDATED_BACKUPS;
+    let format = Feature::OutdatedBackups.format();
     for (format, is_restored, is_saved, is_outdated) in [
         (format, false, false, false),
         (format, true, false, true),
@@ -56,6 +56,13 @@ fn a_new_root_outdates_the_backups_that_exist() {
         f.must_apply(set_trust(1, None));
         assert_eq!(backups(&f).predates_root, is_outdated);
     }
+}
+
+#[test]
+fn a_feature_is_available_from_its_format_on() {
+    let format = Feature::Copies.format();
+    let has = |format| Fixture::new().in_cluster(format, false).store.has(Feature::Copies);
+    assert!(has(format) && !has(format - 1));
 }
 
 #[test]
@@ -76,6 +83,8 @@ fn trust_and_users_change_from_their_version_only() {
     }
     f.must_apply(set_trust(1, secrets(version)));
     assert_eq!(f.store.cluster().unwrap().worker_token.0, "new");
+    f.must_apply([Change::SetNodeCertificate { id: "n1".into(), record: Default::default() }]);
+    assert!(f.store.node(&"n1".into()).unwrap().certificate.is_some());
 }
 
 #[test]

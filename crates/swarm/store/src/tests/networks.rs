@@ -161,7 +161,7 @@ fn a_standalone_container_needs_an_attachable_network_and_leaves_with_its_node()
     let left = |f: &Fixture| Vec::from_iter(f.store.network(&"a".into()).unwrap().standalone_containers.keys().cloned());
     f.must_apply([container("d", "n2", on("a", "10.0.1.6")), Change::RemoveNode { id: "n2".into() }]);
     assert_eq!(left(&f), ["c"]);
-    f.must_apply([Change::RemoveNode { id: "n1".into() }]);
+    f.must_apply([Change::RemoveStandaloneContainer { network: "a".into(), container: "c".into() }]);
     assert!(left(&f).is_empty());
 }
 

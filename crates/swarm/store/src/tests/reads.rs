@@ -255,12 +255,13 @@ fn changes_that_affect_placement_mark_nodes_as_touched() {
     assert!(restored.nodes_touched_since(restored.index()).is_some());
     assert!(restored.nodes_touched_since(begin).is_none());
     for round in 0..=crate::MAX_TOUCHED {
-        let state = [NodeState::Down, NodeState::Ready][round % 2];
-        fixture.change_node("n1", Availability::Active, state);
+        let role = [model::Role::Manager, model::Role::Worker][round % 2];
+        fixture.must_apply([Change::SetNodeRole { id: "n1".into(), role }]);
     }
     assert_eq!(touched(&fixture, assigned), None, "not known any more");
-    let last = Some(vec!["n1 true".into(), "n1 true".into()]);
-    assert_eq!(touched(&fixture, fixture.store.index() - 1), last);
+    let oldest = fixture.store.index() - crate::MAX_TOUCHED as u64;
+    let kept = fixture.store.nodes_touched_since(oldest);
+    assert_eq!(kept.map(Iterator::count), Some(crate::MAX_TOUCHED));
 }
 
 #[track_caller]

@@ -117,3 +117,15 @@ fn merged_marks_lose_nothing() {
     assert_eq!(merged.take(), all);
     assert!(merged.is_empty());
 }
+
+#[test]
+fn a_failure_counts_once_and_is_forgotten_with_its_node() {
+    let mut f = Fixture::new();
+    f.running("t", "n1");
+    f.must_apply([set_state("t", TaskState::Failed), Change::SetFailureCounted { id: "t".into() }]);
+    assert!(f.task("t").failure_counted);
+    let failures = |f: &Fixture| Vec::from_iter(f.store.failures_of(&"s".into(), 1).map(|(_, at)| at.len()));
+    assert_eq!(failures(&f), [1]);
+    f.must_apply([Change::RemoveNode { id: "n1".into() }]);
+    assert!(failures(&f).is_empty());
+}

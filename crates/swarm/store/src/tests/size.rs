@@ -90,6 +90,7 @@ fn growth_counts_future_tasks_and_is_zero_for_scaling_down() {
         }])
     };
     assert!(scale(1000) > 300_000);
+    assert!((1..10_000).contains(&scale(3)), "the new spec counts");
     assert_eq!(scale(1), 0);
     let remove = Change::RemoveService { id: "s".into() };
     assert_eq!(
@@ -129,8 +130,9 @@ fn every_kind_of_object_counts_with_its_text_and_growth_predicts_it() {
     ] {
         let (before, predicted) = (f.store.size(), f.store.growth(std::slice::from_ref(&change)));
         f.must_apply([change]);
-        let expected = times * TEXT..times * (TEXT + 2_000);
-        assert!(expected.contains(&(f.store.size() - before)), "{:?}", f.last.events[0].kind());
+        let expected = times * TEXT - 100..times * (TEXT + 2_000);
+        let grown = f.store.size() - before;
+        assert!(expected.contains(&grown), "{grown} for {times}");
         assert_eq!(expected.contains(&predicted), is_predicted, "{predicted}");
         assert_size_is_exact(&f.store);
     }

@@ -2,9 +2,9 @@
 
 use crate::testing::*;
 use model::container::{Mount, MountKind};
-use model::copies::{Copies, FORMAT_WITH_COPIES, VolumeCopy};
+use model::copies::{Copies, VolumeCopy};
 use model::moves::{MoveChange, Pass, Phase, Progress};
-use model::{Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, NodeState, TaskState};
+use model::{Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, Feature, NodeState, TaskState};
 use std::sync::Arc;
 
 /// The service `s` mounts the volume `data`.
@@ -17,7 +17,7 @@ fn fixture(format: u32, is_restored: bool) -> Fixture {
 
 /// `data` is claimed on `n1`, with the mark `m`.
 fn claimed() -> Fixture {
-    let mut f = fixture(FORMAT_WITH_COPIES, false);
+    let mut f = fixture(Feature::Copies.format(), false);
     f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
     f
 }
@@ -74,7 +74,7 @@ fn copies(f: &Fixture, volume: &str) -> Vec<VolumeCopy> {
 
 #[test]
 fn a_volume_has_one_claim_which_only_its_own_task_marks() {
-    let mut f = fixture(FORMAT_WITH_COPIES, false);
+    let mut f = fixture(Feature::Copies.format(), false);
     let mark = |task: &str| [Change::MarkClaim { volume: "data".into(), task: task.into() }];
     f.assert_refused(mark("m"), "claim of volume data not found");
     f.assert_refused([claim("data", "x", "m", ClaimState::New)], "node x not found");
@@ -196,7 +196,7 @@ fn only_a_first_report_puts_a_volume_in_doubt() {
         (true, true, "n1", "o", false, true),
         (true, true, "n2", "m", false, true),
     ] {
-        let mut f = fixture(FORMAT_WITH_COPIES, is_restored);
+        let mut f = fixture(Feature::Copies.format(), is_restored);
         f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
         if !is_first {
             f.must_apply(report(node, &[]));
@@ -209,7 +209,7 @@ fn only_a_first_report_puts_a_volume_in_doubt() {
 
 #[test]
 fn a_volume_in_doubt_is_not_used_until_its_copies_are_settled() {
-    let mut f = fixture(FORMAT_WITH_COPIES, true);
+    let mut f = fixture(Feature::Copies.format(), true);
     let other = copy("other", "x", &[], false);
     f.must_apply(report("n2", &[copy("data", "o", &[], false), other.clone()]));
     f.pending("t");
@@ -244,9 +244,9 @@ fn a_report_shortens_no_known_chain_and_stays_reported() {
 fn a_released_claim_is_remembered_as_a_copy_that_the_next_claim_follows() {
     // The node last reported the copy `old`, which only a marked claim is known to have replaced.
     for (format, state, marks) in [
-        (FORMAT_WITH_COPIES, ClaimState::Marked, &["m", "old"][..]),
-        (FORMAT_WITH_COPIES, ClaimState::Adopted, &["old"]),
-        (FORMAT_WITH_COPIES - 1, ClaimState::Marked, &["old"]),
+        (Feature::Copies.format(), ClaimState::Marked, &["m", "old"][..]),
+        (Feature::Copies.format(), ClaimState::Adopted, &["old"]),
+        (Feature::Copies.format() - 1, ClaimState::Marked, &["old"]),
     ] {
         let mut f = fixture(format, false);
         f.must_apply(report("n1", &[copy("data", "old", &[], true), copy("other", "old", &[], true)]));

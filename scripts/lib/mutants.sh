@@ -1,0 +1,76 @@
+# Mutation testing for scripts/soak: sourced, not run.
+
+MUTANTS_VERSION=27.1.0
+MUTATED_CRATES="store access orchestrator scheduler leader"
+LEAST_CAUGHT_PERCENT=90
+
+# test_mutants COUNT SEED [BASE]  Tests random mutants until COUNT have compiled, each with the tests of its own crate.
+# It changes the directory and the environment, so call it in a subshell.
+test_mutants() {
+    count=$1 seed=$2 base=$3
+    work=$(cargo_target_dir)/mutants
+    PATH=$work/tools/bin:$PATH
+    need git prlimit
+    if [ "$(cargo mutants --version 2>/dev/null)" != "cargo-mutants $MUTANTS_VERSION" ]; then
+        run cargo install --locked --root "$work/tools" --version "$MUTANTS_VERSION" cargo-mutants
+    fi
+
+    # Mutants are written into a copy, so that an interrupted run leaves none in the checkout. Its files get new times,
+    # or cargo would take the last mutant of an earlier run for up to date.
+    rm -rf "$work/tree"
+    mkdir -p "$work/tree"
+    git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -xm -C "$work/tree"
+    # shellcheck disable=SC2046,SC2086 # words on purpose
+    set -- $(printf -- '--package=%s ' $MUTATED_CRATES)
+    if [ -n "$base" ]; then
+        git diff "$base" -- '*.rs' >"$work/diff"
+        set -- "$@" --in-diff "$work/diff"
+    fi
+    cd "$work/tree" || exit
+
+    # Random tests run a few fixed cases and do not shrink them.
+    unset STARLING_SEED
+    export CARGO_TARGET_DIR="$work/target" RUST_BACKTRACE=0 STARLING_SEEDS=30
+    export PROPTEST_CASES=64 PROPTEST_RNG_SEED=1 PROPTEST_MAX_SHRINK_ITERS=0 PROPTEST_DISABLE_FAILURE_PERSISTENCE=1
+    # An endless loop ends at a limit of CPU time or memory, which the machine's load does not affect. The variable lets
+    # the test program accept --fail-fast.
+    host=$(rustc -vV | sed -n 's/^host: //p' | tr a-z- A-Z_)
+    export "CARGO_TARGET_${host}_RUNNER=prlimit --cpu=30 --as=4000000000 --core=0 env RUSTC_BOOTSTRAP=1"
+    # Tests that fail anyway would seem to catch everything.
+    for crate in $MUTATED_CRATES; do
+        run cargo test --quiet --locked --profile mutants --lib --package "$crate"
+    done
+
+    cargo mutants --list "$@" >"$work/all"
+    total=$(wc -l <"$work/all")
+    echo "seed $seed, $total mutants to choose from"
+    awk -v seed="$seed" 'BEGIN { srand(seed % 2147483647) } { printf "%.9f %d\n", rand(), NR }' "$work/all" |
+        sort -n | cut -d ' ' -f 2 >"$work/order"
+    tried=0 viable=0 caught=0
+    : >"$work/missed"
+    while [ "$viable" -lt "$count" ] && [ "$tried" -lt "$total" ]; do
+        # In the order of the files, each crate is rebuilt only for its own mutants.
+        for number in $(tail -n "+$((tried + 1))" "$work/order" | head -n "$((count - viable))" | sort -n); do
+            tried=$((tried + 1))
+            # A shard of one mutant, because --re lets all deletions of fields through. The status is not 0 for a survivor.
+            rm -rf "$work/mutants.out"
+            cargo mutants "$@" --in-place --baseline skip --timeout 600 --output "$work" \
+                --sharding round-robin --shard "$((number - 1))/$total" \
+                -- -- -Zunstable-options --fail-fast >"$work/log" 2>&1 || true
+            outcome=$(find "$work/mutants.out" -maxdepth 1 -name '*.txt' -size +0 -exec basename {} .txt \;)
+            name=$(sed -n "${number}p" "$work/all")
+            case $outcome in
+            unviable) continue ;;
+            caught | timeout) caught=$((caught + 1)) ;;
+            missed) echo "$name" >>"$work/missed" ;;
+            *) die "cargo-mutants gave no result for $name: see $work/log" ;;
+            esac
+            viable=$((viable + 1))
+            echo "$viable/$count $outcome $name"
+        done
+    done
+    [ ! -s "$work/missed" ] || { say "survivors"; cat "$work/missed"; }
+    echo "the tests caught $caught of $viable mutants (seed $seed)"
+    [ $((caught * 100)) -ge $((viable * LEAST_CAUGHT_PERCENT)) ] ||
+        die "that is less than $LEAST_CAUGHT_PERCENT %: add tests for the survivors"
+}
