@@ -74,7 +74,7 @@ pub(crate) fn push_part(text: &mut String, part: &str) {
     let mut digits = [0; 20];
     let mut at = digits.len();
     let mut rest = part.len();
-    while at > 0 && (rest > 0 || at == digits.len()) {
+    while rest > 0 || at == digits.len() {
         at -= 1;
         digits[at] = (rest % 10) as u8;
         rest /= 10;

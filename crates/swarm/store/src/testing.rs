@@ -177,26 +177,41 @@ impl Fixture {
     pub(crate) fn update(&mut self, cause: RevisionCause, edit: impl FnOnce(&mut ServiceSpec)) {
         let mut spec = self.service().spec.clone();
         edit(Arc::make_mut(&mut spec));
-        self.must_apply([Change::UpdateService { id: "s".into(), if_version: self.service().meta.version, spec, cause, status: None }]);
+        self.must_apply([Change::UpdateService {
+            id: "s".into(),
+            if_version: self.service().meta.version,
+            spec,
+            cause,
+            status: None,
+        }]);
     }
 
     /// Creates the cluster with volume claims. If `is_restored`, it came from a backup and waits for `n1` and `n2`.
     pub(crate) fn in_cluster(mut self, format: u32, is_restored: bool) -> Fixture {
-        let Change::CreateCluster(mut cluster) = cluster() else { unreachable!("it creates the cluster") };
+        let Change::CreateCluster(mut cluster) = cluster() else {
+            unreachable!("it creates the cluster")
+        };
         cluster.spec.volume_claims = true;
         cluster.backups.recovery = is_restored.then(|| Recovery {
             unheard: ["n1".into(), "n2".into()].into(),
             awaited: ["n1".into(), "n2".into()].into(),
             ..Recovery::default()
         });
-        self.must_apply([Change::CreateCluster(cluster), Change::RaiseFormat { format }]);
+        self.must_apply([
+            Change::CreateCluster(cluster),
+            Change::RaiseFormat { format },
+        ]);
         self
     }
 
     /// Creates a pending task of the service `s` in a slot.
     #[track_caller]
     pub(crate) fn pending_in(&mut self, id: &str, slot: u64, desired: DesiredState) {
-        let task = NewTask { slot, desired, ..new_task(id, "s", self.service().spec_version) };
+        let task = NewTask {
+            slot,
+            desired,
+            ..new_task(id, "s", self.service().spec_version)
+        };
         self.must_apply([Change::CreateTask(task), set_state(id, TaskState::Pending)]);
     }
 

@@ -106,17 +106,29 @@ fn a_deployer_keeps_a_pin_but_cannot_choose_one() {
 #[test]
 fn a_deployer_sees_what_is_its_own_or_shared_and_removes_its_own() {
     let (world, grant) = (World::new(), deployer().grant);
-    let seen = world.0.networks().filter(|it| crate::sees(&grant, &it.spec.labels));
-    assert_eq!(Vec::from_iter(seen.map(|it| &it.spec.name)), ["proxy", "shop_own"]);
+    let seen = world
+        .0
+        .networks()
+        .filter(|it| crate::sees(&grant, &it.spec.labels));
+    assert_eq!(
+        Vec::from_iter(seen.map(|it| &it.spec.name)),
+        ["proxy", "shop_own"]
+    );
     let (id, kind) = ("id-shop_own".into(), SecretOrConfigKind::Secret);
     for write in [
         Write::RemoveNetwork("id-shop_own".into()),
         Write::RemoveSecretOrConfig { id, kind },
-        Write::Record { action: "container.exec".into(), object: "shop_web".into() },
+        Write::Record {
+            action: "container.exec".into(),
+            object: "shop_web".into(),
+        },
     ] {
         assert_eq!(world.write(write.clone()), Ok(write));
     }
-    refused(world.write(Write::RemoveNetwork("id-plain".into())), "your stacks (shop)");
+    refused(
+        world.write(Write::RemoveNetwork("id-plain".into())),
+        "your stacks (shop)",
+    );
 }
 
 #[test]
@@ -124,13 +136,26 @@ fn a_secret_with_a_driver_and_a_move_between_own_stacks_are_refused() {
     let world = World::with([web(|_| {})]);
     let mut spec = secret_spec("shop_key", of_stack("shop"));
     Arc::make_mut(&mut spec).driver = Some(driver("vault", &[]));
-    refused(world.write(Write::CreateSecretOrConfig { kind: SecretOrConfigKind::Secret, spec }), "--driver");
+    refused(
+        world.write(Write::CreateSecretOrConfig {
+            kind: SecretOrConfigKind::Secret,
+            spec,
+        }),
+        "--driver",
+    );
 
     let mut actor = deployer();
     actor.grant.stacks.insert("blog".into());
     let spec = web(|s| s.labels = of_stack("blog"));
-    let moved = Write::UpdateService { id: "id-shop_web".into(), version: 0, spec };
-    refused(admit(&world.0, &actor, moved), "moving a service to another stack");
+    let moved = Write::UpdateService {
+        id: "id-shop_web".into(),
+        version: 0,
+        spec,
+    };
+    refused(
+        admit(&world.0, &actor, moved),
+        "moving a service to another stack",
+    );
 }
 
 #[test]
@@ -157,10 +182,18 @@ fn a_name_may_equal_that_of_an_own_service_or_of_one_without_a_stack() {
         service("pr12", "12", |_| {}),
     ]);
     let create = |name: &str| world.create(web(|s| container(s).hostname = name.into()));
-    for name in ["shop_db", "plain_db", "pr{{.Task.Slot}}_web", "pr{{.Task.Slot}}_db"] {
+    for name in [
+        "shop_db",
+        "plain_db",
+        "pr{{.Task.Slot}}_web",
+        "pr{{.Task.Slot}}_db",
+    ] {
         create(name).unwrap();
     }
-    refused(create("pr{{.Task.Slot}}_{{.Task.Slot}}"), "service of another stack");
+    refused(
+        create("pr{{.Task.Slot}}_{{.Task.Slot}}"),
+        "service of another stack",
+    );
 }
 
 #[test]
@@ -170,7 +203,11 @@ fn the_inputs_of_an_admins_host_name_change_only_if_its_results_can_be_listed() 
         ("{{.Service.Labels.name}}-{{.Task.Slot}}", true, true),
         ("{{printf \"%s\" .Service.Labels.name}}", true, true),
         ("{{printf \"%s\" .Task.Slot}}", true, false),
-        ("{{printf \"%s%s\" .Service.Labels.name .Task.Slot}}", false, false),
+        (
+            "{{printf \"%s%s\" .Service.Labels.name .Task.Slot}}",
+            false,
+            false,
+        ),
         ("{{index . \"Task\" \"Slot\"}}", false, false),
     ] {
         let named = |name: &str, network: Option<&str>| {
@@ -181,7 +218,15 @@ fn the_inputs_of_an_admins_host_name_change_only_if_its_results_can_be_listed() 
             })
         };
         let world = World::with([named("web", None)]);
-        let specs = [named("web", None), named("www", None), named("web", Some("proxy"))];
-        assert_eq!(specs.map(|it| world.update(it).is_ok()), [true, may_relabel, may_join], "{template}");
+        let specs = [
+            named("web", None),
+            named("www", None),
+            named("web", Some("proxy")),
+        ];
+        assert_eq!(
+            specs.map(|it| world.update(it).is_ok()),
+            [true, may_relabel, may_join],
+            "{template}"
+        );
     }
 }

@@ -193,7 +193,10 @@ mod tests {
         ids.iter().for_each(|id| hosts.start_probing_at(id, START));
         assert!(!hosts.may_have_answered_since(&ids[0], START));
         assert_eq!(hosts.due_probes(START).len(), 100);
-        assert_eq!((hosts.due(), hosts.due_probes(START).len()), (Some(START + ROUND), 0));
+        assert_eq!(
+            (hosts.due(), hosts.due_probes(START).len()),
+            (Some(START + ROUND), 0)
+        );
         assert!(hosts.may_have_answered_since(&ids[0], START));
         assert!(!hosts.may_have_answered_since(&ids[0], START + ROUND));
         (0..FAILURES).for_each(|_| hosts.probe_failed(&ids[0]));
@@ -205,14 +208,22 @@ mod tests {
 
     #[test]
     fn a_watched_host_is_silent_after_the_timeout_and_two_failed_probes() {
-        let (mut hosts, mut node, timeout) = (Hosts::default(), crate::tests::node("a"), 4 * PERIOD);
+        let (mut hosts, mut node, timeout) =
+            (Hosts::default(), crate::tests::node("a"), 4 * PERIOD);
         node.status.presence_port = Some(1);
         hosts.watch(&node, START, timeout);
-        assert_eq!(hosts.due(), Some(START), "the probe comes before the verdict");
-        let is_due_at = |hosts: &Hosts, at| hosts.may_be_silent(at) && !hosts.may_be_silent(at - ROUND);
+        assert_eq!(
+            hosts.due(),
+            Some(START),
+            "the probe comes before the verdict"
+        );
+        let is_due_at =
+            |hosts: &Hosts, at| hosts.may_be_silent(at) && !hosts.may_be_silent(at - ROUND);
         let mut now = START + timeout;
         // Whether this is excused, the hosts that are then silent, and the time until the next verdict.
-        for (is_excused, silent, next) in [(false, 0, PERIOD), (true, 0, timeout), (false, 1, timeout)] {
+        for (is_excused, silent, next) in
+            [(false, 0, PERIOD), (true, 0, timeout), (false, 1, timeout)]
+        {
             assert!(is_due_at(&hosts, now));
             hosts.probe_failed(&node.id);
             assert_eq!(hosts.fallen_silent(now, is_excused).len(), silent);

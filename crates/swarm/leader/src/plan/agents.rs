@@ -28,7 +28,7 @@ pub(super) fn reports(state: &Store, now: Timestamp, changed: &BTreeSet<TaskId>)
 /// The task's next state, if it changes.
 fn next_state(task: &Task) -> Option<TaskState> {
     let state = task.status.state;
-    if task.placed_on().is_none() || state.is_terminal() {
+    if state.is_terminal() {
         return None;
     }
     let next = match task.desired {

@@ -219,17 +219,35 @@ fn the_swarms_log_driver_goes_to_new_tasks_that_name_none() {
 fn an_agent_gets_each_change_once_and_no_task_before_it_is_assigned() {
     let mut h = Harness::new(&["a"]);
     let key = h.secret("key", 1);
-    let has = |h: &Harness| (h.agents["a"].tasks.len(), h.agents["a"].secrets_and_configs.len());
+    let has = |h: &Harness| {
+        (
+            h.agents["a"].tasks.len(),
+            h.agents["a"].secrets_and_configs.len(),
+        )
+    };
     let id = h.create(with_secret(&spec("agent", Mode::Global), &key, "key"));
     h.commit();
     assert_eq!(has(&h), (0, 0));
     while h.commit() {}
     // The task may still pull its image, so a new session gets it again, with the current credentials.
-    let tasks = h.agents["a"].tasks.iter().map(|(id, it)| (id.clone(), it.desired)).collect();
-    h.connect_holding(&"a".into(), Some(HeldAssignments { tasks, secrets_and_configs: [key].into() }));
+    let tasks = h.agents["a"]
+        .tasks
+        .iter()
+        .map(|(id, it)| (id.clone(), it.desired))
+        .collect();
+    h.connect_holding(
+        &"a".into(),
+        Some(HeldAssignments {
+            tasks,
+            secrets_and_configs: [key].into(),
+        }),
+    );
     h.settle();
     assert_eq!(h.agents["a"].changes, 3);
-    h.step(Input::NeedComplete { node: "a".into(), session: h.session("a") });
+    h.step(Input::NeedComplete {
+        node: "a".into(),
+        session: h.session("a"),
+    });
     assert_eq!(has(&h), (1, 1));
     h.execute(Write::RemoveService(id)).unwrap();
     h.settle();

@@ -136,6 +136,12 @@ fn refusals_name_no_service_of_another_stack() {
 #[test]
 fn a_task_with_volumes_waits_for_a_node_that_checks_them() {
     let mut harness = Harness::new(&["a"]);
+    let mut description = Box::new(description("a"));
+    description.features = model::feature::Release::V0_2.features();
+    harness.write(vec![Change::SetNodeDescription {
+        id: "a".into(),
+        description,
+    }]);
     let mount = Mount {
         kind: MountKind::Volume(None),
         source: "shop_data".into(),

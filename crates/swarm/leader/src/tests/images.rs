@@ -304,7 +304,13 @@ fn sources_are_other_nodes_that_serve_the_image_or_still_fetch_it() {
     case.holds("m1");
     case.holds("m2");
     let held = [(ID.into(), ID.into())].into();
-    case.directory.report(&"w3".into(), Holdings { held, ..Holdings::default() });
+    case.directory.report(
+        &"w3".into(),
+        Holdings {
+            held,
+            ..Holdings::default()
+        },
+    );
     assert_eq!(case.directory.ports()["w3"], 0);
     assert_eq!(case.find("w1", ID).unwrap(), "sha256:1 m2 m1");
     case.holds("w2");
@@ -314,5 +320,8 @@ fn sources_are_other_nodes_that_serve_the_image_or_still_fetch_it() {
     }
     let list = |only| case.directory.list(&case.harness.store, Some(only));
     assert!(list("other").is_empty());
-    assert_eq!((&*list(ID)[0].name, list(ID)[0].is_pinned), ("image:1", true));
+    assert_eq!(
+        (&*list(ID)[0].name, list(ID)[0].is_pinned),
+        ("image:1", true)
+    );
 }

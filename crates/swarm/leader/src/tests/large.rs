@@ -129,16 +129,28 @@ fn only_the_progress_of_a_lone_task_outside_of_an_update_may_be_looked_at_later(
     let is_plain = |h: &Harness, desired, states: [TaskState; 2]| {
         let [old, new] = states.map(|state| {
             let status = TaskStatus::new(state, h.now, "");
-            Some(Arc::new(model::Task { desired, status, ..model::Task::clone(&task) }))
+            Some(Arc::new(model::Task {
+                desired,
+                status,
+                ..model::Task::clone(&task)
+            }))
         });
         let (id, kind) = (task.id.clone(), store::Kind::Updated { spec: false });
-        crate::loops::plain_progress(&h.store, &store::Event::Task(store::Changed { id, kind, old, new })).is_some()
+        crate::loops::plain_progress(
+            &h.store,
+            &store::Event::Task(store::Changed { id, kind, old, new }),
+        )
+        .is_some()
     };
     assert!(is_plain(&h, DesiredState::Running, [Assigned, Running]));
     assert!(!is_plain(&h, DesiredState::Shutdown, [Assigned, Running]));
     assert!(!is_plain(&h, DesiredState::Running, [Running, Running]));
     assert!(!is_plain(&h, DesiredState::Running, [Running, Failed]));
-    h.update(&id, changed(&replicated("web", 1), |it| it.force_update = 1)).unwrap();
+    h.update(
+        &id,
+        changed(&replicated("web", 1), |it| it.force_update = 1),
+    )
+    .unwrap();
     h.settle();
     assert!(!is_plain(&h, DesiredState::Running, [Assigned, Running]));
 }

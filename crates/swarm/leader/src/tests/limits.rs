@@ -241,3 +241,28 @@ fn a_rollback_to_a_revision_keeps_the_totals_with_the_current_replicas() {
         assert_eq!((outcome.is_ok(), is_refused), (fits, !fits), "{outcome:?}");
     }
 }
+
+#[test]
+fn a_service_whose_secrets_exceed_the_limit_may_keep_them_but_get_no_more() {
+    let mut h = Harness::new(&["a"]);
+    let key = h.secret("key", 500_000);
+    let with_files = |count| {
+        changed(&with_secret(&replicated("web", 0), &key, "key"), |task| {
+            let secrets = &mut task.container.secrets;
+            secrets.resize(count, secrets[0].clone());
+            secrets
+                .iter_mut()
+                .enumerate()
+                .for_each(|(at, it)| it.file.name = at.to_string());
+        })
+    };
+    let id = ServiceId::from("stored");
+    h.write(vec![Change::CreateService {
+        id: id.clone(),
+        spec: with_files(140).into(),
+    }]);
+    assert_eq!(
+        [141, 140, 139].map(|count| h.update(&id, with_files(count)).is_ok()),
+        [false, true, true]
+    );
+}

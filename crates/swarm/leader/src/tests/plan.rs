@@ -411,30 +411,67 @@ fn a_plan_omits_pending_work_of_other_services() {
 }
 
 #[test]
-fn a_requested_rollback_is_no_failure_and_a_completed_job_is_unchanged() {
+fn a_requested_rollback_does_not_fail_and_a_completed_job_is_unchanged() {
     let mut h = Harness::new(&["a"]);
     h.start(spec("job", Mode::GlobalJob));
     let id = h.start(replicated("web", 1));
-    h.update(&id, changed(&replicated("web", 1), |it| it.force_update = 1)).unwrap();
+    h.update(
+        &id,
+        changed(&replicated("web", 1), |it| it.force_update = 1),
+    )
+    .unwrap();
     h.advance(Duration::from_secs(6));
     let version = h.service(&id).meta.version;
-    let plan = plan_for(&h, Write::RollbackService { id, version, to: None }).unwrap();
-    assert_eq!((plan.replace.len(), plan.unchanged, plan.notes.len(), plan.fails), (1, 1, 0, false));
+    let plan = plan_for(
+        &h,
+        Write::RollbackService {
+            id,
+            version,
+            to: None,
+        },
+    )
+    .unwrap();
+    assert_eq!(
+        (
+            plan.replace.len(),
+            plan.unchanged,
+            plan.notes.len(),
+            plan.fails
+        ),
+        (1, 1, 0, false)
+    );
 }
 
 #[test]
-fn a_wait_for_a_promotion_is_no_failure_but_one_for_a_missing_service_is() {
+fn a_plan_fails_for_a_missing_dependency_but_not_for_one_that_awaits_promotion() {
     use model::dependency::{Condition, Dependency};
     let mut h = Harness::new(&["a"]);
-    let db = ServiceSpec { update_canary: 1, ..replicated("db", 2) };
+    let db = ServiceSpec {
+        update_canary: 1,
+        ..replicated("db", 2)
+    };
     let id = h.start(db.clone());
-    h.update(&id, changed(&db, |it| it.force_update = 1)).unwrap();
+    h.update(&id, changed(&db, |it| it.force_update = 1))
+        .unwrap();
     h.settle();
-    for (service, note, fails) in [("db", "wait for a promotion of a dependency", false), ("none", "would pause", true)] {
-        let depends_on = vec![Dependency { service: service.into(), condition: Condition::Started }];
-        let web = ServiceSpec { depends_on, ..replicated("web", 1) };
+    for (service, note, fails) in [
+        ("db", "wait for a promotion of a dependency", false),
+        ("none", "would pause", true),
+    ] {
+        let depends_on = vec![Dependency {
+            service: service.into(),
+            condition: Condition::Started,
+        }];
+        let web = ServiceSpec {
+            depends_on,
+            ..replicated("web", 1)
+        };
         let plan = plan_for(&h, Write::CreateService(web.into())).unwrap();
-        assert!(matches!(&plan.notes[..], [only] if only.contains(note)), "{:?}", plan.notes);
+        assert!(
+            matches!(&plan.notes[..], [only] if only.contains(note)),
+            "{:?}",
+            plan.notes
+        );
         assert_eq!(plan.fails, fails);
     }
 }

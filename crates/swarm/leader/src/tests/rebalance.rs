@@ -163,16 +163,30 @@ fn only_what_may_allow_a_move_makes_the_leader_look_again() {
     type Edit = fn(&mut Harness, &ServiceId);
     let scale = |h: &mut Harness, id: &ServiceId| {
         let mode = Mode::Replicated { replicas: Some(6) };
-        h.update(id, ServiceSpec { mode, ..ServiceSpec::clone(&h.service(id).spec) }).unwrap();
+        h.update(
+            id,
+            ServiceSpec {
+                mode,
+                ..ServiceSpec::clone(&h.service(id).spec)
+            },
+        )
+        .unwrap();
     };
     let edits: [(bool, Edit, bool); 3] = [
         (true, scale, true),
         (false, scale, false),
-        (false, |h, id| drop(h.execute(Write::RemoveService(id.clone()))), true),
+        (
+            false,
+            |h, id| drop(h.execute(Write::RemoveService(id.clone()))),
+            true,
+        ),
     ];
     for (auto_rebalance, edit, looks) in edits {
         let mut h = Harness::new(&["a"]);
-        let id = h.start(ServiceSpec { auto_rebalance, ..replicated("web", 1) });
+        let id = h.start(ServiceSpec {
+            auto_rebalance,
+            ..replicated("web", 1)
+        });
         let quiet = Limits::default().rebalance_quiet;
         h.advance(quiet);
         assert_eq!(h.leader.rebalance.due(), None);
@@ -186,8 +200,20 @@ fn only_what_may_allow_a_move_makes_the_leader_look_again() {
 fn a_service_with_a_task_that_does_not_run_is_left_alone() {
     let (mut h, services) = crowded(1, true);
     let before = h.running(&services[0]);
-    h.agents.get_mut("b").unwrap().fails = true;
-    h.update(&services[0], ServiceSpec { auto_rebalance: true, ..replicated("s0", 5) }).unwrap();
+    h.update(
+        &services[0],
+        ServiceSpec {
+            auto_rebalance: true,
+            ..replicated("s0", 5)
+        },
+    )
+    .unwrap();
+    while h.commit() {}
+    // The agent never reports on the new task.
+    let agent = h.agents.get_mut("b").unwrap();
+    agent
+        .states
+        .extend(agent.tasks.keys().map(|id| (id.clone(), TaskState::Failed)));
     h.advance(Duration::from_secs(35));
     assert_eq!(h.running(&services[0]), before);
 }

@@ -5,7 +5,12 @@ use model::task::ContainerStatus;
 
 impl Harness {
     fn report(&mut self, node: &str, updates: Vec<(TaskId, TaskStatus)>) {
-        self.step(Input::Report { node: node.into(), session: self.session(node), sequence: 1, updates });
+        self.step(Input::Report {
+            node: node.into(),
+            session: self.session(node),
+            sequence: 1,
+            updates,
+        });
     }
 
     /// Returns the tasks of a new service, which are assigned to `a` and not started.
@@ -27,7 +32,17 @@ fn only_news_from_the_tasks_own_node_is_written() {
         ("a", |it| it.timestamp = Timestamp(1), false),
         ("a", |it| it.message = "healthy".into(), true),
         ("a", |it| it.error = "unhealthy".into(), true),
-        ("a", |it| it.container = Some(ContainerStatus { id: "c".into(), pid: 1, exit_code: 0 }), true),
+        (
+            "a",
+            |it| {
+                it.container = Some(ContainerStatus {
+                    id: "c".into(),
+                    pid: 1,
+                    exit_code: 0,
+                })
+            },
+            true,
+        ),
         ("a", |it| it.state = TaskState::Starting, false),
     ];
     let (mut h, ids) = Harness::assigned(1);
@@ -43,24 +58,43 @@ fn only_news_from_the_tasks_own_node_is_written() {
 fn progress_waits_for_more_and_a_stopped_task_keeps_its_reason() {
     let (mut h, ids) = Harness::assigned(1);
     let report = |h: &mut Harness, state, error: &str| {
-        let status = TaskStatus { error: error.into(), ..TaskStatus::new(state, h.now, "") };
+        let status = TaskStatus {
+            error: error.into(),
+            ..TaskStatus::new(state, h.now, "")
+        };
         h.report("a", vec![(ids[0].clone(), status)]);
-        h.commit().then(|| h.store.task(&ids[0]).unwrap().status.error.clone())
+        h.commit()
+            .then(|| h.store.task(&ids[0]).unwrap().status.error.clone())
     };
     assert_eq!(report(&mut h, TaskState::Ready, "slow"), None);
     assert_eq!(h.wake, Some(h.now + Duration::from_millis(200)));
     assert_eq!(report(&mut h, TaskState::Running, "").unwrap(), "");
     report(&mut h, TaskState::Running, "evicted");
-    h.write(vec![Change::SetDesired { id: ids[0].clone(), desired: DesiredState::Shutdown }]);
+    h.write(vec![Change::SetDesired {
+        id: ids[0].clone(),
+        desired: DesiredState::Shutdown,
+    }]);
     assert_eq!(report(&mut h, TaskState::Shutdown, "").unwrap(), "evicted");
-    assert_eq!(report(&mut h, TaskState::Failed, "killed").unwrap(), "killed");
+    assert_eq!(
+        report(&mut h, TaskState::Failed, "killed").unwrap(),
+        "killed"
+    );
 }
 
 #[test]
 fn long_errors_are_shortened_and_spread_over_several_entries() {
     let (mut h, ids) = Harness::assigned(600);
-    let status = |at: usize| TaskStatus { error: "x".repeat(4096 + at), ..TaskStatus::new(TaskState::Running, h.now, "") };
-    h.report("a", ids.iter().enumerate().map(|(at, id)| (id.clone(), status(at))).collect());
+    let status = |at: usize| TaskStatus {
+        error: "x".repeat(4096 + at),
+        ..TaskStatus::new(TaskState::Running, h.now, "")
+    };
+    h.report(
+        "a",
+        ids.iter()
+            .enumerate()
+            .map(|(at, id)| (id.clone(), status(at)))
+            .collect(),
+    );
     assert_eq!(h.queue[0].1.changes.len(), 512);
     h.commit();
     let ends = [0, 1].map(|at| h.store.task(&ids[at]).unwrap().status.error[4095..].to_owned());

@@ -310,14 +310,23 @@ fn requests_that_cannot_have_an_effect_say_why() {
     let completed = h.store.tasks().next().unwrap().id.clone();
     let condition = model::dependency::Condition::Started;
     let waiting = |name: &str, service: &str| ServiceSpec {
-        depends_on: vec![model::dependency::Dependency { service: service.into(), condition }],
+        depends_on: vec![model::dependency::Dependency {
+            service: service.into(),
+            condition,
+        }],
         ..replicated(name, 1)
     };
     h.start(waiting("one", "two"));
     for (write, why) in [
         (Write::RestartTasks(vec![completed]), "cannot be restarted"),
-        (Write::ReleaseClaim("data".into()), "claim of volume data not found"),
-        (Write::CreateService(waiting("two", "one").into()), "would wait for itself"),
+        (
+            Write::ReleaseClaim("data".into()),
+            "claim of volume data not found",
+        ),
+        (
+            Write::CreateService(waiting("two", "one").into()),
+            "would wait for itself",
+        ),
     ] {
         let said = h.execute(write).unwrap_err().to_string();
         assert!(said.contains(why), "{said}");

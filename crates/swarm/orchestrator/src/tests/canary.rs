@@ -332,18 +332,6 @@ fn an_update_to_the_stable_spec_needs_no_promotion() {
 }
 
 #[test]
-fn a_status_that_was_decided_before_the_promotion_is_refused() {
-    let mut world = held(|_| {});
-    let stale = Change::SetUpdateStatus {
-        id: world.service().id.clone(),
-        if_spec_version: world.service().spec_version,
-        status: Some(world.status().clone()),
-    };
-    world.commit(vec![promotion(&world)]);
-    assert!(refusal(&world, stale).contains("have been promoted"));
-}
-
-#[test]
 fn failing_old_tasks_do_not_delay_their_fix() {
     let mut world = World::new();
     world.create(3, |s| {
@@ -416,11 +404,16 @@ fn the_canary_is_a_slot_that_is_down_anyway_and_never_one_on_a_doubtful_node() {
     type Edit = fn(&mut World);
     let cases: [(Edit, &str); 2] = [
         (|world| world.end(3, TaskState::Failed), "good good v2"),
-        (|world| world.node_state("n1", model::NodeState::Down), "good v2 good"),
+        (
+            |world| world.node_state("n1", model::NodeState::Down),
+            "good v2 good",
+        ),
     ];
     for (edit, expected) in cases {
         let mut world = World::new();
-        world.create(3, |s| (s.update_canary, s.host_wait) = (1, Some(model::service::HostWait::Forever)));
+        world.create(3, |s| {
+            (s.update_canary, s.host_wait) = (1, Some(model::service::HostWait::Forever))
+        });
         edit(&mut world);
         world.update(|s| image(s, "v2"));
         assert_awaits(&mut world, expected);

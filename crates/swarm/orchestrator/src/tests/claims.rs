@@ -7,7 +7,10 @@ use model::feature::Release;
 use model::moves::{MoveChange, Pass, Phase, Progress};
 use model::service::{UpdateOrder, UpdateState};
 use model::task::{ContainerStatus, RestartCondition};
-use model::{Availability, Change, Claim, ClaimState, DesiredState, Mode, NodeState, ServiceSpec, TaskState, TaskStatus};
+use model::{
+    Availability, Change, Claim, ClaimState, DesiredState, Mode, NodeState, ServiceSpec, TaskState,
+    TaskStatus,
+};
 use std::sync::Arc;
 
 fn mount(spec: &mut ServiceSpec, source: &str, read_only: bool) {
@@ -30,7 +33,12 @@ fn world(release: Release) -> World {
     let cluster = world.store.cluster().unwrap();
     let (if_version, mut spec) = (cluster.meta.version, cluster.spec.clone());
     spec.volume_claims = true;
-    world.commit(vec![Change::UpdateCluster { if_version, spec, worker_token: None, manager_token: None }]);
+    world.commit(vec![Change::UpdateCluster {
+        if_version,
+        spec,
+        worker_token: None,
+        manager_token: None,
+    }]);
     for node in ["n1", "n2"] {
         world.edit_description(node, |it| it.features = release.features());
     }
@@ -70,7 +78,10 @@ fn the_only_writer_gets_a_claim_once_it_runs_and_the_next_task_marks_it() {
 
 #[test]
 fn a_claim_is_marked_once_a_task_that_was_sent_with_it_has_a_container() {
-    use {ClaimState::*, TaskState::{Failed, Preparing, Ready}};
+    use {
+        ClaimState::*,
+        TaskState::{Failed, Preparing, Ready},
+    };
     for (claim, is_its_own, state, has_container, after) in [
         (New, true, Ready, false, Marked),
         (New, true, Failed, true, Marked),
@@ -84,7 +95,11 @@ fn a_claim_is_marked_once_a_task_that_was_sent_with_it_has_a_container() {
         let id = world.live(1).id.clone();
         world.claim("n1", if is_its_own { id.as_str() } else { "other" }, claim);
         let mut status = TaskStatus::new(state, world.now, "");
-        status.container = has_container.then(|| ContainerStatus { id: "c".into(), pid: 0, exit_code: 1 });
+        status.container = has_container.then(|| ContainerStatus {
+            id: "c".into(),
+            pid: 0,
+            exit_code: 1,
+        });
         world.commit(vec![Change::SetTaskStatus { id, status }]);
         world.decide();
         assert_eq!(world.claim_state(), Some(after), "{claim:?} {state}");
@@ -93,7 +108,13 @@ fn a_claim_is_marked_once_a_task_that_was_sent_with_it_has_a_container() {
 
 #[test]
 fn turning_claims_on_adopts_the_volume_of_the_running_task_or_else_of_the_last() {
-    let nodes = |world: &World| Vec::from_iter(claims_to_adopt(&world.store).iter().map(|it| it.node.to_string()));
+    let nodes = |world: &World| {
+        Vec::from_iter(
+            claims_to_adopt(&world.store)
+                .iter()
+                .map(|it| it.node.to_string()),
+        )
+    };
     let mut world = World::new();
     world.create(1, |s| {
         writes(s);
@@ -112,8 +133,14 @@ fn turning_claims_on_adopts_the_volume_of_the_running_task_or_else_of_the_last()
     while world.run_agents() {}
     assert_eq!(nodes(&world), ["n1"]);
     let ids = world.ids();
-    for (task, desired, node) in [(0, DesiredState::Shutdown, "n2"), (1, DesiredState::Remove, "n1")] {
-        world.commit(vec![Change::SetDesired { id: ids[task].clone(), desired }]);
+    for (task, desired, node) in [
+        (0, DesiredState::Shutdown, "n2"),
+        (1, DesiredState::Remove, "n1"),
+    ] {
+        world.commit(vec![Change::SetDesired {
+            id: ids[task].clone(),
+            desired,
+        }]);
         assert_eq!(nodes(&world), [node]);
     }
 }
@@ -142,7 +169,10 @@ fn a_claimed_task_waits_for_its_down_node_and_takes_no_turn_in_a_drain() {
     world.node_state("n1", NodeState::Down);
     world.check("1:running");
     let reason = silence_reason(&world.store, world.live(1), world.now);
-    assert_eq!(reason.unwrap(), "n1 is down (waits for volume data on host n1)");
+    assert_eq!(
+        reason.unwrap(),
+        "n1 is down (waits for volume data on host n1)"
+    );
 
     world.node_state("n1", NodeState::Ready);
     world.node("n2", NodeState::Ready, Availability::Pause);
@@ -161,11 +191,27 @@ fn a_move_stops_the_task_and_its_pause_does_not_count_towards_a_deadline() {
         image(s, "hung");
         s.progress_deadline = Some(10 * SECOND);
     });
-    let enter = |phase| Change::Move(MoveChange::Enter { id: "m".into(), phase, error: String::new() });
+    let enter = |phase| {
+        Change::Move(MoveChange::Enter {
+            id: "m".into(),
+            phase,
+            error: String::new(),
+        })
+    };
     world.commit(vec![
-        Change::Move(MoveChange::Begin { id: "m".into(), volumes: vec!["data".into()], target: "n2".into() }),
+        Change::Move(MoveChange::Begin {
+            id: "m".into(),
+            volumes: vec!["data".into()],
+            target: "n2".into(),
+        }),
         enter(Phase::Copying),
-        Change::Move(MoveChange::Progress { id: "m".into(), volume: "data".into(), pass: Pass::First, progress: Progress::default(), copied: true }),
+        Change::Move(MoveChange::Progress {
+            id: "m".into(),
+            volume: "data".into(),
+            pass: Pass::First,
+            progress: Progress::default(),
+            copied: true,
+        }),
         enter(Phase::Stopping),
     ]);
     world.settle();
@@ -181,7 +227,11 @@ fn a_move_stops_the_task_and_its_pause_does_not_count_towards_a_deadline() {
 
 #[test]
 fn scaling_down_keeps_the_lowest_slots_only_if_each_has_a_claimed_volume() {
-    for (source, read_only, kept) in [("data{{.Task.Slot}}", false, "1:"), ("data{{.Task.Slot}}", true, "2:"), ("data", false, "2:")] {
+    for (source, read_only, kept) in [
+        ("data{{.Task.Slot}}", false, "1:"),
+        ("data{{.Task.Slot}}", true, "2:"),
+        ("data", false, "2:"),
+    ] {
         let mut world = world(Release::CURRENT);
         world.create(2, |s| mount(s, source, read_only));
         world.end(1, TaskState::Failed);

@@ -233,14 +233,36 @@ fn a_dependency_says_whether_it_is_under_way_or_stuck() {
         });
     }
     fn lose_all(world: &mut World) {
-        world.update_as("db", |s| s.host_wait = Some(model::service::HostWait::Forever));
+        world.update_as("db", |s| {
+            s.host_wait = Some(model::service::HostWait::Forever)
+        });
         world.node_state("n1", model::NodeState::Down);
     }
     let cases: [(Edit, Condition, UpdateState, &str); 6] = [
-        (|w| w.update_as("db", |s| s.stopped = Some(1)), Started, UpdateState::Paused, "it is stopped"),
-        (|w| canary(w, "bad"), Started, UpdateState::Paused, "its canaries have failed"),
-        (|w| canary(w, "hung"), Started, UpdateState::Updating, "to be started"),
-        (|w| w.update_as("db", |s| image(s, "bad")), Healthy, UpdateState::Paused, "its update is paused"),
+        (
+            |w| w.update_as("db", |s| s.stopped = Some(1)),
+            Started,
+            UpdateState::Paused,
+            "it is stopped",
+        ),
+        (
+            |w| canary(w, "bad"),
+            Started,
+            UpdateState::Paused,
+            "its canaries have failed",
+        ),
+        (
+            |w| canary(w, "hung"),
+            Started,
+            UpdateState::Updating,
+            "to be started",
+        ),
+        (
+            |w| w.update_as("db", |s| image(s, "bad")),
+            Healthy,
+            UpdateState::Paused,
+            "its update is paused",
+        ),
         (lose_all, Started, UpdateState::Updating, "to be started"),
         (|_| {}, Completed, UpdateState::Updating, "to be completed"),
     ];
@@ -261,7 +283,9 @@ fn a_job_that_is_done_counts_as_healthy_and_blocks_nobody_indirectly_once_it_is_
         after(s, "migrate", Condition::Completed);
         after(s, "migrate", Condition::Healthy);
     });
-    world.commit(vec![model::Change::RemoveService { id: "migrate".into() }]);
+    world.commit(vec![model::Change::RemoveService {
+        id: "migrate".into(),
+    }]);
     world.create(1, |s| after(s, "api", Condition::Healthy));
     world.check("1:running");
 }
@@ -276,7 +300,9 @@ fn a_task_of_an_earlier_run_or_one_that_is_restarted_meets_no_condition() {
     assert_status(&world, UpdateState::Updating, "waits for job");
 
     let mut world = World::new();
-    world.create_as("db", Mode::Replicated { replicas: Some(1) }, |s| image(s, "short"));
+    world.create_as("db", Mode::Replicated { replicas: Some(1) }, |s| {
+        image(s, "short")
+    });
     world.create(1, |s| after(s, "db", Condition::Healthy));
     assert_status(&world, UpdateState::Updating, "waits for db");
 }

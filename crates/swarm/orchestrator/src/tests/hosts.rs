@@ -12,7 +12,10 @@ impl World {
         let node = self.store.node(&name.into()).unwrap();
         let mut description = Box::new(node.description.clone().unwrap());
         edit(&mut description);
-        self.commit(vec![Change::SetNodeDescription { id: name.into(), description }]);
+        self.commit(vec![Change::SetNodeDescription {
+            id: name.into(),
+            description,
+        }]);
         self.settle();
     }
 }
@@ -25,7 +28,10 @@ fn a_task_waits_for_its_silent_host_as_long_as_its_service_says() {
     assert_eq!(reason(&world), None);
     world.node_state("n1", NodeState::Down);
     world.advance(59 * SECOND);
-    assert_eq!(reason(&world).unwrap(), "n1 is down (waits for host n1 for another 1s)");
+    assert_eq!(
+        reason(&world).unwrap(),
+        "n1 is down (waits for host n1 for another 1s)"
+    );
     world.advance(SECOND);
     world.check("1:running(shutdown),running");
 }
@@ -56,7 +62,11 @@ fn tasks_leave_a_host_that_shuts_down_and_are_orphaned_only_if_it_is_down() {
     world.settle();
     world.advance(48 * 3600 * SECOND);
     world.check("1:failed(shutdown),running(shutdown),ready");
-    assert_eq!(world.live(1).restarts.len(), 1, "a move keeps the count of restarts");
+    assert_eq!(
+        world.live(1).restarts.len(),
+        1,
+        "a move keeps the count of restarts"
+    );
 }
 
 #[test]

@@ -2,10 +2,12 @@
 
 mod calendar;
 mod canary;
+mod claims;
 mod dependencies;
 mod drain;
 mod enforcer;
 mod global;
+mod hosts;
 mod invariants;
 mod jobs;
 mod nodes;
@@ -14,12 +16,10 @@ mod reaper;
 mod reason;
 mod replicated;
 mod restart;
-mod claims;
-mod hosts;
-mod successors;
 mod rollback;
 mod schedule;
 mod stop_delay;
+mod successors;
 mod update;
 mod wake;
 mod world;

@@ -121,8 +121,16 @@ fn unplaced_tasks_are_closed_and_removed() {
 #[test]
 fn a_stopped_task_on_an_active_node_is_history_even_if_its_successor_has_not_run() {
     let mut world = World::with_nodes(&["n1"]);
-    let spec = model::ClusterSpec { task_history_limit: 1, ..Default::default() };
-    world.commit(vec![model::Change::UpdateCluster { if_version: 1, spec, worker_token: None, manager_token: None }]);
+    let spec = model::ClusterSpec {
+        task_history_limit: 1,
+        ..Default::default()
+    };
+    world.commit(vec![model::Change::UpdateCluster {
+        if_version: 1,
+        spec,
+        worker_token: None,
+        manager_token: None,
+    }]);
     world.create(1, |_| {});
     world.update(|s| super::world::image(s, "hung"));
     world.check("1:starting(running)");

@@ -63,7 +63,13 @@ fn a_stopped_service_has_no_tasks_regardless_of_replicas() {
 
 #[test]
 fn scaling_down_removes_slots_that_do_not_run_and_then_second_copies_on_a_node() {
-    let scale = |world: &mut World, replicas| world.update(|s| s.mode = model::Mode::Replicated { replicas: Some(replicas) });
+    let scale = |world: &mut World, replicas| {
+        world.update(|s| {
+            s.mode = model::Mode::Replicated {
+                replicas: Some(replicas),
+            }
+        })
+    };
     let mut world = World::with_nodes(&["n1"]);
     world.create(3, |_| {});
     world.join("n2");

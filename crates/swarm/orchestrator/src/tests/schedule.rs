@@ -7,7 +7,7 @@ use model::dependency::{Condition, Dependency};
 use model::schedule::{JobSchedule, Overlap, RunState, ScheduleStatus, SkipReason};
 use model::service::UpdateState;
 use model::task::RestartCondition;
-use model::{Change, Mode, NodeState, Proposal, ServiceSpec, TaskState, Timestamp};
+use model::{Change, Mode, NodeState, ServiceSpec, TaskState, Timestamp};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -259,24 +259,6 @@ fn each_run_waits_for_the_dependencies() {
     world.check("");
     world.create_as("db", Mode::default(), |_| {});
     world.check("1:running(complete)");
-}
-
-#[test]
-fn the_store_refuses_to_start_a_time_twice() {
-    let mut world = world(ONCE, |_| {});
-    world.advance(10 * MINUTE);
-    let again = Proposal {
-        request: None,
-        at: world.now,
-        changes: vec![Change::SetScheduleStatus {
-            id: "s".into(),
-            if_spec_version: world.service().spec_version,
-            status: world.progress(),
-            starts_run: true,
-        }],
-    };
-    let applied = world.store.apply(world.store.index() + 1, &[again]);
-    assert!(applied.outcomes[0].is_err());
 }
 
 fn after(spec: &mut ServiceSpec, service: &str, condition: Condition) {

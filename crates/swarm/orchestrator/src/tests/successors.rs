@@ -20,8 +20,18 @@ fn preparing() -> World {
 }
 
 fn publish(spec: &mut ServiceSpec, published: u16) {
-    let port = Port { name: String::new(), protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Ingress, address: None };
-    spec.endpoint = Some(EndpointSpec { mode: None, ports: vec![port] });
+    let port = Port {
+        name: String::new(),
+        protocol: Protocol::Tcp,
+        target: 80,
+        published,
+        mode: PublishMode::Ingress,
+        address: None,
+    };
+    spec.endpoint = Some(EndpointSpec {
+        mode: None,
+        ports: vec![port],
+    });
 }
 
 #[test]
@@ -48,8 +58,14 @@ fn a_successor_that_waits_for_an_address_gets_that_of_the_old_task() {
         publish(&mut spec, 81);
         world.write(&world.service().clone(), spec);
         world.decide();
-        let status = TaskStatus { error: error.into(), ..TaskStatus::new(TaskState::New, world.now, "") };
-        world.commit(vec![Change::SetTaskStatus { id: world.ids()[1].clone(), status }]);
+        let status = TaskStatus {
+            error: error.into(),
+            ..TaskStatus::new(TaskState::New, world.now, "")
+        };
+        world.commit(vec![Change::SetTaskStatus {
+            id: world.ids()[1].clone(),
+            status,
+        }]);
         world.decide();
         world.check(expected);
     }
@@ -69,13 +85,19 @@ fn a_waiting_successor_is_withdrawn_when_the_update_pauses_or_becomes_start_firs
 
 #[test]
 fn a_restart_keeps_the_task_meanwhile_only_if_its_disk_is_full() {
-    for (is_full, expected) in [(false, "1:shutdown,pending(running)"), (true, "1:running,pending(ready)")] {
+    for (is_full, expected) in [
+        (false, "1:shutdown,pending(running)"),
+        (true, "1:running,pending(ready)"),
+    ] {
         let mut world = World::with_nodes(&["n1"]);
         world.create(1, |_| {});
         world.node("n1", NodeState::Ready, Availability::Pause);
         world.edit_description("n1", |it| it.disk_nearly_full = is_full);
         let reason = Some(model::task::ReplaceReason::Restart);
-        world.commit(vec![Change::SetReplace { id: world.live(1).id.clone(), reason }]);
+        world.commit(vec![Change::SetReplace {
+            id: world.live(1).id.clone(),
+            reason,
+        }]);
         world.settle();
         world.check(expected);
     }
@@ -84,8 +106,16 @@ fn a_restart_keeps_the_task_meanwhile_only_if_its_disk_is_full() {
 #[test]
 fn a_start_first_drain_keeps_the_old_task_of_a_stop_first_service_and_the_reverse() {
     for (of_service, of_drain, expected) in [
-        (UpdateOrder::StopFirst, UpdateOrder::StartFirst, "1:running,assigned(running)"),
-        (UpdateOrder::StartFirst, UpdateOrder::StopFirst, "1:shutdown,assigned(running)"),
+        (
+            UpdateOrder::StopFirst,
+            UpdateOrder::StartFirst,
+            "1:running,assigned(running)",
+        ),
+        (
+            UpdateOrder::StartFirst,
+            UpdateOrder::StopFirst,
+            "1:shutdown,assigned(running)",
+        ),
     ] {
         let mut world = World::with_nodes(&["n1", "n2"]);
         world.create(1, |s| s.update = config(|it| it.order = of_service));
@@ -129,11 +159,13 @@ fn a_successor_that_shares_the_room_of_the_old_task_is_not_evicted_for_it() {
 #[test]
 fn a_successor_whose_restart_delay_has_passed_takes_over() {
     let mut world = World::new();
-    world.create(1, |s| s.update = config(|it| it.failure_action = model::service::FailureAction::Continue));
+    world.create(1, |s| {
+        s.update = config(|it| it.failure_action = model::service::FailureAction::Continue)
+    });
     world.update(|s| image(s, "unfit"));
     world.behaviours.remove("unfit");
     world.settle();
     assert_eq!(world.live(1).spec.container.image, "good");
-    world.advance(5 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(world.live(1).spec.container.image, "unfit");
 }

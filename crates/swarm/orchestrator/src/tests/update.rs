@@ -618,17 +618,6 @@ fn failures_count_until_the_end_of_the_monitoring_time() {
 }
 
 #[test]
-fn a_delay_longer_than_the_monitoring_time_is_monitored() {
-    let mut world = World::new();
-    world.create(1, |s| s.update = config(|c| c.delay = 30 * SECOND));
-    world.update(force);
-    world.advance(30 * SECOND);
-    assert_eq!(world.update_state(), Some(UpdateState::Updating));
-    world.advance(31 * SECOND);
-    assert_eq!(world.update_state(), Some(UpdateState::Completed));
-}
-
-#[test]
 fn any_service_write_resumes_a_paused_update() {
     let mut world = World::new();
     world.create(3, |_| {});

@@ -11,8 +11,8 @@ use model::task::{
     GenericResource, GenericValue, Placement, Platform, ResourceRequirements, Resources, TaskSpec,
 };
 use model::{
-    Change, Claim, ClaimState, Cluster, ClusterSpec, DesiredState, Labels, Meta, NewTask, Node, Proposal, Role, TaskState, TaskStatus,
-    Timestamp,
+    Change, Claim, ClaimState, Cluster, ClusterSpec, DesiredState, Labels, Meta, NewTask, Node,
+    Proposal, Role, TaskState, TaskStatus, Timestamp,
 };
 use std::sync::Arc;
 use store::{Dirty, Store};
@@ -203,8 +203,14 @@ impl Fixture {
         fixture.apply(vec![Change::CreateCluster(Box::new(Cluster {
             id: "c".into(),
             meta: Meta::default(),
-            spec: ClusterSpec { volume_claims: true, ..ClusterSpec::default() },
-            ca: RootCa { cert_pem: String::new(), key_pem: String::new() },
+            spec: ClusterSpec {
+                volume_claims: true,
+                ..ClusterSpec::default()
+            },
+            ca: RootCa {
+                cert_pem: String::new(),
+                key_pem: String::new(),
+            },
             users: Default::default(),
             trust: Default::default(),
             backups: Default::default(),
@@ -222,7 +228,10 @@ impl Fixture {
     }
 
     pub(super) fn desire(&mut self, task: &str, desired: DesiredState) {
-        self.apply(vec![Change::SetDesired { id: task.into(), desired }]);
+        self.apply(vec![Change::SetDesired {
+            id: task.into(),
+            desired,
+        }]);
     }
 
     pub(super) fn set_state(&mut self, task: &str, state: TaskState) {

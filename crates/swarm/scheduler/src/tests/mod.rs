@@ -1,12 +1,12 @@
+mod caches;
 mod devices;
 mod lab;
 mod many;
+mod moves;
 mod placement;
 mod plain;
 mod preferences;
 mod random;
-mod same;
-mod moves;
 mod rebalance;
+mod same;
 mod tied;
-mod caches;

@@ -17,8 +17,13 @@ impl Fixture {
     }
 
     fn target_of(&self, volume: &str) -> String {
-        let others = self.store.nodes().map(AsRef::as_ref).filter(|it| it.id.as_str() != "a");
-        choose_target(&self.store, &set(&[volume]), others).map_or_else(|why| why, |it| it.id.to_string())
+        let others = self
+            .store
+            .nodes()
+            .map(AsRef::as_ref)
+            .filter(|it| it.id.as_str() != "a");
+        choose_target(&self.store, &set(&[volume]), others)
+            .map_or_else(|why| why, |it| it.id.to_string())
     }
 }
 
@@ -36,19 +41,28 @@ fn the_target_needs_room_for_all_placed_tasks_together() {
         f.service("db", &format!("reads=data {spec}"), 1..=2);
         f.schedule();
         let said = f.misfit_on("b");
-        assert_eq!(said.starts_with(&format!("service db cannot run on b: {why}")), !why.is_empty(), "{said}");
+        assert_eq!(
+            said.starts_with(&format!("service db cannot run on b: {why}")),
+            !why.is_empty(),
+            "{said}"
+        );
         assert_eq!(f.target_of("data") == "b", why.is_empty());
     }
 }
 
 #[test]
 fn ports_and_max_replicas_count_the_tasks_that_are_there_and_those_that_come() {
-    for (spec, why) in [("port=80", "port already in use"), ("max=1", "max replicas")] {
+    for (spec, why) in [
+        ("port=80", "port already in use"),
+        ("max=1", "max replicas"),
+    ] {
         // Slot 1 is on `a`, and slot 2 on `b`.
         let mut f = Fixture::with_claims("a\nb\nc");
         f.service("db", &format!("writes=data# {spec}"), 1..=2);
         f.schedule();
-        let on = |node: &str, volumes| misfit(&f.store, &set(volumes), f.store.node(&node.into()).unwrap());
+        let on = |node: &str, volumes| {
+            misfit(&f.store, &set(volumes), f.store.node(&node.into()).unwrap())
+        };
         assert_eq!(on("c", &["data1"]), None);
         assert!(on("b", &["data1"]).unwrap().contains(why));
         assert!(on("c", &["data1", "data2"]).unwrap().contains(why));
@@ -79,13 +93,22 @@ fn a_task_needs_room_if_it_runs_or_if_the_move_stopped_it() {
 #[test]
 fn volumes_move_together_if_a_chain_of_tasks_on_their_node_shares_them() {
     let mut f = Fixture::with_claims("a\nb");
-    for (volume, node) in [("data", "a"), ("logs", "a"), ("keys", "a"), ("alone", "a"), ("far", "b")] {
+    for (volume, node) in [
+        ("data", "a"),
+        ("logs", "a"),
+        ("keys", "a"),
+        ("alone", "a"),
+        ("far", "b"),
+    ] {
         f.claim(volume, node);
     }
     f.service("db", "writes=data writes=logs writes=far", 1..=1);
     f.service("audit", "reads=logs reads=keys", 1..=1);
     f.service("other", "writes=alone", 1..=1);
-    assert_eq!(tied_volumes(&f.store, f.store.claim("data").unwrap()), set(&["data", "keys", "logs"]));
+    assert_eq!(
+        tied_volumes(&f.store, f.store.claim("data").unwrap()),
+        set(&["data", "keys", "logs"])
+    );
 }
 
 #[test]
@@ -106,7 +129,9 @@ fn a_slot_mounts_the_volumes_of_its_spec_and_of_its_live_tasks() {
 fn only_a_canary_must_fit_the_target_with_the_new_spec() {
     let mut f = Fixture::with_claims("a\nb");
     f.service("db", "reads=data", 1..=1);
-    f.update("db", |spec| (spec.task, spec.update_canary) = (task_spec("reads=data mem=1").into(), 1));
+    f.update("db", |spec| {
+        (spec.task, spec.update_canary) = (task_spec("reads=data mem=1").into(), 1)
+    });
     assert_eq!(f.misfit_on("b"), "");
     f.tasks("db", 2..=2);
     assert!(f.misfit_on("b").contains("insufficient resources"));
@@ -126,5 +151,17 @@ fn a_chosen_target_has_the_fewest_tasks_and_incoming_volumes_and_room_for_both()
     assert_eq!(incoming_volumes(&f.store, &"b".into()), set(&["one"]));
     assert_eq!(f.target_of("idle"), "c");
     f.set_node("c mem=1");
-    assert_eq!(f.target_of("two"), "no suitable node (insufficient resources on 2 nodes): needs 2B of memory");
+    assert_eq!(
+        f.target_of("two"),
+        "no suitable node (insufficient resources on 2 nodes): needs 2B of memory"
+    );
+}
+
+#[test]
+fn a_target_without_tasks_of_the_service_comes_before_an_idle_one() {
+    let mut f = Fixture::with_claims("a\nb\nc");
+    f.service("db", "writes=data#", 1..=2);
+    f.service("web", "constraint=node.id==c", 1..=3);
+    f.schedule();
+    assert_eq!(f.target_of("data1"), "c");
 }

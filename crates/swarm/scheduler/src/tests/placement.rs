@@ -274,8 +274,8 @@ fn a_full_decision_reports_postponed_services() {
 
 #[test]
 fn cpus_are_counted_across_the_services_of_one_decision() {
-    let mut fixture = Fixture::new("a cpu=10 mem=1");
-    fixture.service("db", "cpu=2", 1..=3);
+    let mut fixture = Fixture::new("a cpu=13 mem=1");
+    fixture.service("db", "cpu=3", 1..=3);
     fixture.service("web", "cpu=2 mem=1", 1..=1);
     fixture.service("worker", "cpu=1", 1..=3);
     let needs = "no suitable node (insufficient resources on 1 node): needs 0.000000001 CPUs";
@@ -294,7 +294,11 @@ fn a_reason_names_only_what_lacks_in_readable_units_and_is_bounded() {
         let mut fixture = Fixture::new("a mem=1");
         fixture.service("web", spec, 1..=1);
         fixture.schedule();
-        assert!(fixture.show("web").ends_with(end), "{}", fixture.show("web"));
+        assert!(
+            fixture.show("web").ends_with(end),
+            "{}",
+            fixture.show("web")
+        );
     }
 }
 

@@ -7,7 +7,10 @@ use model::{Change, DesiredState, TaskState};
 
 /// Each service has `tasks` tasks that run on `a`, and then the other nodes become active.
 fn crowded(others: &str, services: &[(&str, &str)], tasks: u64) -> Fixture {
-    let paused: String = others.lines().map(|line| format!("\n{line} pause")).collect();
+    let paused: String = others
+        .lines()
+        .map(|line| format!("\n{line} pause"))
+        .collect();
     let mut f = Fixture::with_claims(&format!("a cpu=99 mem=99 gpu=1,2,3,4,5,6 zone=x{paused}"));
     for (name, spec) in services {
         f.service(name, spec, 1..=tasks);
@@ -36,7 +39,11 @@ fn a_node_gets_only_what_it_has_room_for() {
         ("prefer=node.labels.zone", "b zone=y\nc zone=y", "bcb"),
         ("writes=data#", "b", ""),
     ] {
-        assert_eq!(targets(&crowded(others, &[("web", spec)], 6), 9), expected, "{spec}");
+        assert_eq!(
+            targets(&crowded(others, &[("web", spec)], 6), 9),
+            expected,
+            "{spec}"
+        );
     }
 }
 
@@ -54,7 +61,11 @@ fn only_running_tasks_of_settled_services_move_from_nodes_that_suit_them() {
         |f| f.set_node("a zone=y"),
         |f| f.desire("web1", DesiredState::Shutdown),
         |f| f.set_state("web1", TaskState::Failed),
-        |f| f.update("web", |spec| (spec.task, spec.update_canary) = (task_spec("").into(), 1)),
+        |f| {
+            f.update("web", |spec| {
+                (spec.task, spec.update_canary) = (task_spec("").into(), 1)
+            })
+        },
     ];
     for reason in reasons {
         let mut f = crowded("b zone=x", &[("web", "constraint=node.labels.zone==x")], 2);
@@ -67,8 +78,17 @@ fn only_running_tasks_of_settled_services_move_from_nodes_that_suit_them() {
 #[test]
 fn the_newest_task_that_still_runs_moves_and_a_marked_one_counts_where_it_will_go() {
     let mut f = crowded("b", &[("web", "")], 6);
-    let moved = |f: &Fixture| Vec::from_iter(rebalance(&f.store, &["web".into()], 9, f.now).into_iter().map(|it| it.0.to_string()));
-    let mark = |id: &str| Change::SetReplace { id: id.into(), reason: Some(ReplaceReason::Rebalance) };
+    let moved = |f: &Fixture| {
+        Vec::from_iter(
+            rebalance(&f.store, &["web".into()], 9, f.now)
+                .into_iter()
+                .map(|it| it.0.to_string()),
+        )
+    };
+    let mark = |id: &str| Change::SetReplace {
+        id: id.into(),
+        reason: Some(ReplaceReason::Rebalance),
+    };
     f.apply(vec![mark("web5"), mark("web1")]);
     f.desire("web6", DesiredState::Shutdown);
     f.desire("web1", DesiredState::Shutdown);
@@ -82,8 +102,14 @@ fn a_move_between_zones_leaves_the_fullest_rack_for_the_emptiest() {
     f.schedule();
     (1..=7).for_each(|slot| f.set_state(&format!("web{slot}"), TaskState::Running));
     let joined = ["d zone=y rack=1", "e zone=y rack=1", "f zone=y rack=2"];
-    f.apply(joined.map(|line| Change::CreateNode(Box::new(super::lab::node(line)))).into());
-    f.update("web", |spec| spec.task = task_spec("prefer=node.labels.zone prefer=node.labels.rack").into());
+    f.apply(
+        joined
+            .map(|line| Change::CreateNode(Box::new(super::lab::node(line))))
+            .into(),
+    );
+    f.update("web", |spec| {
+        spec.task = task_spec("prefer=node.labels.zone prefer=node.labels.rack").into()
+    });
     let moves = rebalance(&f.store, &["web".into()], 2, f.now);
     assert_eq!((moves[0].1.as_str(), targets(&f, 2).as_str()), ("c", "df"));
 }

@@ -22,7 +22,10 @@ impl Fixture {
                 start_after: None,
                 restarts: vec![],
             }),
-            Change::SetPredecessor { id: id.as_str().into(), predecessor: format!("{name}{slot}").into() },
+            Change::SetPredecessor {
+                id: id.as_str().into(),
+                predecessor: format!("{name}{slot}").into(),
+            },
             self.state(&id, TaskState::Pending),
         ]);
     }
@@ -30,11 +33,25 @@ impl Fixture {
     /// Takes a move of the volume as far as the stop of its tasks.
     pub(super) fn stop_for_move(&mut self, volume: &str, target: &str) {
         let id = || volume.into();
-        let enter = |phase| MoveChange::Enter { id: id(), phase, error: String::new() };
+        let enter = |phase| MoveChange::Enter {
+            id: id(),
+            phase,
+            error: String::new(),
+        };
         let steps = [
-            MoveChange::Begin { id: id(), volumes: vec![volume.into()], target: target.into() },
+            MoveChange::Begin {
+                id: id(),
+                volumes: vec![volume.into()],
+                target: target.into(),
+            },
             enter(Phase::Copying),
-            MoveChange::Progress { id: id(), volume: volume.into(), pass: Pass::First, progress: Progress::default(), copied: true },
+            MoveChange::Progress {
+                id: id(),
+                volume: volume.into(),
+                pass: Pass::First,
+                progress: Progress::default(),
+                copied: true,
+            },
             enter(Phase::Stopping),
         ];
         self.apply(steps.map(Change::Move).into());
@@ -50,7 +67,10 @@ fn the_first_task_claims_a_volume_and_later_ones_follow() {
     f.check("db", "1: a");
     f.check("export", "1: a\n2: a");
     f.check("static", "1: b\n2: c");
-    assert_eq!(Vec::from_iter(f.store.claims().map(|it| (&*it.volume, it.node.as_str()))), [("data", "a")]);
+    assert_eq!(
+        Vec::from_iter(f.store.claims().map(|it| (&*it.volume, it.node.as_str()))),
+        [("data", "a")]
+    );
 }
 
 #[test]
@@ -60,8 +80,16 @@ fn a_task_that_waits_for_its_volume_says_why() {
         ("a pause", "", "a is paused"),
         ("a drain", "", "a is drained"),
         ("a 0.2.0", "", "starling needs an upgrade on 1 node"),
-        ("a", "mem=1", "insufficient resources on 1 node: needs 1B of memory"),
-        ("a", "writes=logs", "it needs volume logs on host b too; release one of them"),
+        (
+            "a",
+            "mem=1",
+            "insufficient resources on 1 node: needs 1B of memory",
+        ),
+        (
+            "a",
+            "writes=logs",
+            "it needs volume logs on host b too; release one of them",
+        ),
     ] {
         let mut f = Fixture::with_claims(&format!("{node}\nb mem=1"));
         f.claim("data", "a");
@@ -77,10 +105,24 @@ fn no_task_starts_with_a_volume_that_moves_or_may_have_a_newer_copy() {
     f.claim("data", "a");
     f.stop_for_move("data", "b");
     f.service("db", "writes=data", 1..=1);
-    f.check("db", "1: the volume is being moved to b (waits for volume data on host a)");
+    f.check(
+        "db",
+        "1: the volume is being moved to b (waits for volume data on host a)",
+    );
 
-    let copy = VolumeCopy { name: "logs".into(), volume: "logs".into(), mark: "m".into(), ..VolumeCopy::default() };
-    f.apply(vec![Change::SetNodeCopies { id: "b".into(), copies: Copies { is_reported: true, list: [copy].into() } }]);
+    let copy = VolumeCopy {
+        name: "logs".into(),
+        volume: "logs".into(),
+        mark: "m".into(),
+        ..VolumeCopy::default()
+    };
+    f.apply(vec![Change::SetNodeCopies {
+        id: "b".into(),
+        copies: Copies {
+            is_reported: true,
+            list: [copy].into(),
+        },
+    }]);
     f.service("reader", "reads=logs", 1..=1);
     f.schedule();
     assert!(f.show("reader").contains("b has a copy that may be newer"));
@@ -124,7 +166,10 @@ fn a_full_disk_takes_only_a_task_that_is_down_and_has_its_data_there() {
         f.check(name, "1: no suitable node (disk nearly full on 1 node)");
     }
     f.successor("db", 1);
-    f.check("db", "1: a\n1: disk nearly full on a (waits for volume data on host a)");
+    f.check(
+        "db",
+        "1: a\n1: disk nearly full on a (waits for volume data on host a)",
+    );
 }
 
 #[test]
@@ -132,7 +177,10 @@ fn slots_with_volumes_are_spread_like_others() {
     for (spec, expected) in [
         ("", "1: a\n2: b\n3: c\n4: a\n5: b"),
         ("prefer=node.labels.zone", "1: a\n2: c\n3: b\n4: c\n5: a"),
-        ("max=1", "1: a\n2: b\n3: c\n4: no suitable node (max replicas per node limit exceed)\n5: no suitable node (max replicas per node limit exceed)"),
+        (
+            "max=1",
+            "1: a\n2: b\n3: c\n4: no suitable node (max replicas per node limit exceed)\n5: no suitable node (max replicas per node limit exceed)",
+        ),
     ] {
         for first in [2, 4] {
             let mut f = Fixture::with_claims("a zone=x\nb zone=x\nc zone=y");
@@ -160,7 +208,10 @@ fn a_slot_that_is_being_replaced_keeps_its_place_under_max_replicas() {
     f.schedule();
     f.successor("db", 2);
     f.tasks("db", 1..=1);
-    f.check("db", "1: no suitable node (max replicas per node limit exceed)\n2: a\n2: a");
+    f.check(
+        "db",
+        "1: no suitable node (max replicas per node limit exceed)\n2: a\n2: a",
+    );
 }
 
 #[test]

@@ -1,12 +1,12 @@
+mod cluster;
 mod guards;
+mod networks;
 mod random;
 mod reads;
 mod removed;
+mod resources;
+mod rollouts;
 mod secrets_and_configs;
 mod services;
 mod size;
-mod cluster;
-mod networks;
-mod resources;
-mod rollouts;
 mod volumes;

@@ -256,7 +256,10 @@ fn changes_that_affect_placement_mark_nodes_as_touched() {
     assert!(restored.nodes_touched_since(begin).is_none());
     for round in 0..=crate::MAX_TOUCHED {
         let role = [model::Role::Manager, model::Role::Worker][round % 2];
-        fixture.must_apply([Change::SetNodeRole { id: "n1".into(), role }]);
+        fixture.must_apply([Change::SetNodeRole {
+            id: "n1".into(),
+            role,
+        }]);
     }
     assert_eq!(touched(&fixture, assigned), None, "not known any more");
     let oldest = fixture.store.index() - crate::MAX_TOUCHED as u64;

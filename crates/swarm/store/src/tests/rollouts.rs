@@ -13,12 +13,29 @@ fn force(spec: &mut ServiceSpec) {
 }
 
 fn depend(spec: &mut ServiceSpec) {
-    spec.depends_on = vec![Dependency { service: "db".into(), condition: Condition::Started }];
+    spec.depends_on = vec![Dependency {
+        service: "db".into(),
+        condition: Condition::Started,
+    }];
 }
 
 fn progress(f: &Fixture, state: UpdateState) -> [Change; 1] {
-    let status = UpdateStatus { state, started_at: None, completed_at: None, message: String::new(), total_slots: 3, failures: 0, replaced_at: None, progressed_at: None };
-    [Change::SetUpdateStatus { id: "s".into(), if_spec_version: f.service().spec_version, status: Some(status) }]
+    let status = UpdateStatus {
+        state,
+        started_at: None,
+        completed_at: None,
+        message: String::new(),
+        reason: None,
+        total_slots: 3,
+        failures: 0,
+        replaced_at: None,
+        progressed_at: None,
+    };
+    [Change::SetUpdateStatus {
+        id: "s".into(),
+        if_spec_version: f.service().spec_version,
+        status: Some(status),
+    }]
 }
 
 fn revisions(f: &Fixture) -> Vec<u64> {
@@ -28,7 +45,12 @@ fn revisions(f: &Fixture) -> Vec<u64> {
 #[test]
 fn a_held_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
     let mut f = Fixture::new();
-    let release = |if_spec_version| [Change::ReleaseService { id: "s".into(), if_spec_version }];
+    let release = |if_spec_version| {
+        [Change::ReleaseService {
+            id: "s".into(),
+            if_spec_version,
+        }]
+    };
     f.update(Update, depend);
     f.update(Update, force);
     assert_eq!(f.store.held_services().count(), 1);
@@ -36,7 +58,15 @@ fn a_held_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
     assert_eq!(revisions(&f), [1, 2]);
     f.update(Update, force);
     assert_eq!(revisions(&f), [1, 3]);
-    assert_eq!(f.service().previous_spec.as_ref().unwrap().task.force_update, 0);
+    assert_eq!(
+        f.service()
+            .previous_spec
+            .as_ref()
+            .unwrap()
+            .task
+            .force_update,
+        0
+    );
 
     let version = f.service().spec_version;
     f.assert_refused(release(version - 1), "no longer held");
@@ -60,7 +90,10 @@ fn a_superseded_hold_keeps_the_credentials_of_the_spec_that_runs() {
             s.registry_auth = auth("held");
         });
         f.update(Update, force);
-        assert_eq!(f.service().previous_spec.as_ref().unwrap().registry_auth, auth(kept));
+        assert_eq!(
+            f.service().previous_spec.as_ref().unwrap().registry_auth,
+            auth(kept)
+        );
     }
 }
 
@@ -77,14 +110,22 @@ fn with_canaries() -> Fixture {
 fn healthy_canaries_are_promoted_once() {
     let mut f = with_canaries();
     let version = f.service().meta.version;
-    let promote = |if_version| [Change::PromoteService { id: "s".into(), if_version }];
+    let promote = |if_version| {
+        [Change::PromoteService {
+            id: "s".into(),
+            if_version,
+        }]
+    };
     f.assert_refused(promote(version), "not healthy yet");
     f.must_apply(progress(&f, UpdateState::AwaitingPromotion));
     f.assert_refused(promote(version - 1), "out of sequence");
     assert!(f.service().history[1].is_unpromoted);
     f.must_apply(promote(version));
     assert!(!f.service().history[1].is_unpromoted && f.service().canary.is_none());
-    f.assert_refused(progress(&f, UpdateState::AwaitingPromotion), "have been promoted");
+    f.assert_refused(
+        progress(&f, UpdateState::AwaitingPromotion),
+        "have been promoted",
+    );
 }
 
 #[test]
@@ -93,7 +134,10 @@ fn only_a_rollback_of_canaries_inherits_their_deadline() {
         let mut f = with_canaries();
         f.update(cause, force);
         let previous = f.service().previous_spec.as_ref().unwrap();
-        assert_eq!((previous.task.force_update, previous.progress_deadline), (0, deadline));
+        assert_eq!(
+            (previous.task.force_update, previous.progress_deadline),
+            (0, deadline)
+        );
     }
 }
 
@@ -101,7 +145,10 @@ fn only_a_rollback_of_canaries_inherits_their_deadline() {
 fn scheduled() -> Fixture {
     let mut spec = ServiceSpec {
         name: "job".into(),
-        mode: Mode::ReplicatedJob { max_concurrent: None, total_completions: None },
+        mode: Mode::ReplicatedJob {
+            max_concurrent: None,
+            total_completions: None,
+        },
         schedule: Some(JobSchedule::default()),
         ..ServiceSpec::default()
     };
@@ -111,10 +158,27 @@ fn scheduled() -> Fixture {
     f
 }
 
-fn advance(f: &Fixture, next: Option<i64>, run: Option<(i64, RunState)>, starts_run: bool) -> [Change; 1] {
-    let last_run = run.map(|(due, state)| JobRun { due: Some(Timestamp(due)), state });
-    let status = ScheduleStatus { next: next.map(Timestamp), last_run, ..ScheduleStatus::default() };
-    [Change::SetScheduleStatus { id: "s".into(), if_spec_version: f.service().spec_version, status, starts_run }]
+fn advance(
+    f: &Fixture,
+    next: Option<i64>,
+    run: Option<(i64, RunState)>,
+    starts_run: bool,
+) -> [Change; 1] {
+    let last_run = run.map(|(due, state)| JobRun {
+        due: Some(Timestamp(due)),
+        state,
+    });
+    let status = ScheduleStatus {
+        next: next.map(Timestamp),
+        last_run,
+        ..ScheduleStatus::default()
+    };
+    [Change::SetScheduleStatus {
+        id: "s".into(),
+        if_spec_version: f.service().spec_version,
+        status,
+        starts_run,
+    }]
 }
 
 #[test]
@@ -138,7 +202,12 @@ fn each_time_of_a_schedule_starts_one_run_at_most() {
 #[test]
 fn a_scheduled_job_waits_for_its_dependencies_only_during_a_run() {
     let mut f = scheduled();
-    let waits = |f: &Fixture| (f.service().hold.is_some(), f.service().update_status.is_some());
+    let waits = |f: &Fixture| {
+        (
+            f.service().hold.is_some(),
+            f.service().update_status.is_some(),
+        )
+    };
     let in_state = |f: &Fixture, state| advance(f, Some(120), Some((60, state)), false);
     assert_eq!(waits(&f), (false, false));
     f.must_apply(advance(&f, Some(120), Some((60, RunState::Running)), true));
@@ -156,7 +225,10 @@ fn a_scheduled_job_waits_for_its_dependencies_only_during_a_run() {
 
 #[test]
 fn only_tasks_of_jobs_are_meant_to_complete() {
-    let task = [Change::CreateTask(NewTask { desired: DesiredState::Complete, ..new_task("t", "s", 1) })];
+    let task = [Change::CreateTask(NewTask {
+        desired: DesiredState::Complete,
+        ..new_task("t", "s", 1)
+    })];
     Fixture::new().assert_refused(task.clone(), "only a task of a job");
     scheduled().must_apply(task);
 }

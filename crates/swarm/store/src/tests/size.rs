@@ -5,10 +5,10 @@ use super::volumes::{begin, claim, enter};
 use crate::Store;
 use crate::testing::{Fixture, new_task, node, spec, status};
 use model::moves::Phase;
-use model::task::ContainerStatus;
 use model::secret_or_config::{
     SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
 };
+use model::task::ContainerStatus;
 use model::{Change, ClaimState, Labels, Meta, Mode, ServiceSpec, TaskState};
 use std::sync::Arc;
 
@@ -112,23 +112,60 @@ fn every_kind_of_object_counts_with_its_text_and_growth_predicts_it() {
     Arc::make_mut(&mut big_spec).labels = labels.clone();
     let mut failed = status(TaskState::Failed);
     (failed.message, failed.error) = (text.clone(), text.clone());
-    failed.container = Some(ContainerStatus { id: text.clone(), pid: 0, exit_code: 1 });
+    failed.container = Some(ContainerStatus {
+        id: text.clone(),
+        pid: 0,
+        exit_code: 1,
+    });
 
     let mut f = Fixture::new().in_cluster(5, false);
     f.running("t", "n1");
     f.must_apply([config("c", 1)]);
     // Each change, how often the state then has the text, and whether a client asks for it.
     for (change, times, is_predicted) in [
-        (Change::UpdateSecretOrConfig { id: "c".into(), if_version: f.store.index(), labels }, 1, true),
-        (Change::UpdateNodeSpec { id: "n1".into(), if_version: 2, spec: big_node.spec.clone() }, 1, true),
+        (
+            Change::UpdateSecretOrConfig {
+                id: "c".into(),
+                if_version: f.store.index(),
+                labels,
+            },
+            1,
+            true,
+        ),
+        (
+            Change::UpdateNodeSpec {
+                id: "n1".into(),
+                if_version: 2,
+                spec: big_node.spec.clone(),
+            },
+            1,
+            true,
+        ),
         (Change::CreateNode(Box::new(big_node)), 1, true),
         (config("d", TEXT as usize), 1, true),
         (network("a", &text, 1, "10.0.0.0/24"), 1, true),
-        (Change::CreateService { id: "db".into(), spec: big_spec }, 3, true),
+        (
+            Change::CreateService {
+                id: "db".into(),
+                spec: big_spec,
+            },
+            3,
+            true,
+        ),
         (claim(&text, "n1", "t", ClaimState::Marked), 1, false),
-        (Change::SetTaskStatus { id: "t".into(), status: failed }, 3, false),
+        (
+            Change::SetTaskStatus {
+                id: "t".into(),
+                status: failed,
+            },
+            3,
+            false,
+        ),
     ] {
-        let (before, predicted) = (f.store.size(), f.store.growth(std::slice::from_ref(&change)));
+        let (before, predicted) = (
+            f.store.size(),
+            f.store.growth(std::slice::from_ref(&change)),
+        );
         f.must_apply([change]);
         let expected = times * TEXT - 100..times * (TEXT + 2_000);
         let grown = f.store.size() - before;
@@ -143,7 +180,11 @@ fn a_claim_grows_with_its_move_and_with_each_copy_that_is_left_over() {
     let mut f = Fixture::new().in_cluster(5, false);
     f.must_apply([claim("data", "n1", "t", ClaimState::Marked)]);
     let mut sizes = vec![f.store.size()];
-    for change in [begin(&["data"], "n2"), enter(Phase::Copying), enter(Phase::Failed)] {
+    for change in [
+        begin(&["data"], "n2"),
+        enter(Phase::Copying),
+        enter(Phase::Failed),
+    ] {
         f.must_apply(change);
         sizes.push(f.store.size());
     }

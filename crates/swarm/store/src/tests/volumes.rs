@@ -4,14 +4,23 @@ use crate::testing::*;
 use model::container::{Mount, MountKind};
 use model::copies::{Copies, VolumeCopy};
 use model::moves::{MoveChange, Pass, Phase, Progress};
-use model::{Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, Feature, NodeState, TaskState};
+use model::{
+    Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, Feature, NodeState,
+    TaskState,
+};
 use std::sync::Arc;
 
 /// The service `s` mounts the volume `data`.
 fn fixture(format: u32, is_restored: bool) -> Fixture {
     let mut spec = spec("web");
     let task = Arc::make_mut(&mut Arc::make_mut(&mut spec).task);
-    task.container.mounts.push(Mount { kind: MountKind::Volume(None), source: "data".into(), target: "/data".into(), read_only: false, consistency: String::new() });
+    task.container.mounts.push(Mount {
+        kind: MountKind::Volume(None),
+        source: "data".into(),
+        target: "/data".into(),
+        read_only: false,
+        consistency: String::new(),
+    });
     Fixture::with(spec).in_cluster(format, is_restored)
 }
 
@@ -23,16 +32,29 @@ fn claimed() -> Fixture {
 }
 
 pub(super) fn claim(volume: &str, on: &str, mark: &str, state: ClaimState) -> Change {
-    Change::CreateClaim(Box::new(Claim::with_mark(volume.into(), mark.into(), "web", &node(on), state)))
+    Change::CreateClaim(Box::new(Claim::with_mark(
+        volume.into(),
+        mark.into(),
+        "web",
+        &node(on),
+        state,
+    )))
 }
 
 fn release(volume: &str) -> [Change; 1] {
-    [Change::RemoveClaim { volume: volume.into() }]
+    [Change::RemoveClaim {
+        volume: volume.into(),
+    }]
 }
 
 fn turn_off(f: &Fixture) -> [Change; 1] {
     let if_version = f.store.cluster().unwrap().meta.version;
-    [Change::UpdateCluster { if_version, spec: ClusterSpec::default(), worker_token: None, manager_token: None }]
+    [Change::UpdateCluster {
+        if_version,
+        spec: ClusterSpec::default(),
+        worker_token: None,
+        manager_token: None,
+    }]
 }
 
 fn data(f: &Fixture) -> &Claim {
@@ -41,16 +63,33 @@ fn data(f: &Fixture) -> &Claim {
 
 pub(super) fn begin(volumes: &[&str], target: &str) -> [Change; 1] {
     let volumes = volumes.iter().map(|&it| it.into()).collect();
-    [Change::Move(MoveChange::Begin { id: "move".into(), volumes, target: target.into() })]
+    [Change::Move(MoveChange::Begin {
+        id: "move".into(),
+        volumes,
+        target: target.into(),
+    })]
 }
 
 pub(super) fn enter(phase: Phase) -> [Change; 1] {
-    [Change::Move(MoveChange::Enter { id: "move".into(), phase, error: String::new() })]
+    [Change::Move(MoveChange::Enter {
+        id: "move".into(),
+        phase,
+        error: String::new(),
+    })]
 }
 
 fn progress(id: &str, pass: Pass, bytes: u64, copied: bool) -> [Change; 1] {
-    let progress = Progress { bytes, ..Progress::default() };
-    [Change::Move(MoveChange::Progress { id: id.into(), volume: "data".into(), pass, progress, copied })]
+    let progress = Progress {
+        bytes,
+        ..Progress::default()
+    };
+    [Change::Move(MoveChange::Progress {
+        id: id.into(),
+        volume: "data".into(),
+        pass,
+        progress,
+        copied,
+    })]
 }
 
 fn copy(name: &str, mark: &str, follows: &[&str], is_settled: bool) -> VolumeCopy {
@@ -65,28 +104,53 @@ fn copy(name: &str, mark: &str, follows: &[&str], is_settled: bool) -> VolumeCop
 }
 
 fn report(node: &str, list: &[VolumeCopy]) -> [Change; 1] {
-    [Change::SetNodeCopies { id: node.into(), copies: Copies { is_reported: true, list: list.into() } }]
+    [Change::SetNodeCopies {
+        id: node.into(),
+        copies: Copies {
+            is_reported: true,
+            list: list.into(),
+        },
+    }]
 }
 
 fn copies(f: &Fixture, volume: &str) -> Vec<VolumeCopy> {
-    Vec::from_iter(f.store.copies_of(volume).into_iter().map(|(_, copy)| copy.clone()))
+    Vec::from_iter(
+        f.store
+            .copies_of(volume)
+            .into_iter()
+            .map(|(_, copy)| copy.clone()),
+    )
 }
 
 #[test]
 fn a_volume_has_one_claim_which_only_its_own_task_marks() {
     let mut f = fixture(Feature::Copies.format(), false);
-    let mark = |task: &str| [Change::MarkClaim { volume: "data".into(), task: task.into() }];
+    let mark = |task: &str| {
+        [Change::MarkClaim {
+            volume: "data".into(),
+            task: task.into(),
+        }]
+    };
     f.assert_refused(mark("m"), "claim of volume data not found");
-    f.assert_refused([claim("data", "x", "m", ClaimState::New)], "node x not found");
+    f.assert_refused(
+        [claim("data", "x", "m", ClaimState::New)],
+        "node x not found",
+    );
     f.must_apply([claim("data", "n1", "m", ClaimState::New)]);
-    f.assert_refused([claim("data", "n2", "o", ClaimState::New)], "already exists");
+    f.assert_refused(
+        [claim("data", "n2", "o", ClaimState::New)],
+        "already exists",
+    );
     f.assert_refused(begin(&["data"], "n2"), "has not been created");
     f.assert_refused(mark("o"), "has since been released");
     f.must_apply(mark("m"));
     assert_eq!(data(&f).state, ClaimState::Marked);
     assert!(f.store.claims_are_on());
     f.must_apply(turn_off(&f));
-    assert_eq!((f.store.claims().len(), f.store.claims_are_on()), (0, false));
+    assert_eq!(
+        (f.store.claims().len(), f.store.claims_are_on()),
+        (0, false)
+    );
     f.assert_refused([claim("data", "n1", "m", ClaimState::New)], "turned off");
 }
 
@@ -96,14 +160,25 @@ fn a_claim_ties_tasks_to_its_node_and_stays_while_one_is_meant_to_run_there() {
     f.pending("t");
     f.assert_refused([assign("t", "n2")], "has its claimed volume");
     assert!(f.store.claims_held_by(f.task("t")).is_empty());
-    f.must_apply([assign("t", "n1"), claim("other", "n1", "o", ClaimState::Marked)]);
-    assert_eq!(f.store.claims_held_by(f.task("t")), [f.store.claim("data").unwrap()]);
+    f.must_apply([
+        assign("t", "n1"),
+        claim("other", "n1", "o", ClaimState::Marked),
+    ]);
+    assert_eq!(
+        f.store.claims_held_by(f.task("t")),
+        [f.store.claim("data").unwrap()]
+    );
     let users = |f: &Fixture, volume| f.store.tasks_using(f.store.claim(volume).unwrap()).count();
     assert_eq!((users(&f, "data"), users(&f, "other")), (1, 0));
     f.must_apply(release("other"));
     let why = "service web has a task with volume data on host-n1";
     f.assert_refused(release("data"), why);
-    assert!(f.store.why_not_releasable(data(&f)).unwrap().starts_with(why));
+    assert!(
+        f.store
+            .why_not_releasable(data(&f))
+            .unwrap()
+            .starts_with(why)
+    );
 
     let endings: [fn(&mut Fixture); 3] = [
         |f| f.must_apply([set_desired("t", DesiredState::Shutdown)]),
@@ -111,7 +186,10 @@ fn a_claim_ties_tasks_to_its_node_and_stays_while_one_is_meant_to_run_there() {
         |f| f.change_node("n1", Availability::Active, NodeState::Down),
     ];
     for end in endings {
-        let mut f = Fixture { store: f.store.clone(), last: Default::default() };
+        let mut f = Fixture {
+            store: f.store.clone(),
+            last: Default::default(),
+        };
         end(&mut f);
         f.must_apply(release("data"));
     }
@@ -120,10 +198,16 @@ fn a_claim_ties_tasks_to_its_node_and_stays_while_one_is_meant_to_run_there() {
 #[test]
 fn a_move_has_one_source_and_another_target_and_blocks_the_release() {
     let mut f = claimed();
-    f.must_apply([Change::CreateNode(Box::new(node("n3"))), claim("other", "n3", "o", ClaimState::Marked)]);
+    f.must_apply([
+        Change::CreateNode(Box::new(node("n3"))),
+        claim("other", "n3", "o", ClaimState::Marked),
+    ]);
     f.assert_refused(begin(&["data"], "x"), "node x not found");
     f.assert_refused(begin(&["data"], "n1"), "one source and another target");
-    f.assert_refused(begin(&["data", "other"], "n2"), "one source and another target");
+    f.assert_refused(
+        begin(&["data", "other"], "n2"),
+        "one source and another target",
+    );
     f.assert_refused(enter(Phase::Copying), "no longer exists");
     f.must_apply(begin(&["data"], "n2"));
     f.assert_refused(begin(&["data"], "n3"), "already being moved");
@@ -144,8 +228,14 @@ fn a_claim_changes_nodes_only_after_a_last_copy_without_a_writer() {
     f.assert_refused(progress("other", Pass::First, 1, false), "not in that pass");
     f.assert_refused(progress("move", Pass::Last, 1, false), "not in that pass");
     f.must_apply(progress("move", Pass::First, 1, false));
-    assert!(f.dirty().moves && !f.dirty().claims, "progress wakes no other loop");
-    f.assert_refused(progress("move", Pass::First, 1, false), "has not progressed");
+    assert!(
+        f.dirty().moves && !f.dirty().claims,
+        "progress wakes no other loop"
+    );
+    f.assert_refused(
+        progress("move", Pass::First, 1, false),
+        "has not progressed",
+    );
     f.must_apply(progress("move", Pass::First, 1, true));
     f.assert_refused(progress("move", Pass::First, 2, false), "not in that pass");
 
@@ -167,7 +257,10 @@ fn a_claim_changes_nodes_only_after_a_last_copy_without_a_writer() {
     f.must_apply(enter(Phase::Done));
     f.assert_refused(enter(Phase::Done), "no longer exists");
     for (id, left) in [("other", 1), ("move", 0)] {
-        f.must_apply([Change::Move(MoveChange::Forget { id: id.into(), volume: "data".into() })]);
+        f.must_apply([Change::Move(MoveChange::Forget {
+            id: id.into(),
+            volume: "data".into(),
+        })]);
         assert_eq!(data(&f).retired.len(), left);
     }
 }
@@ -175,10 +268,16 @@ fn a_claim_changes_nodes_only_after_a_last_copy_without_a_writer() {
 #[test]
 fn a_failed_move_has_its_target_discard_what_was_copied() {
     let mut f = claimed();
-    for (phases, discarded) in [(&[Phase::Failed][..], 0), (&[Phase::Copying, Phase::Failed], 1)] {
+    for (phases, discarded) in [
+        (&[Phase::Failed][..], 0),
+        (&[Phase::Copying, Phase::Failed], 1),
+    ] {
         f.must_apply(begin(&["data"], "n2"));
         phases.iter().for_each(|phase| f.must_apply(enter(*phase)));
-        assert_eq!((data(&f).node.as_str(), data(&f).discarded.len()), ("n1", discarded));
+        assert_eq!(
+            (data(&f).node.as_str(), data(&f).discarded.len()),
+            ("n1", discarded)
+        );
         f.assert_refused(enter(Phase::Copying), "no longer exists");
     }
 }
@@ -203,7 +302,11 @@ fn only_a_first_report_puts_a_volume_in_doubt() {
         }
         f.must_apply(report(node, &[copy("data", mark, &[], is_settled)]));
         let seen = (f.store.is_in_doubt("data"), f.store.doubt("data").is_some());
-        assert_eq!(seen, (is_in_doubt, is_in_doubt), "{is_restored} {is_first} {node} {mark} {is_settled}");
+        assert_eq!(
+            seen,
+            (is_in_doubt, is_in_doubt),
+            "{is_restored} {is_first} {node} {mark} {is_settled}"
+        );
     }
 }
 
@@ -211,15 +314,26 @@ fn only_a_first_report_puts_a_volume_in_doubt() {
 fn a_volume_in_doubt_is_not_used_until_its_copies_are_settled() {
     let mut f = fixture(Feature::Copies.format(), true);
     let other = copy("other", "x", &[], false);
-    f.must_apply(report("n2", &[copy("data", "o", &[], false), other.clone()]));
+    f.must_apply(report(
+        "n2",
+        &[copy("data", "o", &[], false), other.clone()],
+    ));
     f.pending("t");
     f.assert_refused([assign("t", "n1")], "may be newer");
     f.assert_refused([claim("data", "n1", "t", ClaimState::New)], "may be newer");
     f.must_apply([claim("data", "n1", "t", ClaimState::Adopted)]);
     f.must_apply(report("n2", &[copy("data.retired", "o", &[], true), other]));
-    assert_eq!(Vec::from_iter(f.store.volumes_in_doubt()), ["data", "other"]);
+    assert_eq!(
+        Vec::from_iter(f.store.volumes_in_doubt()),
+        ["data", "other"]
+    );
 
-    let settle = |name: &str| [Change::SettleCopies { volume: "data".into(), copies: vec![("n2".into(), name.into())] }];
+    let settle = |name: &str| {
+        [Change::SettleCopies {
+            volume: "data".into(),
+            copies: vec![("n2".into(), name.into())],
+        }]
+    };
     f.must_apply(settle("other"));
     assert_eq!(f.store.volumes_in_doubt().count(), 2);
     f.must_apply(settle("data.retired"));
@@ -232,11 +346,19 @@ fn a_volume_in_doubt_is_not_used_until_its_copies_are_settled() {
 #[test]
 fn a_report_shortens_no_known_chain_and_stays_reported() {
     let mut f = claimed();
-    for (reported, kept) in [(&["a"][..], &["a"][..]), (&[], &["a"]), (&["b"], &["b"]), (&["c", "b"], &["c", "b"])] {
+    for (reported, kept) in [
+        (&["a"][..], &["a"][..]),
+        (&[], &["a"]),
+        (&["b"], &["b"]),
+        (&["c", "b"], &["c", "b"]),
+    ] {
         f.must_apply(report("n1", &[copy("data", "m", reported, true)]));
         assert_eq!(copies(&f, "data")[0].follows, kept);
     }
-    let after = |node: &str| f.store.copies_after(f.store.node(&node.into()).unwrap(), &Copies::default());
+    let after = |node: &str| {
+        f.store
+            .copies_after(f.store.node(&node.into()).unwrap(), &Copies::default())
+    };
     assert!(after("n1").is_reported && !after("n2").is_reported);
 }
 
@@ -244,12 +366,22 @@ fn a_report_shortens_no_known_chain_and_stays_reported() {
 fn a_released_claim_is_remembered_as_a_copy_that_the_next_claim_follows() {
     // The node last reported the copy `old`, which only a marked claim is known to have replaced.
     for (format, state, marks) in [
-        (Feature::Copies.format(), ClaimState::Marked, &["m", "old"][..]),
+        (
+            Feature::Copies.format(),
+            ClaimState::Marked,
+            &["m", "old"][..],
+        ),
         (Feature::Copies.format(), ClaimState::Adopted, &["old"]),
         (Feature::Copies.format() - 1, ClaimState::Marked, &["old"]),
     ] {
         let mut f = fixture(format, false);
-        f.must_apply(report("n1", &[copy("data", "old", &[], true), copy("other", "old", &[], true)]));
+        f.must_apply(report(
+            "n1",
+            &[
+                copy("data", "old", &[], true),
+                copy("other", "old", &[], true),
+            ],
+        ));
         f.must_apply([claim("data", "n1", "m", state)]);
         f.must_apply(release("data"));
         f.must_apply([claim("data", "n2", "next", ClaimState::New)]);

@@ -6,8 +6,15 @@ use super::*;
 fn a_first_copy_may_stall_for_half_an_hour_but_ends_when_a_host_shuts_down() {
     let (mut h, _) = harness_with_db();
     h.move_until(Phase::Copying, "b");
-    assert_eq!(crate::moves::decide(&h.store, h.now).wake, Some(h.now + Duration::from_secs(1800)));
-    h.step(Input::Leaves { node: "b".into(), session: h.session("b"), away: model::node::Away::Host });
+    assert_eq!(
+        crate::moves::decide(&h.store, h.now).wake,
+        Some(h.now + Duration::from_secs(1800))
+    );
+    h.step(Input::Leaves {
+        node: "b".into(),
+        session: h.session("b"),
+        away: model::node::Away::Host,
+    });
     h.settle();
     assert_eq!(h.moved("data").error, "node host-b is shutting down");
 }
@@ -19,7 +26,10 @@ fn a_move_is_done_after_a_minute_even_if_its_task_does_not_run() {
     h.move_until(Phase::Starting, "b");
     h.advance(Duration::from_secs(60));
     let moved = h.moved("data");
-    assert_eq!((moved.phase, &*moved.error), (Phase::Done, "service db did not run within 60 s"));
+    assert_eq!(
+        (moved.phase, &*moved.error),
+        (Phase::Done, "service db did not run within 60 s")
+    );
 }
 
 #[test]
@@ -29,7 +39,18 @@ fn an_order_to_send_has_nothing_that_changes_during_the_copy() {
     h.move_until(Phase::Copying, "c");
     h.tell("c", "data", News::Failed("full".into()));
     h.move_until(Phase::Copying, "c");
-    let Some(Order::Send { claim, .. }) = h.orders_of("b").pop() else { panic!("no order to send") };
+    let Some(Order::Send { claim, .. }) = h.orders_of("b").pop() else {
+        panic!("no order to send")
+    };
     assert_eq!((claim.meta, &claim.moved), (Meta::default(), &None));
     assert!(claim.retired.is_empty() && claim.discarded.is_empty());
+}
+
+#[test]
+fn a_request_without_a_target_joins_a_move_unless_it_avoids_that_node() {
+    for (target, is_joined) in [("c", true), ("b", false)] {
+        let (mut h, _) = harness_with_db();
+        h.move_until(Phase::Copying, target);
+        assert_eq!(h.ask_move("data", None).is_empty(), is_joined);
+    }
 }

@@ -26,12 +26,19 @@ impl Harness {
 
 #[test]
 fn an_unknown_service_is_made_from_its_task_under_a_name_that_is_free() {
-    let job = Mode::ReplicatedJob { max_concurrent: None, total_completions: None };
+    let job = Mode::ReplicatedJob {
+        max_concurrent: None,
+        total_completions: None,
+    };
     for (slot, desired, mode) in [
         (0, DesiredState::Complete, Mode::GlobalJob),
         (0, DesiredState::Running, Mode::Global),
         (1, DesiredState::Complete, job),
-        (1, DesiredState::Running, Mode::Replicated { replicas: Some(1) }),
+        (
+            1,
+            DesiredState::Running,
+            Mode::Replicated { replicas: Some(1) },
+        ),
     ] {
         let (mut h, (mut has, status)) = restored(replicated(&"x".repeat(63), 1));
         (has.service, has.slot, has.desired) = ("0123456789".into(), slot, desired);
@@ -39,7 +46,10 @@ fn an_unknown_service_is_made_from_its_task_under_a_name_that_is_free() {
         let task = h.adopt(&(has, status));
         let spec = &h.service(&task.service).spec;
         assert_eq!(spec.name, "x".repeat(54) + "-01234567");
-        assert_eq!((&spec.mode, &spec.labels, &spec.endpoint), (&mode, &*task.service_labels, &task.endpoint));
+        assert_eq!(
+            (&spec.mode, &spec.labels, &spec.endpoint),
+            (&mode, &*task.service_labels, &task.endpoint)
+        );
     }
 }
 
@@ -48,9 +58,23 @@ fn only_a_task_that_already_runs_displaces_the_one_from_the_backup() {
     use TaskState::{Assigned, Failed, New, Running};
     for (reported, stored, displaces) in [(Running, Running, true), (New, Assigned, false)] {
         let (mut h, (has, mut status)) = restored(replicated("web", 1));
-        let is_adopted = |has: &AssignedTask, state| adopt(&h.store, &"a".into(), &(has.clone(), TaskStatus::new(state, h.now, "")), h.now).is_some();
+        let is_adopted = |has: &AssignedTask, state| {
+            adopt(
+                &h.store,
+                &"a".into(),
+                &(has.clone(), TaskStatus::new(state, h.now, "")),
+                h.now,
+            )
+            .is_some()
+        };
         assert!(!is_adopted(&has, Failed));
-        assert!(!is_adopted(&AssignedTask { desired: DesiredState::Shutdown, ..has.clone() }, Running));
+        assert!(!is_adopted(
+            &AssignedTask {
+                desired: DesiredState::Shutdown,
+                ..has.clone()
+            },
+            Running
+        ));
         h.now = h.now + WAIT / 2;
         status.state = reported;
         let task = h.adopt(&(has, status));
@@ -74,10 +98,27 @@ fn tasks_share_a_spec_version_only_if_they_have_the_same_template_and_ports() {
         slot += 1;
         let spec = changed(&with_port(port), |it| it.force_update = force_update);
         let (id, ports) = (slot.to_string().into(), spec.endpoint.unwrap().ports);
-        h.adopt(&(AssignedTask { id, slot, ports, spec: spec.task, ..has.clone() }, status.clone())).spec_version
+        h.adopt(&(
+            AssignedTask {
+                id,
+                slot,
+                ports,
+                spec: spec.task,
+                ..has.clone()
+            },
+            status.clone(),
+        ))
+        .spec_version
     });
-    assert_eq!(versions, [saved, EPOCH - 1, EPOCH - 2, EPOCH - 2, EPOCH - 3]);
-    assert_eq!(h.service(&has.service).spec_version, saved, "the service keeps its replicas");
+    assert_eq!(
+        versions,
+        [saved, EPOCH - 1, EPOCH - 2, EPOCH - 2, EPOCH - 3]
+    );
+    assert_eq!(
+        h.service(&has.service).spec_version,
+        saved,
+        "the service keeps its replicas"
+    );
 }
 
 #[test]
@@ -85,7 +126,13 @@ fn a_task_that_has_lost_its_addresses_is_replaced_and_an_updated_service_is_not_
     let (mut h, (mut has, status)) = restored(publishing("web", 80));
     h.update(&has.service, publishing("web", 81)).unwrap();
     has.attachments.clear();
-    Arc::make_mut(&mut has.spec).networks = Vec::from(["host", "gone"].map(|target| model::task::NetworkAttachment { target: target.into(), ..Default::default() }));
+    Arc::make_mut(&mut has.spec).networks =
+        Vec::from(
+            ["host", "gone"].map(|target| model::task::NetworkAttachment {
+                target: target.into(),
+                ..Default::default()
+            }),
+        );
     let task = h.adopt(&(has, status));
     assert!(task.replace.is_some() && !h.store.is_frozen(&task.service));
     assert!(task.spec.uses_host_network() && task.spec.networks.len() == 1);
@@ -96,8 +143,21 @@ fn a_task_that_was_told_to_stop_after_the_backup_stays_stopped() {
     let (h, (mut has, status)) = restored(replicated("web", 1));
     has.id = h.store.tasks().next().unwrap().id.clone();
     for (desired, changes) in [(DesiredState::Running, 0), (DesiredState::Remove, 1)] {
-        let tasks = [(has.id.clone(), (AssignedTask { desired, ..has.clone() }, status.clone()))].into();
-        assert_eq!(stopped_tasks(&h.store, &"a".into(), &Inventory { tasks }, h.now).len(), changes);
+        let tasks = [(
+            has.id.clone(),
+            (
+                AssignedTask {
+                    desired,
+                    ..has.clone()
+                },
+                status.clone(),
+            ),
+        )]
+        .into();
+        assert_eq!(
+            stopped_tasks(&h.store, &"a".into(), &Inventory { tasks }, h.now).len(),
+            changes
+        );
     }
 }
 
@@ -107,6 +167,15 @@ fn a_restoring_host_takes_the_name_and_labels_of_the_node_that_it_replaces() {
     (old.spec.name, old.spec.labels) = ("first".into(), [("disk".into(), "ssd".into())].into());
     let mut h = Harness::with(vec![old.clone(), node("b")]);
     let new = h.store.node(&"b".into()).unwrap().clone();
-    h.write(crate::recovery::take_place(&h.store, &old, &new, &[], h.now));
-    assert_eq!(Vec::from_iter(h.store.nodes().map(|it| &it.spec)), [&old.spec]);
+    h.write(crate::recovery::take_place(
+        &h.store,
+        &old,
+        &new,
+        &[],
+        h.now,
+    ));
+    assert_eq!(
+        Vec::from_iter(h.store.nodes().map(|it| &it.spec)),
+        [&old.spec]
+    );
 }
