@@ -91,7 +91,7 @@ impl Swarm {
         let old = phase.admit(Command::ChangeAddress)?;
         let runs = matches!(phase, Phase::Inside(_));
         let found = match &old {
-            Some(old) => Found::of(old),
+            Some(old) => Found::current(old)?,
             None => self.find()?.ok_or_else(outside)?,
         };
         let mut state = found.state.clone();
@@ -109,7 +109,8 @@ impl Swarm {
             state.listen_addr = listen.to_string();
         }
         if let Some(old) = &old {
-            if runs && state.listen_addr == found.state.listen_addr {
+            let has_same_id = old.state().raft_id() == state.raft_id();
+            if runs && has_same_id && state.listen_addr == found.state.listen_addr {
                 return Ok(Arc::clone(old));
             }
             old.stop().await;

@@ -88,18 +88,12 @@ impl Swarm {
     async fn force_now(&self, request: Recover) -> Result<NodeId, SwarmError> {
         let _turn = self.inner.changing.lock().await;
         let old = self.inner.phase.borrow().admit(Command::ForceNewCluster)?;
-        let (credentials, state) = match &old {
-            Some(local_node) => (
-                Arc::clone(local_node.credentials()),
-                local_node.state().clone(),
-            ),
-            None => {
-                let found = self.find()?;
-                let outside = || SwarmError::Refused(SwarmError::NOT_PART.into());
-                let found = found.ok_or_else(outside)?;
-                (found.credentials, found.state)
-            }
+        let outside = || SwarmError::Refused(SwarmError::NOT_PART.into());
+        let found = match &old {
+            Some(local_node) => Found::current(local_node)?,
+            None => self.find()?.ok_or_else(outside)?,
         };
+        let (credentials, state) = (found.credentials, found.state);
         if state.raft.is_none() || credentials.get().identity.role() != Role::Manager {
             return Err(SwarmError::Refused(WORKER.into()));
         }

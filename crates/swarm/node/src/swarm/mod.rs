@@ -401,6 +401,13 @@ impl Swarm {
         local_node.expect("in a swarm").renew(None).await
     }
 
+    /// Stops the node as a failed repair does, but starts no task that retries.
+    pub(crate) async fn stop_as_failed(&self) {
+        let local_node = self.local_node().expect("in a swarm");
+        self.fail("stopped".into(), Some(Arc::clone(&local_node)), Some(0));
+        local_node.stop().await;
+    }
+
     /// Replaces the node's key.
     pub(crate) async fn renew_key_now(&self) -> Result<(), SwarmError> {
         self.local_node().expect("in a swarm").renew_key().await

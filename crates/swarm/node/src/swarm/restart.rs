@@ -40,6 +40,17 @@ impl Found {
         }
     }
 
+    /// Like [`Found::of`], but with the Raft ID of the state file: a repair that failed may have given up the node's.
+    pub(super) fn current(local_node: &LocalNode) -> Result<Found, SwarmError> {
+        let mut found = Found::of(local_node);
+        if found.role() == Role::Manager
+            && let Some(stored) = State::load(&local_node.paths).map_err(SwarmError::refused)?
+        {
+            found.state.follow_raft_id(stored);
+        }
+        Ok(found)
+    }
+
     /// The role in which the node starts.
     fn role(&self) -> Role {
         let used = || self.credentials.get().identity.role();

@@ -150,6 +150,10 @@ impl State {
         }
     }
 
+    pub(super) fn raft_id(&self) -> Option<u64> {
+        self.raft.as_ref().map(|raft| raft.id)
+    }
+
     /// The advertised address, without its port.
     pub(super) fn advertised(&self) -> Option<IpAddr> {
         Some(self.advertise_addr.parse::<SocketAddr>().ok()?.ip())

@@ -148,3 +148,28 @@ async fn a_manager_that_was_off_during_its_demotion_and_promotion_joins_again() 
     assert_eq!(node.swarm.set_aside_problem(), None);
     shut_down([node, second, first]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_command_uses_a_raft_id_that_a_failed_repair_has_given_up() {
+    let node = TestNode::first_manager().await;
+    node.swarm.stop_as_failed().await;
+    // The repair has stored the state without the ID, and could not set the log aside.
+    let file = node.dir.path().join("swarm/state.json");
+    let stored = || -> serde_json::Value {
+        serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap()
+    };
+    let mut state = stored();
+    assert!(state["raft"].take().is_object());
+    fs::write(&file, state.to_string()).unwrap();
+
+    let forced = node.swarm.force_new_cluster(Recover::default()).await;
+    assert!(forced.is_err());
+    assert!(stored()["raft"].is_null());
+
+    let changed = node.swarm.change_address(Recover::default(), None).await;
+    let error = changed.unwrap_err().to_string();
+    assert!(error.contains("is incomplete"), "{error}");
+    assert!(stored()["raft"].is_null());
+    assert!(node.swarm.manager().is_none());
+    node.swarm.shutdown().await;
+}
