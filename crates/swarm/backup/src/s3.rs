@@ -6,6 +6,7 @@ mod tests;
 
 use crate::DestinationError;
 use answer::Page;
+use backoff::Backoff;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::{Digest, Md5};
 use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url, redirect};
@@ -158,6 +159,7 @@ impl S3Folder {
         let failed = |why: &str| wrong(&format!("cannot {verb} s3://{bucket}/{key}: {why}"));
         let broken = |e: reqwest::Error| failed(&notation::error::with_causes(&e.without_url()));
         let mut attempt = 1;
+        let mut backoff = Backoff::new(self.first_pause, Duration::MAX);
         loop {
             let copy = request.try_clone();
             let copy = copy.ok_or_else(|| failed("the request is invalid"))?;
@@ -174,7 +176,7 @@ impl S3Folder {
                 return Err(failed(&answer::refusal(status, &headers, &body, region)));
             }
             drop(response);
-            tokio::time::sleep(self.first_pause * (1 << (attempt - 1))).await;
+            tokio::time::sleep(backoff.next_pause()).await;
             attempt += 1;
         }
     }

@@ -4,6 +4,7 @@ use crate::Peers;
 use crate::channel::Connection;
 use crate::flights::Stage;
 use crate::serve::RECEIVERS_PER_IMAGE;
+use backoff::Backoff;
 use images::{ImageId, Incoming, LayerSize, ReceiveError};
 use std::collections::BTreeMap;
 use std::io;
@@ -127,7 +128,8 @@ impl Fetch {
     async fn run(mut self, image: &str) -> Result<Option<ImageId>, FetchError> {
         let limits = self.peers.limits;
         let requested = image.parse::<ImageId>().ok();
-        let (mut pause, mut answered) = (FIRST_PAUSE, Instant::now());
+        let mut pauses = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let (mut is_first, mut answered) = (true, Instant::now());
         loop {
             if requested.as_ref().is_some_and(|id| self.has(id)) {
                 return Ok(requested);
@@ -151,7 +153,7 @@ impl Fetch {
                 Err(status) => match status.code() {
                     Code::Unimplemented => return Ok(None),
                     // After the first attempt there may have been an election, and nodes have yet to report.
-                    Code::NotFound if pause == FIRST_PAUSE => return Ok(None),
+                    Code::NotFound if is_first => return Ok(None),
                     Code::NotFound => Some(self.explain()),
                     // A reference is shared only once its service has run it, which waiting does not bring about.
                     Code::PermissionDenied if requested.is_none() => return Ok(None),
@@ -175,9 +177,10 @@ impl Fetch {
                     self.idle_since = Instant::now();
                 }
             }
+            let pause = pauses.next_pause();
             // Nodes that began together must not ask together.
             tokio::time::sleep(pause + backoff::jitter(pause)).await;
-            pause = LONGEST_PAUSE.min(2 * pause);
+            is_first = false;
         }
     }
 

@@ -9,6 +9,7 @@ use super::local_node::{self, RETRY_DELAY};
 use super::restart::Found;
 use super::state::State;
 use super::{Membership, Phase, Swarm, SwarmError, ca_client};
+use backoff::Backoff;
 use model::Role;
 use pki::{Credentials, WrappingKey};
 use std::sync::Arc;
@@ -141,7 +142,7 @@ impl Swarm {
     }
 
     async fn unlock_from(&self, source: &KeySource) {
-        let mut pause = RETRY;
+        let mut backoff = Backoff::new(RETRY, RETRY_MAX);
         while let Err(why) = self.try_source(source).await {
             let why = format!("{source}: {why}");
             self.inner.phase.send_if_modified(|phase| match phase {
@@ -152,8 +153,7 @@ impl Swarm {
                 }
                 _ => false,
             });
-            sleep(pause).await;
-            pause = (2 * pause).min(RETRY_MAX);
+            sleep(backoff.next_pause()).await;
         }
     }
 

@@ -41,6 +41,7 @@ pub use restore::{OwnHost, Restore};
 pub use user_port::{UserPort, fingerprint};
 
 use crate::announce::Hint;
+use backoff::Backoff;
 use isolation::Mutex;
 use local_node::LocalNode;
 use manager::Connector;
@@ -166,7 +167,7 @@ struct Inner {
     /// The reason this node cannot listen for other nodes, if any.
     peer_port_problem: Lock<Option<Problem>>,
     /// The delay before the next attempt to start a node that failed to start or whose manager stopped.
-    pause: Lock<Duration>,
+    backoff: Lock<Backoff>,
 }
 
 #[derive(Clone, Default)]

@@ -5,6 +5,7 @@
 
 use super::local_node::{LocalNode, RETRY_DELAY};
 use super::{SwarmError, ca_client};
+use backoff::Backoff;
 use model::Role;
 use pki::random;
 use pki::{CertificateAuthority, Identity, Issued};
@@ -34,14 +35,15 @@ impl LocalNode {
     pub(super) async fn keep_renewing(self: Arc<Self>, role: watch::Sender<Option<Role>>) {
         let fraction = random::fraction();
         let due = || self.identity().renew_in(SystemTime::now(), fraction);
-        let mut pause = FIRST_RETRY_DELAY;
+        let new_backoff = || Backoff::new(FIRST_RETRY_DELAY, RETRY_DELAY);
+        let mut backoff = new_backoff();
         loop {
             let is_due = due().is_zero();
             let updated = self.update_identity(is_due, &role).await;
             self.note_refusal(updated.as_ref().err());
             match updated {
                 Ok(serial) => {
-                    pause = FIRST_RETRY_DELAY;
+                    backoff = new_backoff();
                     let until_due = async {
                         while !due().is_zero() {
                             sleep(due().min(MAX_CHECK_INTERVAL)).await;
@@ -60,8 +62,7 @@ impl LocalNode {
                     tracing::debug!(%error, "the CA has not confirmed this node's certificate")
                 }
             }
-            sleep(pause + ca_client::next_turn(&self.connector)).await;
-            pause = (2 * pause).min(RETRY_DELAY);
+            sleep(backoff.next_pause() + ca_client::next_turn(&self.connector)).await;
         }
     }
 

@@ -4,6 +4,7 @@ use super::local_node::{self, LocalNode};
 use super::state::{self, State};
 use super::transition::Transition;
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, ca_client};
+use backoff::Backoff;
 use isolation::Mutex;
 use lifecycle::Cause;
 use model::Role;
@@ -106,7 +107,7 @@ impl Swarm {
                 held_back: Lock::default(),
                 user_port_error: Lock::default(),
                 peer_port_problem: Lock::default(),
-                pause: Lock::new(RETRY),
+                backoff: Lock::new(Backoff::new(RETRY, RETRY_MAX)),
             }),
         };
         isolation::plain::spawn(swarm.clone().follow_role());
@@ -137,15 +138,11 @@ impl Swarm {
 
     /// Resets the retry delay to its initial value.
     pub(super) fn reset_pause(&self) {
-        let pause = &self.inner.pause;
-        *isolation::lock(pause) = RETRY;
+        *isolation::lock(&self.inner.backoff) = Backoff::new(RETRY, RETRY_MAX);
     }
 
     fn next_pause(&self) -> Duration {
-        let pause = &self.inner.pause;
-        let mut pause = isolation::lock(pause);
-        let next = (2 * *pause).min(RETRY_MAX);
-        std::mem::replace(&mut pause, next)
+        isolation::lock(&self.inner.backoff).next_pause()
     }
 
     /// Starts the node from the state on disk, which is cached in `found`.
