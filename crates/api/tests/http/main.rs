@@ -14,6 +14,7 @@ mod mock;
 mod objects;
 mod panics_and_costs;
 mod random;
+mod reasons;
 mod registries;
 mod requests;
 mod services;

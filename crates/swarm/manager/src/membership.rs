@@ -36,9 +36,11 @@ pub(crate) struct MembershipService {
 /// Classifies a refused membership change as retryable or final.
 pub(crate) fn member_error(error: MembershipError) -> Failed {
     match error {
-        MembershipError::NotLeader { .. } | MembershipError::InProgress => {
-            Failed::Again(error.to_string().into())
+        // A write passes this on as a `ControlError`, so only the code says that it had no effect.
+        MembershipError::NotLeader { .. } => {
+            ControlError::unavailable(model::reason::Code::NotLeader, error.to_string()).into()
         }
+        MembershipError::InProgress => Failed::Again(error.to_string().into()),
         MembershipError::Unknown => Failed::Unknown(error.to_string().into()),
         MembershipError::WouldLoseQuorum { .. } => Failed::Final(ControlError::FailedPrecondition(
             format!("{QUORUM} ({error})"),
@@ -251,5 +253,17 @@ impl Membership for MembershipService {
         let left = MembershipService::leave(self, &request).await;
         left.map(|()| Response::new(pb::LeaveReply {}))
             .map_err(|e| status(&e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_a_follower_refused_had_no_effect() {
+        let refused = member_error(MembershipError::NotLeader { leader: None });
+        let passed_on = ControlError::from(refused);
+        assert!(matches!(Failed::from(passed_on), Failed::Again(_)));
     }
 }

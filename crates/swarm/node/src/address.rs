@@ -218,6 +218,25 @@ mod tests {
         assert!(refused.contains("does not have the address"), "{refused}");
     }
 
+    #[test]
+    fn only_a_failed_choice_of_an_address_has_its_own_code() {
+        use model::reason::Code;
+        use network::AddressError;
+        let several = AddressError::Interfaces {
+            first: IpAddr::from([192, 0, 2, 1]),
+            first_interface: "eth0".into(),
+            second: IpAddr::from([192, 0, 2, 2]),
+            second_interface: "eth1".into(),
+        };
+        for (error, code) in [
+            (several, Code::NoAdvertiseAddress),
+            (AddressError::None, Code::NoAdvertiseAddress),
+            (AddressError::BadAdvertise, Code::InvalidArgument),
+        ] {
+            assert_eq!(wrong(error).code(), code);
+        }
+    }
+
     #[tokio::test]
     async fn a_wrong_address_is_an_invalid_argument() {
         let error = at_init("nowhere:1", "").await.unwrap_err();
