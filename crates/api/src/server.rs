@@ -143,35 +143,46 @@ async fn serve_peers<C>(
                 }
             },
         };
-        let api = api.clone();
-        let served = Arc::new(AtomicBool::new(false));
         let connection = Connection::new(stream);
-        let stream = RejectionRewriter::new(
-            LenientConnection::new(TokioIo::new(connection.clone())),
-            Arc::clone(&served),
-        );
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            if request.version() <= http::Version::HTTP_11 {
-                request.extensions_mut().insert(connection.clone());
-            }
-            if let Some(login) = &login {
-                request.extensions_mut().insert(Arc::clone(login));
-            }
-            served.store(true, Ordering::Release);
-            let api = api.clone();
-            async move { Ok::<_, Infallible>(answer(api, peer, request).await) }
-        });
-        let connection = server
-            .serve_connection_with_upgrades(stream, service)
-            .into_owned();
-        let connection = graceful.watch(connection);
-        isolation::plain::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "an API connection ended");
-            }
-        });
+        spawn_connection(&server, &graceful, api.clone(), peer, connection, login);
     }
     let _ = tokio::time::timeout(SHUTDOWN_GRACE, graceful.shutdown()).await;
+}
+
+/// Not generic, so that the HTTP server is compiled once for all transports.
+fn spawn_connection(
+    server: &auto::Builder<TokioExecutor>,
+    graceful: &GracefulShutdown,
+    api: Api,
+    peer: Peer,
+    connection: Connection,
+    login: Option<Arc<Login>>,
+) {
+    let served = Arc::new(AtomicBool::new(false));
+    let stream = RejectionRewriter::new(
+        LenientConnection::new(TokioIo::new(connection.clone())),
+        Arc::clone(&served),
+    );
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        if request.version() <= http::Version::HTTP_11 {
+            request.extensions_mut().insert(connection.clone());
+        }
+        if let Some(login) = &login {
+            request.extensions_mut().insert(Arc::clone(login));
+        }
+        served.store(true, Ordering::Release);
+        let api = api.clone();
+        async move { Ok::<_, Infallible>(answer(api, peer, request).await) }
+    });
+    let connection = server
+        .serve_connection_with_upgrades(stream, service)
+        .into_owned();
+    let connection = graceful.watch(connection);
+    isolation::plain::spawn(async move {
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "an API connection ended");
+        }
+    });
 }
 
 async fn answer(api: Api, peer: Peer, request: Request<Incoming>) -> Response<Body> {

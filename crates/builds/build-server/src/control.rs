@@ -13,6 +13,7 @@ use buildkit::proto::{
 };
 use buildkit::{Status, names};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -30,25 +31,34 @@ pub(crate) struct Connection {
 impl BuildServer {
     /// Serves gRPC on `io` until the client closes it.
     pub async fn serve(self, host: impl Host + 'static, io: impl Io + 'static) {
-        let connection = Arc::new(Connection {
-            host: Box::new(host),
-            server: self,
-            jobs: Rendezvous::new("build"),
-            closed: CancellationToken::new(),
-        });
-        let _closes = connection.closed.clone().drop_guard();
-        grpc::serve(
-            Box::new(io),
-            Arc::new(move |call| {
-                let answer = isolation::catch_async(answer(connection.clone(), call));
-                answer
-                    .map(|it| {
-                        it.unwrap_or_else(|panicked| Err(status(builder::Error::failed(panicked))))
-                    })
-                    .boxed()
-            }),
-        )
-        .await;
+        self.serve_boxed(Box::new(host), Box::new(io)).await;
+    }
+
+    /// Not generic, so that the services are compiled here and not in each crate that serves them.
+    fn serve_boxed(self, host: Box<dyn Host>, io: Box<dyn Io>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let connection = Arc::new(Connection {
+                host,
+                server: self,
+                jobs: Rendezvous::new("build"),
+                closed: CancellationToken::new(),
+            });
+            let _closes = connection.closed.clone().drop_guard();
+            grpc::serve(
+                io,
+                Arc::new(move |call| {
+                    let answer = isolation::catch_async(answer(connection.clone(), call));
+                    answer
+                        .map(|it| {
+                            it.unwrap_or_else(|panicked| {
+                                Err(status(builder::Error::failed(panicked)))
+                            })
+                        })
+                        .boxed()
+                }),
+            )
+            .await;
+        })
     }
 }
 

@@ -28,6 +28,7 @@ pub use trace::Trace;
 use api_types::system::VersionInfo;
 use async_trait::async_trait;
 use builder::{Builder, Error, Export, Exported, Progress, Request, Solved};
+use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -66,22 +67,24 @@ impl BuildServer {
     }
 
     /// Runs a build that was not requested through gRPC. Returns its output and its unused build arguments.
-    pub async fn build(
-        &self,
-        host: &dyn Host,
+    pub fn build<'a>(
+        &'a self,
+        host: &'a dyn Host,
         client: Client,
         request: Request,
-        export: &Export,
-        feed: &Feed,
-    ) -> Result<(Exported, Vec<String>), Error> {
-        let (client, progress) = (Arc::new(client), feed.progress());
-        let solved = client
-            .while_connected(self.builder.solve(request, client.clone(), &progress))
-            .await?;
-        let exported = self
-            .export(host, &solved, export, &client, &progress)
-            .await?;
-        Ok((exported, solved.unused_args().to_vec()))
+        export: &'a Export,
+        feed: &'a Feed,
+    ) -> BoxFuture<'a, Result<(Exported, Vec<String>), Error>> {
+        Box::pin(async move {
+            let (client, progress) = (Arc::new(client), feed.progress());
+            let solved = client
+                .while_connected(self.builder.solve(request, client.clone(), &progress))
+                .await?;
+            let exported = self
+                .export(host, &solved, export, &client, &progress)
+                .await?;
+            Ok((exported, solved.unused_args().to_vec()))
+        })
     }
 
     /// Exports a result to its targets and publishes the resulting events.

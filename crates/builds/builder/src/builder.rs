@@ -1,5 +1,6 @@
 //! The daemon's image builder.
 
+use futures_util::future::BoxFuture;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -51,40 +52,46 @@ pub struct Checked {
 impl Builder {
     /// Opens or creates the builder's state in `directory`. This holds the cache's layers, so call it before the first
     /// [`Images::gc`].
-    pub async fn open(directory: PathBuf, engine: Engine, budget: Budget) -> Result<Self> {
-        let open = blocking(move |_| {
-            // The directory contains source code and the contents of cache mounts.
-            let made = std::fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&directory);
-            made.map_err(Error::because(format!(
-                "cannot create {}",
-                directory.display()
-            )))?;
-            let images = engine.images().clone();
-            let contexts = Contexts::open(&directory.join("contexts"))?;
-            let runner = Runner::open(engine, &directory.join("run"))?;
-            let record_stores: Vec<Box<dyn RecordStore>> =
-                vec![Box::new(contexts.clone()), Box::new(runner.clone())];
-            Ok(Shared {
-                cache: Arc::new(Cache::open(
-                    &directory,
-                    images.clone(),
-                    record_stores,
-                    budget,
-                )),
-                files: Files::new(contexts.clone(), images.clone()),
-                slots: Slots::new(),
-                directory,
-                images,
-                contexts,
-                runner,
-            })
-        });
-        let shared = open.await?;
-        isolation::plain::spawn(shared.cache.clone().maintain());
-        Ok(Self(Arc::new(shared)))
+    pub fn open(
+        directory: PathBuf,
+        engine: Engine,
+        budget: Budget,
+    ) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(async move {
+            let open = blocking(move |_| {
+                // The directory contains source code and the contents of cache mounts.
+                let made = std::fs::DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(&directory);
+                made.map_err(Error::because(format!(
+                    "cannot create {}",
+                    directory.display()
+                )))?;
+                let images = engine.images().clone();
+                let contexts = Contexts::open(&directory.join("contexts"))?;
+                let runner = Runner::open(engine, &directory.join("run"))?;
+                let record_stores: Vec<Box<dyn RecordStore>> =
+                    vec![Box::new(contexts.clone()), Box::new(runner.clone())];
+                Ok(Shared {
+                    cache: Arc::new(Cache::open(
+                        &directory,
+                        images.clone(),
+                        record_stores,
+                        budget,
+                    )),
+                    files: Files::new(contexts.clone(), images.clone()),
+                    slots: Slots::new(),
+                    directory,
+                    images,
+                    contexts,
+                    runner,
+                })
+            });
+            let shared = open.await?;
+            isolation::plain::spawn(shared.cache.clone().maintain());
+            Ok(Self(Arc::new(shared)))
+        })
     }
 
     /// Saves recent changes. Called when the daemon stops.
@@ -95,76 +102,88 @@ impl Builder {
     }
 
     /// Runs a build.
-    pub async fn solve(
-        &self,
+    pub fn solve<'a>(
+        &'a self,
         request: Request,
         session: Arc<dyn Session>,
-        progress: &Progress,
-    ) -> Result<Solved> {
-        let solved = Build::new(&self.0, request, session, progress)
-            .solve()
-            .boxed()
-            .await;
-        solved.map_err(Error::with_advice)
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<Solved>> {
+        Box::pin(async move {
+            let solved = Build::new(&self.0, request, session, progress)
+                .solve()
+                .boxed()
+                .await;
+            solved.map_err(Error::with_advice)
+        })
     }
 
     /// Reads and checks the Dockerfile, and builds nothing.
-    pub async fn check(
-        &self,
+    pub fn check<'a>(
+        &'a self,
         request: Request,
         session: Arc<dyn Session>,
-        progress: &Progress,
-    ) -> Result<Checked> {
-        Build::new(&self.0, request, session, progress)
-            .check()
-            .boxed()
-            .await
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<Checked>> {
+        Box::pin(async move {
+            Build::new(&self.0, request, session, progress)
+                .check()
+                .boxed()
+                .await
+        })
     }
 
     /// Fails unless `context` has the file at `path`.
-    pub async fn require_file(
-        &self,
-        context: &crate::ContextSource,
-        path: &str,
+    pub fn require_file<'a>(
+        &'a self,
+        context: &'a crate::ContextSource,
+        path: &'a str,
         session: Arc<dyn Session>,
-        progress: &Progress,
-    ) -> Result<()> {
-        let vertex = progress.start("[internal] load remote build context");
-        let opened = self.0.contexts.source(context, false, &session, &vertex);
-        let opened = vertex.finish(opened.boxed().await)?;
-        opened.definition(path, &vertex).await.map(drop)
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let vertex = progress.start("[internal] load remote build context");
+            let opened = self.0.contexts.source(context, false, &session, &vertex);
+            let opened = vertex.finish(opened.boxed().await)?;
+            opened.definition(path, &vertex).await.map(drop)
+        })
     }
 
     /// Exports a build result to the requested outputs.
-    pub async fn export(
-        &self,
-        solved: &Solved,
-        export: &Export,
+    pub fn export<'a>(
+        &'a self,
+        solved: &'a Solved,
+        export: &'a Export,
         session: Arc<dyn Session>,
-        progress: &Progress,
-    ) -> Result<Exported> {
-        let exporter = Exporter {
-            shared: &self.0,
-            outcome: &solved.0,
-            session: &*session,
-            progress,
-        };
-        exporter
-            .export(export)
-            .boxed()
-            .await
-            .map_err(Error::with_advice)
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<Exported>> {
+        Box::pin(async move {
+            let exporter = Exporter {
+                shared: &self.0,
+                outcome: &solved.0,
+                session: &*session,
+                progress,
+            };
+            exporter
+                .export(export)
+                .boxed()
+                .await
+                .map_err(Error::with_advice)
+        })
     }
 
     /// Lists the cache records that match `filters`: see [`Prune::filters`].
-    pub async fn usage(&self, filters: &[String]) -> Result<Vec<Record>> {
-        let (cache, filters) = (self.0.cache.clone(), filters.to_vec());
-        blocking(move |_| cache.usage(&filters)).await
+    pub fn usage<'a>(&'a self, filters: &'a [String]) -> BoxFuture<'a, Result<Vec<Record>>> {
+        Box::pin(async move {
+            let (cache, filters) = (self.0.cache.clone(), filters.to_vec());
+            blocking(move |_| cache.usage(&filters)).await
+        })
     }
 
     /// Removes records and returns them, each with the number of bytes reclaimed.
-    pub async fn prune(&self, prune: Prune) -> Result<Vec<Record>> {
-        let cache = self.0.cache.clone();
-        blocking(move |_| cache.prune(&prune)).await
+    pub fn prune(&self, prune: Prune) -> BoxFuture<'_, Result<Vec<Record>>> {
+        Box::pin(async move {
+            let cache = self.0.cache.clone();
+            blocking(move |_| cache.prune(&prune)).await
+        })
     }
 }

@@ -25,6 +25,7 @@ use crate::engine::Engine;
 use crate::error::{FindError, VolumeError};
 use crate::volumes::Volume;
 use changes::Layers;
+use futures_util::future::BoxFuture;
 use rustix::io::Errno;
 use std::io;
 
@@ -114,23 +115,33 @@ impl Engine {
     ///
     /// # Errors
     /// When there is no such container, or its files cannot be read.
-    pub async fn changes(&self, reference: &str) -> Result<Vec<Change>, FilesError> {
-        let _timer = metrics::RECORDED.container_actions.time("changes");
-        let layers = self.layers(&*self.0.find(reference)?)?;
-        blocking(move || Ok(layers.changes()?)).await
+    pub fn changes<'a>(
+        &'a self,
+        reference: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<Change>, FilesError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.container_actions.time("changes");
+            let layers = self.layers(&*self.0.find(reference)?)?;
+            blocking(move || Ok(layers.changes()?)).await
+        })
     }
 
     /// Computes the container's size by walking its writable layer.
     ///
     /// # Errors
     /// When there is no such container.
-    pub async fn container_size(&self, reference: &str) -> Result<ContainerSize, FilesError> {
-        let record = self.0.find(reference)?.record();
-        let upper = self.0.paths.rootfs(&record.id).join("upper");
-        let writable = blocking(move || Ok(size_below(&upper))).await?;
-        let image = self.0.images.inspect(&record.image_id);
-        let total = writable.saturating_add(image.map_or(0, |image| image.size));
-        Ok(ContainerSize { writable, total })
+    pub fn container_size<'a>(
+        &'a self,
+        reference: &'a str,
+    ) -> BoxFuture<'a, Result<ContainerSize, FilesError>> {
+        Box::pin(async move {
+            let record = self.0.find(reference)?.record();
+            let upper = self.0.paths.rootfs(&record.id).join("upper");
+            let writable = blocking(move || Ok(size_below(&upper))).await?;
+            let image = self.0.images.inspect(&record.image_id);
+            let total = writable.saturating_add(image.map_or(0, |image| image.size));
+            Ok(ContainerSize { writable, total })
+        })
     }
 
     fn layers(&self, container: &Container) -> Result<Layers, FilesError> {

@@ -14,6 +14,7 @@ use crate::paths::Paths;
 use crate::record::{ContainerRecord, State, file};
 use crate::spec;
 use crate::volumes;
+use futures_util::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -45,30 +46,34 @@ impl Engine {
     ///
     /// # Errors
     /// When the request cannot be fulfilled. Nothing is left behind.
-    pub async fn create_with(
+    pub fn create_with(
         &self,
         config: ContainerConfig,
         injected: Injected,
-    ) -> Result<String, CreateError> {
-        self.create_from(config.image.clone(), config, injected)
-            .await
+    ) -> BoxFuture<'_, Result<String, CreateError>> {
+        Box::pin(async move {
+            self.create_from(config.image.clone(), config, injected)
+                .await
+        })
     }
 
     /// [`Engine::create_with`] from `image`, whichever image the name in `config` refers to on this host.
     ///
     /// # Errors
     /// When the request cannot be fulfilled. Nothing is left behind.
-    pub async fn create_from(
+    pub fn create_from(
         &self,
         image: String,
         mut config: ContainerConfig,
         injected: Injected,
-    ) -> Result<String, CreateError> {
-        let _timer = metrics::RECORDED.container_actions.time("create");
-        let engine = self.clone();
-        config.injects = !injected.is_empty();
-        isolation::run_to_completion(async move { engine.make(&image, config, injected).await })
-            .await
+    ) -> BoxFuture<'_, Result<String, CreateError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.container_actions.time("create");
+            let engine = self.clone();
+            config.injects = !injected.is_empty();
+            isolation::run_to_completion(async move { engine.make(&image, config, injected).await })
+                .await
+        })
     }
 
     async fn make(

@@ -13,6 +13,7 @@ use crate::record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, State};
 use crate::step::is_step;
 use crate::supervise;
 use crate::volumes;
+use futures_util::future::LocalBoxFuture;
 use images::{ContainerUse, ImageId, Images};
 use sandbox::{Supervisor, SupervisorConfig};
 use std::collections::{BTreeMap, BTreeSet};
@@ -216,75 +217,80 @@ impl Engine {
     ///
     /// # Errors
     /// When the directories or the supervisor cannot be used.
-    pub async fn open(config: EngineConfig, images: Images) -> Result<Engine, OpenError> {
-        let paths = Paths::new(&config.data_root);
-        for path in paths.all() {
-            files::make_directories(path).map_err(|source| OpenError::Directory {
-                path: path.to_owned(),
-                source,
-            })?;
-        }
-        // It may be a link or a mount that the host's accounts reach without passing the data root.
-        if let Err(error) = files::set_mode(&paths.volumes(), files::PRIVATE) {
-            tracing::warn!(%error, "cannot keep the host's other accounts out of the directory of volumes");
-        }
-        paths.spread();
-        // A full disk must not keep the daemon from starting.
-        if let Err(error) = paths.make_mount_points() {
-            tracing::warn!(%error, "cannot create the shared mount points: each container creates its own");
-        }
-        let loaded = load(&paths, &config.data_root).map_err(OpenError::Containers)?;
-        let index = index(&loaded, &images, &paths);
-        let volumes = volumes::Store::open(&paths, index.volume_users(), &loaded);
-        let volumes = volumes.map_err(OpenError::Volumes)?;
-        for id in &loaded.gone {
-            if let Err(error) = paths.discard(id) {
-                tracing::warn!(container = id, %error, "the files of a removed container stay until the next start");
+    pub fn open(
+        config: EngineConfig,
+        images: Images,
+    ) -> LocalBoxFuture<'static, Result<Engine, OpenError>> {
+        Box::pin(async move {
+            let paths = Paths::new(&config.data_root);
+            for path in paths.all() {
+                files::make_directories(path).map_err(|source| OpenError::Directory {
+                    path: path.to_owned(),
+                    source,
+                })?;
             }
-        }
-        let networks = Networks::open(&config).await?;
-        let mut at = SupervisorConfig::new(&config.exec_root, &config.supervisor_binary);
-        at.absence_limit = config.absence_limit;
-        let (supervisor, reports) = Supervisor::connect_or_start(&at).await?;
-        let (events, first_listener) = broadcast::channel(events::QUEUE);
-        let engine = Engine(Arc::new(Inner {
-            defaults: RwLock::new(config.defaults.clone()),
-            config,
-            paths,
-            images,
-            logs: crate::logs::Watches::new(),
-            unreadable: loaded.unreadable,
-            supervisor: RwLock::new(supervisor),
-            presence: Mutex::default(),
-            listeners: isolation::Mutex::default(),
-            index: Mutex::new(index),
-            events,
-            first_listener: Mutex::new(Some(first_listener)),
-            volumes,
-            networks,
-            closing: AtomicBool::new(false),
-            trash: Arc::new(Notify::new()),
-            execs: crate::streams::Execs::default(),
-        }));
-        // This must precede the auto-removal of containers that exited while the daemon was down.
-        for container in engine.0.all() {
-            engine.manage_log(&container);
-        }
-        supervise::adopt(&engine).await?;
-        for container in engine.0.all() {
-            engine.end_commit(&container).await;
-        }
-        engine.end_lost_runs().await?;
-        engine.resume().await;
-        let tidied = engine.clone();
-        isolation::plain::spawn_blocking(move || tidied.0.volumes.tidy());
-        isolation::plain::spawn(supervise::run(Arc::downgrade(&engine.0), at, reports));
-        isolation::plain::spawn(crate::remove::empty_trash(
-            Arc::downgrade(&engine.0),
-            engine.0.paths.clone(),
-            Arc::clone(&engine.0.trash),
-        ));
-        Ok(engine)
+            // It may be a link or a mount that the host's accounts reach without passing the data root.
+            if let Err(error) = files::set_mode(&paths.volumes(), files::PRIVATE) {
+                tracing::warn!(%error, "cannot keep the host's other accounts out of the directory of volumes");
+            }
+            paths.spread();
+            // A full disk must not keep the daemon from starting.
+            if let Err(error) = paths.make_mount_points() {
+                tracing::warn!(%error, "cannot create the shared mount points: each container creates its own");
+            }
+            let loaded = load(&paths, &config.data_root).map_err(OpenError::Containers)?;
+            let index = index(&loaded, &images, &paths);
+            let volumes = volumes::Store::open(&paths, index.volume_users(), &loaded);
+            let volumes = volumes.map_err(OpenError::Volumes)?;
+            for id in &loaded.gone {
+                if let Err(error) = paths.discard(id) {
+                    tracing::warn!(container = id, %error, "the files of a removed container stay until the next start");
+                }
+            }
+            let networks = Networks::open(&config).await?;
+            let mut at = SupervisorConfig::new(&config.exec_root, &config.supervisor_binary);
+            at.absence_limit = config.absence_limit;
+            let (supervisor, reports) = Supervisor::connect_or_start(&at).await?;
+            let (events, first_listener) = broadcast::channel(events::QUEUE);
+            let engine = Engine(Arc::new(Inner {
+                defaults: RwLock::new(config.defaults.clone()),
+                config,
+                paths,
+                images,
+                logs: crate::logs::Watches::new(),
+                unreadable: loaded.unreadable,
+                supervisor: RwLock::new(supervisor),
+                presence: Mutex::default(),
+                listeners: isolation::Mutex::default(),
+                index: Mutex::new(index),
+                events,
+                first_listener: Mutex::new(Some(first_listener)),
+                volumes,
+                networks,
+                closing: AtomicBool::new(false),
+                trash: Arc::new(Notify::new()),
+                execs: crate::streams::Execs::default(),
+            }));
+            // This must precede the auto-removal of containers that exited while the daemon was down.
+            for container in engine.0.all() {
+                engine.manage_log(&container);
+            }
+            supervise::adopt(&engine).await?;
+            for container in engine.0.all() {
+                engine.end_commit(&container).await;
+            }
+            engine.end_lost_runs().await?;
+            engine.resume().await;
+            let tidied = engine.clone();
+            isolation::plain::spawn_blocking(move || tidied.0.volumes.tidy());
+            isolation::plain::spawn(supervise::run(Arc::downgrade(&engine.0), at, reports));
+            isolation::plain::spawn(crate::remove::empty_trash(
+                Arc::downgrade(&engine.0),
+                engine.0.paths.clone(),
+                Arc::clone(&engine.0.trash),
+            ));
+            Ok(engine)
+        })
     }
 
     /// Marks containers as exited that have run although their record does not show it, because of a power loss or a

@@ -23,6 +23,7 @@ use crate::container::run_to_completion;
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::record::{ContainerRecord, ContainerView, Phase};
+use futures_util::future::BoxFuture;
 use network::local::{Request, Settings};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,14 +82,16 @@ impl Engine {
     ///
     /// # Errors
     /// When the container is not running or cannot get its ports.
-    pub async fn take_over(&self, reference: &str) -> Result<(), NetworkError> {
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        if !container.record().config.annotations.contains_key(SUCCEEDS) {
-            return invalid(format!(
-                "container {reference} has no predecessor: create it with the annotation {SUCCEEDS}=ID"
-            ));
-        }
-        run_to_completion(async move { engine.networks().take_over(&container.id).await }).await
+    pub fn take_over<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            if !container.record().config.annotations.contains_key(SUCCEEDS) {
+                return invalid(format!(
+                    "container {reference} has no predecessor: create it with the annotation {SUCCEEDS}=ID"
+                ));
+            }
+            run_to_completion(async move { engine.networks().take_over(&container.id).await }).await
+        })
     }
 }
 

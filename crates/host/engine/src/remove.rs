@@ -6,6 +6,7 @@ use crate::error::{RemoveError, StopError};
 use crate::events::ContainerAction;
 use crate::paths::Paths;
 use crate::record::{ContainerRecord, ContainerView, Phase};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -41,22 +42,24 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Engine::remove`].
-    pub async fn remove_with(
-        &self,
-        reference: &str,
+    pub fn remove_with<'a>(
+        &'a self,
+        reference: &'a str,
         options: RemoveOptions,
-    ) -> Result<(), RemoveError> {
-        let _timer = metrics::RECORDED.container_actions.time("delete");
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        if std::mem::replace(&mut container.pending().removal, true) {
-            return Err(RemoveError::InProgress(reference.into()));
-        }
-        run_to_completion(async move {
-            let result = engine.end_and_forget(&container, options).await;
-            container.pending().removal = false;
-            result
+    ) -> BoxFuture<'a, Result<(), RemoveError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.container_actions.time("delete");
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            if std::mem::replace(&mut container.pending().removal, true) {
+                return Err(RemoveError::InProgress(reference.into()));
+            }
+            run_to_completion(async move {
+                let result = engine.end_and_forget(&container, options).await;
+                container.pending().removal = false;
+                result
+            })
+            .await
         })
-        .await
     }
 
     /// Removes the matching containers that are not up, keeping their volumes. Returns their IDs with the sizes of

@@ -5,6 +5,7 @@ use crate::engine::Engine;
 use crate::error::{CreateError, FindError};
 use crate::events::ContainerAction;
 use crate::record::Phase;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
 /// A container could not be renamed.
@@ -32,14 +33,20 @@ impl Engine {
     ///
     /// # Errors
     /// When the name is invalid or in use.
-    pub async fn rename(&self, reference: &str, name: &str) -> Result<(), RenameError> {
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        let name = name.strip_prefix('/').unwrap_or(name).to_owned();
-        if name.is_empty() {
-            return Err(RenameError::Empty);
-        }
-        check_name(&name).map_err(RenameError::Name)?;
-        run_to_completion(async move { engine.give_name(&container, name).await }).await
+    pub fn rename<'a>(
+        &'a self,
+        reference: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<(), RenameError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            let name = name.strip_prefix('/').unwrap_or(name).to_owned();
+            if name.is_empty() {
+                return Err(RenameError::Empty);
+            }
+            check_name(&name).map_err(RenameError::Name)?;
+            run_to_completion(async move { engine.give_name(&container, name).await }).await
+        })
     }
 
     async fn give_name(&self, container: &Arc<Container>, name: String) -> Result<(), RenameError> {

@@ -7,6 +7,7 @@ use crate::error::RestartError;
 use crate::events::ContainerAction;
 use crate::record::{Phase, State};
 use crate::stop::StopOptions;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -46,19 +47,25 @@ impl Engine {
     ///
     /// # Errors
     /// When one of the two fails.
-    pub async fn restart(&self, reference: &str, options: StopOptions) -> Result<(), RestartError> {
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        run_to_completion(async move {
-            container.pending().restarts += 1;
-            let stopped = engine.stop_run(&container, options).await;
-            let _busy = container.busy.lock().await;
-            container.pending().restarts -= 1;
-            stopped?;
-            engine.start_manually(&container).await?;
-            engine.0.emit(&container, ContainerAction::Restart);
-            Ok(())
+    pub fn restart<'a>(
+        &'a self,
+        reference: &'a str,
+        options: StopOptions,
+    ) -> BoxFuture<'a, Result<(), RestartError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            run_to_completion(async move {
+                container.pending().restarts += 1;
+                let stopped = engine.stop_run(&container, options).await;
+                let _busy = container.busy.lock().await;
+                container.pending().restarts -= 1;
+                stopped?;
+                engine.start_manually(&container).await?;
+                engine.0.emit(&container, ContainerAction::Restart);
+                Ok(())
+            })
+            .await
         })
-        .await
     }
 
     /// Schedules a restart if the policy requires one. `state` is the container's next state and `ran` the length of

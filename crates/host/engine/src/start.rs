@@ -11,6 +11,7 @@ use crate::health;
 use crate::record::{ContainerView, Phase};
 use crate::spec;
 use crate::volumes;
+use futures_util::future::BoxFuture;
 use sandbox::Started;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,15 +22,20 @@ impl Engine {
     ///
     /// # Errors
     /// When the command cannot be executed, or the supervisor is unreachable.
-    pub async fn start(&self, reference: &str) -> Result<ContainerView, StartError> {
-        let engine = self.clone();
-        let container = self.0.find(reference)?;
-        run_to_completion(async move {
-            let _busy = container.busy.lock().await;
-            engine.start_manually(&container).await?;
-            Ok(container.view())
+    pub fn start<'a>(
+        &'a self,
+        reference: &'a str,
+    ) -> BoxFuture<'a, Result<ContainerView, StartError>> {
+        Box::pin(async move {
+            let engine = self.clone();
+            let container = self.0.find(reference)?;
+            run_to_completion(async move {
+                let _busy = container.busy.lock().await;
+                engine.start_manually(&container).await?;
+                Ok(container.view())
+            })
+            .await
         })
-        .await
     }
 
     /// The caller holds `busy`.

@@ -18,6 +18,7 @@ use crate::inject::Injected;
 use crate::record::{ContainerRecord, State};
 use crate::streams::{AttachOptions, Piece, StreamError, Wanted};
 use crate::{WaitCondition, spec};
+use futures_util::future::BoxFuture;
 use images::{Chain, ChainError, ImageConfig};
 pub use model::logs::LogStream;
 use notation::error::with_causes;
@@ -101,26 +102,28 @@ impl Engine {
     ///
     /// # Errors
     /// When it fails for a reason other than its command.
-    pub async fn run_step(
+    pub fn run_step(
         &self,
         step: Step,
         output: mpsc::Sender<Piece>,
-    ) -> Result<Ended, StepError> {
-        let mut id = create::new_id()?;
-        id.replace_range(id.len() - MARK.len().., MARK);
-        let ended = self.execute_step(&id, Arc::new(step), output).await;
-        if self.0.get(&id).is_none() {
-            let engine = self.clone();
-            blocking(move || {
-                engine.0.volumes.started(&id);
-                engine.discard(&id);
-                Ok(())
-            })
-            .await?;
-        } else if let Err(error) = self.remove(&id, true).await {
-            tracing::error!(container = id, %error, "cannot remove a build step until the daemon restarts");
-        }
-        ended
+    ) -> BoxFuture<'_, Result<Ended, StepError>> {
+        Box::pin(async move {
+            let mut id = create::new_id()?;
+            id.replace_range(id.len() - MARK.len().., MARK);
+            let ended = self.execute_step(&id, Arc::new(step), output).await;
+            if self.0.get(&id).is_none() {
+                let engine = self.clone();
+                blocking(move || {
+                    engine.0.volumes.started(&id);
+                    engine.discard(&id);
+                    Ok(())
+                })
+                .await?;
+            } else if let Err(error) = self.remove(&id, true).await {
+                tracing::error!(container = id, %error, "cannot remove a build step until the daemon restarts");
+            }
+            ended
+        })
     }
 
     /// Creates an ordinary container from a step whose root is its result, and returns the name. It has the step's
@@ -128,41 +131,43 @@ impl Engine {
     ///
     /// # Errors
     /// When the container cannot be created on this host.
-    pub async fn keep_step(&self, step: Step) -> Result<String, StepError> {
-        let Step {
-            root,
-            mut config,
-            trees,
-            ..
-        } = step;
-        let name = format!("failed-step-{}", &create::new_id()?[..NAME_DIGITS]);
-        config.name.clone_from(&name);
-        config
-            .mounts
-            .extend(trees.iter().filter_map(Tree::as_image));
-        let id = root
-            .id()
-            .cloned()
-            .ok_or_else(|| io::Error::other("the step has no files"))?;
-        config.image = id.to_string();
-        let chains: Vec<Chain> = trees
-            .iter()
-            .map(|tree| &tree.from)
-            .chain([&root])
-            .cloned()
-            .collect();
-        let images = self.0.images.clone();
-        let base = blocking(move || {
-            images.keep(&chains).map_err(ChainError::from)?;
-            Ok(Base {
-                id: id.to_string(),
-                config: ImageConfig::default(),
-                hold: images.hold_layers(&id).map_err(CreateError::from)?,
-            })
-        });
-        self.make_on(base.await?, config, Injected::default())
-            .await?;
-        Ok(name)
+    pub fn keep_step(&self, step: Step) -> BoxFuture<'_, Result<String, StepError>> {
+        Box::pin(async move {
+            let Step {
+                root,
+                mut config,
+                trees,
+                ..
+            } = step;
+            let name = format!("failed-step-{}", &create::new_id()?[..NAME_DIGITS]);
+            config.name.clone_from(&name);
+            config
+                .mounts
+                .extend(trees.iter().filter_map(Tree::as_image));
+            let id = root
+                .id()
+                .cloned()
+                .ok_or_else(|| io::Error::other("the step has no files"))?;
+            config.image = id.to_string();
+            let chains: Vec<Chain> = trees
+                .iter()
+                .map(|tree| &tree.from)
+                .chain([&root])
+                .cloned()
+                .collect();
+            let images = self.0.images.clone();
+            let base = blocking(move || {
+                images.keep(&chains).map_err(ChainError::from)?;
+                Ok(Base {
+                    id: id.to_string(),
+                    config: ImageConfig::default(),
+                    hold: images.hold_layers(&id).map_err(CreateError::from)?,
+                })
+            });
+            self.make_on(base.await?, config, Injected::default())
+                .await?;
+            Ok(name)
+        })
     }
 
     async fn execute_step(

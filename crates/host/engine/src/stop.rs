@@ -8,6 +8,7 @@ use crate::events::ContainerAction;
 use crate::interrupt::START_PATIENCE;
 use crate::record::Phase;
 use crate::signal;
+use futures_util::future::BoxFuture;
 use sandbox::ClientError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,19 +31,25 @@ impl Engine {
     ///
     /// # Errors
     /// When the container is not running.
-    pub async fn kill(&self, reference: &str, signal: i32) -> Result<(), StopError> {
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        run_to_completion(async move {
-            if signal == signal::KILL {
-                return engine.kill_hard(&container).await;
-            }
-            let _busy = container.busy.lock().await;
-            match signal == container.record().process.stop_signal {
-                true => engine.send_stop_signal(&container, signal).await,
-                false => engine.send(&container, signal).await,
-            }
+    pub fn kill<'a>(
+        &'a self,
+        reference: &'a str,
+        signal: i32,
+    ) -> BoxFuture<'a, Result<(), StopError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            run_to_completion(async move {
+                if signal == signal::KILL {
+                    return engine.kill_hard(&container).await;
+                }
+                let _busy = container.busy.lock().await;
+                match signal == container.record().process.stop_signal {
+                    true => engine.send_stop_signal(&container, signal).await,
+                    false => engine.send(&container, signal).await,
+                }
+            })
+            .await
         })
-        .await
     }
 
     /// Sends the stop signal, then SIGKILL after `timeout` or the container's grace period, and waits for the exit.
@@ -60,9 +67,15 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Engine::stop`].
-    pub async fn stop_with(&self, reference: &str, options: StopOptions) -> Result<(), StopError> {
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        run_to_completion(async move { engine.stop_run(&container, options).await }).await
+    pub fn stop_with<'a>(
+        &'a self,
+        reference: &'a str,
+        options: StopOptions,
+    ) -> BoxFuture<'a, Result<(), StopError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            run_to_completion(async move { engine.stop_run(&container, options).await }).await
+        })
     }
 
     pub(crate) async fn stop_run(
@@ -161,16 +174,16 @@ impl Engine {
     ///
     /// # Errors
     /// When it does not run, or is paused already.
-    pub async fn pause(&self, reference: &str) -> Result<(), PauseError> {
-        self.set_paused(reference, true).await
+    pub fn pause<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<(), PauseError>> {
+        Box::pin(async move { self.set_paused(reference, true).await })
     }
 
     /// Thaws all processes of a container.
     ///
     /// # Errors
     /// When it is not paused.
-    pub async fn unpause(&self, reference: &str) -> Result<(), PauseError> {
-        self.set_paused(reference, false).await
+    pub fn unpause<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<(), PauseError>> {
+        Box::pin(async move { self.set_paused(reference, false).await })
     }
 
     async fn set_paused(&self, reference: &str, paused: bool) -> Result<(), PauseError> {

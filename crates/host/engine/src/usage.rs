@@ -14,6 +14,7 @@ use crate::error::FindError;
 use crate::record::{ContainerRecord, Phase};
 use crate::{clock, host};
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use sandbox::meter::{Meter, NANOS_PER_TICK};
 use std::collections::BTreeMap;
@@ -108,17 +109,23 @@ impl Engine {
     ///
     /// # Errors
     /// When it does not run, or an option is not known.
-    pub async fn top(&self, reference: &str, options: &str) -> Result<Table, UsageError> {
-        let container = self.0.find(reference)?;
-        let columns = top::columns(options).map_err(UsageError::Invalid)?;
-        if container.state.borrow().pid == 0 {
-            return Err(UsageError::NotRunning(container.id.clone()));
-        }
-        let meter = self.meter(&container)?;
-        let table = isolation::spawn_blocking(move || top::table(&columns, meter.processes()));
-        let table = table.await.map_err(io::Error::from)?;
-        self.0.emit(&container, crate::ContainerAction::Top);
-        Ok(table)
+    pub fn top<'a>(
+        &'a self,
+        reference: &'a str,
+        options: &'a str,
+    ) -> BoxFuture<'a, Result<Table, UsageError>> {
+        Box::pin(async move {
+            let container = self.0.find(reference)?;
+            let columns = top::columns(options).map_err(UsageError::Invalid)?;
+            if container.state.borrow().pid == 0 {
+                return Err(UsageError::NotRunning(container.id.clone()));
+            }
+            let meter = self.meter(&container)?;
+            let table = isolation::spawn_blocking(move || top::table(&columns, meter.processes()));
+            let table = table.await.map_err(io::Error::from)?;
+            self.0.emit(&container, crate::ContainerAction::Top);
+            Ok(table)
+        })
     }
 
     fn meter(&self, container: &Container) -> io::Result<Meter> {

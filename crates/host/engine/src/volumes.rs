@@ -29,6 +29,7 @@ use crate::clock;
 use crate::config::{ContainerConfig, MountConfig, MountKind, VolumeMount};
 use crate::engine::Engine;
 use crate::error::VolumeError;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -120,23 +121,34 @@ impl Engine {
     ///
     /// # Errors
     /// When the name or the options are invalid, or on an I/O error.
-    pub async fn create_volume(&self, request: VolumeRequest) -> Result<VolumeView, VolumeError> {
-        let engine = self.clone();
-        blocking(move || engine.0.volumes.create(request)).await
+    pub fn create_volume(
+        &self,
+        request: VolumeRequest,
+    ) -> BoxFuture<'_, Result<VolumeView, VolumeError>> {
+        Box::pin(async move {
+            let engine = self.clone();
+            blocking(move || engine.0.volumes.create(request)).await
+        })
     }
 
     /// Removes a volume with its content.
     ///
     /// # Errors
     /// When the volume is in use, or does not exist and `force` is not set.
-    pub async fn remove_volume(&self, name: &str, force: bool) -> Result<(), VolumeError> {
-        let (engine, name) = (self.clone(), name.to_owned());
-        let removed = blocking(move || engine.0.volumes.remove(&name)).await;
-        self.0.trash.notify_one();
-        match removed {
-            Err(VolumeError::NotFound(_)) if force => Ok(()),
-            other => other,
-        }
+    pub fn remove_volume<'a>(
+        &'a self,
+        name: &'a str,
+        force: bool,
+    ) -> BoxFuture<'a, Result<(), VolumeError>> {
+        Box::pin(async move {
+            let (engine, name) = (self.clone(), name.to_owned());
+            let removed = blocking(move || engine.0.volumes.remove(&name)).await;
+            self.0.trash.notify_one();
+            match removed {
+                Err(VolumeError::NotFound(_)) if force => Ok(()),
+                other => other,
+            }
+        })
     }
 
     /// Removes the unused volumes for which `wanted` returns true.

@@ -1,6 +1,7 @@
 //! `image import`: creates a single-layer image from the tar of a root file system.
 
 use futures_util::TryStreamExt;
+use futures_util::future::BoxFuture;
 use tokio::io::AsyncRead;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
@@ -35,27 +36,29 @@ impl Images {
     }
 
     /// Like [`Images::import_for`], but downloads the tar from a URL.
-    pub async fn import_url(
-        &self,
-        url: &str,
+    pub fn import_url<'a>(
+        &'a self,
+        url: &'a str,
         mut commit: Commit,
         platform: Option<Wanted>,
         progress: Progress,
-    ) -> Result<ImageId, ImportError> {
-        commit.check()?;
-        let download = self.registries().download(url).await?;
-        progress.line(format!("Downloading from {}", download.url));
-        if commit.comment.is_empty() {
-            commit.comment = format!("Imported from {}", download.url);
-        }
-        let meter = progress.meter("archive", "Importing", download.size.unwrap_or(0));
-        let mut received = 0;
-        let chunks = download.into_stream().inspect_ok(move |chunk| {
-            received += chunk.len() as u64;
-            meter(received);
-        });
-        self.import_for(StreamReader::new(Box::pin(chunks)), commit, platform)
-            .await
+    ) -> BoxFuture<'a, Result<ImageId, ImportError>> {
+        Box::pin(async move {
+            commit.check()?;
+            let download = self.registries().download(url).await?;
+            progress.line(format!("Downloading from {}", download.url));
+            if commit.comment.is_empty() {
+                commit.comment = format!("Imported from {}", download.url);
+            }
+            let meter = progress.meter("archive", "Importing", download.size.unwrap_or(0));
+            let mut received = 0;
+            let chunks = download.into_stream().inspect_ok(move |chunk| {
+                received += chunk.len() as u64;
+                meter(received);
+            });
+            self.import_for(StreamReader::new(Box::pin(chunks)), commit, platform)
+                .await
+        })
     }
 
     /// Like [`Images::import`], for `platform`. `None` means the host's platform.

@@ -50,8 +50,8 @@ impl Images {
         let _timer = metrics::RECORDED.image_actions.time("load");
         platforms.sort_by_key(|platform| *platform != Wanted::host());
         let inner = self.inner.clone();
-        let tar = SyncIoBridge::new(tar);
-        let work = isolation::spawn_blocking(move || load(&inner, tar, &platforms, &progress));
+        let mut tar = SyncIoBridge::new(tar);
+        let work = isolation::spawn_blocking(move || load(&inner, &mut tar, &platforms, &progress));
         work.await
             .unwrap_or_else(|error| Err(StoreError::new("load the images", error.into()).into()))
     }
@@ -74,7 +74,7 @@ const QUIET: Duration = Duration::from_secs(2);
 
 fn load(
     inner: &Inner,
-    tar: impl Read,
+    tar: &mut dyn Read,
     platforms: &[Wanted],
     progress: &Progress,
 ) -> Result<Vec<Loaded>, LoadError> {

@@ -1,5 +1,6 @@
 //! `login`: checks whether a registry accepts a user's credentials.
 
+use futures_util::future::BoxFuture;
 use registry::RegistryError;
 use thiserror::Error;
 
@@ -27,8 +28,14 @@ impl LoginError {
 impl Images {
     /// Authenticates with the registry at `address` (`host[:port]`; empty for Docker Hub). Returns the identity token
     /// to store instead of the password, if the registry issues one.
-    pub async fn login(&self, address: &str, auth: Auth) -> Result<Option<String>, LoginError> {
-        let done = self.inner.puller.registries.login(address, auth).await?;
-        Ok(done.identity_token)
+    pub fn login<'a>(
+        &'a self,
+        address: &'a str,
+        auth: Auth,
+    ) -> BoxFuture<'a, Result<Option<String>, LoginError>> {
+        Box::pin(async move {
+            let done = self.inner.puller.registries.login(address, auth).await?;
+            Ok(done.identity_token)
+        })
     }
 }

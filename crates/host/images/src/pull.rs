@@ -11,6 +11,7 @@ mod tags;
 mod transfer;
 mod write_behind;
 
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
 use registry::{OnWait, Registries, Repository, Settings, SettingsError};
@@ -68,28 +69,30 @@ struct Request {
 impl Images {
     /// Pulls an image by tag or digest for `platform` (`None` means the host's). Concurrent equal requests share one
     /// download, which is aborted when the last caller is dropped. If the reference has a digest, its tag is not set.
-    pub async fn pull(
-        &self,
-        reference: &str,
+    pub fn pull<'a>(
+        &'a self,
+        reference: &'a str,
         auth: Option<Auth>,
-        platform: Option<&str>,
+        platform: Option<&'a str>,
         progress: Progress,
-    ) -> Result<Pulled, PullError> {
-        let _timer = metrics::RECORDED.image_actions.time("pull");
-        let reference = parse(reference)?;
-        let platform = Wanted::parse_optional(platform)?;
-        let request = Request {
-            reference,
-            auth,
-            platform,
-        };
-        let inner = self.inner.clone();
-        let flights = &self.inner.puller.flights;
-        flights
-            .join(request.clone(), progress, |progress| async move {
-                run(inner, request, progress).await
-            })
-            .await
+    ) -> BoxFuture<'a, Result<Pulled, PullError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.image_actions.time("pull");
+            let reference = parse(reference)?;
+            let platform = Wanted::parse_optional(platform)?;
+            let request = Request {
+                reference,
+                auth,
+                platform,
+            };
+            let inner = self.inner.clone();
+            let flights = &self.inner.puller.flights;
+            flights
+                .join(request.clone(), progress, |progress| async move {
+                    run(inner, request, progress).await
+                })
+                .await
+        })
     }
 
     /// The store's registry client.
@@ -103,21 +106,23 @@ impl Images {
     }
 
     /// Describes what the registry has under this name. Fetches no layers.
-    pub async fn distribution(
-        &self,
-        reference: &str,
+    pub fn distribution<'a>(
+        &'a self,
+        reference: &'a str,
         auth: Option<Auth>,
-    ) -> Result<Distribution, PullError> {
-        let reference = parse(reference)?;
-        let describe = |registry| describe(registry, &reference);
-        sources::first(
-            self.registries(),
-            &reference,
-            auth,
-            Arc::new(|_| {}),
-            describe,
-        )
-        .await
+    ) -> BoxFuture<'a, Result<Distribution, PullError>> {
+        Box::pin(async move {
+            let reference = parse(reference)?;
+            let describe = |registry| describe(registry, &reference);
+            sources::first(
+                self.registries(),
+                &reference,
+                auth,
+                Arc::new(|_| {}),
+                describe,
+            )
+            .await
+        })
     }
 }
 

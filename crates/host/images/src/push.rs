@@ -5,6 +5,7 @@ mod error;
 mod pack;
 mod plan;
 
+use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -44,45 +45,49 @@ pub struct Pushed {
 
 impl Images {
     /// Pushes a tag, or all tags of the repository if there is none. The images must match `platform`, if given.
-    pub async fn push(
-        &self,
-        reference: &Reference,
+    pub fn push<'a>(
+        &'a self,
+        reference: &'a Reference,
         auth: Option<Auth>,
         platform: Option<Wanted>,
         progress: Progress,
-    ) -> Result<Vec<Pushed>, PushError> {
-        let _timer = metrics::RECORDED.image_actions.time("push");
-        let tags = self.tags_to_push(reference, platform.as_ref())?;
-        progress.line(format!(
-            "The push refers to repository [{}]",
-            reference.name()
-        ));
-        let mut pushed = Vec::new();
-        for (name, id) in tags {
-            let (inner, target) = (self.inner.clone(), name.clone());
-            let plan = blocking(move || PushPlan::of(&inner, id, &target)).await?;
-            pushed.push(
-                self.execute_push(plan, name, auth.clone(), &progress)
-                    .await?,
-            );
-        }
-        Ok(pushed)
+    ) -> BoxFuture<'a, Result<Vec<Pushed>, PushError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.image_actions.time("push");
+            let tags = self.tags_to_push(reference, platform.as_ref())?;
+            progress.line(format!(
+                "The push refers to repository [{}]",
+                reference.name()
+            ));
+            let mut pushed = Vec::new();
+            for (name, id) in tags {
+                let (inner, target) = (self.inner.clone(), name.clone());
+                let plan = blocking(move || PushPlan::of(&inner, id, &target)).await?;
+                pushed.push(
+                    self.execute_push(plan, name, auth.clone(), &progress)
+                        .await?,
+                );
+            }
+            Ok(pushed)
+        })
     }
 
     /// Pushes a bundle that is not an image in this store, under the tag `name`.
-    pub async fn push_bundle(
-        &self,
-        bundle: &Bundle,
+    pub fn push_bundle<'a>(
+        &'a self,
+        bundle: &'a Bundle,
         name: Reference,
         auth: Option<Auth>,
         progress: Progress,
-    ) -> Result<Pushed, PushError> {
-        let (inner, target, copy) = (self.inner.clone(), name.clone(), bundle.clone());
-        let plan = blocking(move || PushPlan::of_bundle(&inner, &copy, &target)).await?;
-        let pushed = self.execute_push(plan, name, auth, &progress).await;
-        let (inner, config) = (self.inner.clone(), bundle.id().0);
-        blocking(move || Ok(inner.discard(vec![config])?)).await?;
-        pushed
+    ) -> BoxFuture<'a, Result<Pushed, PushError>> {
+        Box::pin(async move {
+            let (inner, target, copy) = (self.inner.clone(), name.clone(), bundle.clone());
+            let plan = blocking(move || PushPlan::of_bundle(&inner, &copy, &target)).await?;
+            let pushed = self.execute_push(plan, name, auth, &progress).await;
+            let (inner, config) = (self.inner.clone(), bundle.id().0);
+            blocking(move || Ok(inner.discard(vec![config])?)).await?;
+            pushed
+        })
     }
 
     async fn execute_push(

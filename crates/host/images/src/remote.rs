@@ -1,5 +1,6 @@
 //! `manifest`: reads manifests and creates manifest lists in a registry. Nothing is stored on this host.
 
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
 use registry::{Destination, Registries, Repository};
@@ -48,72 +49,79 @@ pub struct ListEntry {
 
 impl Images {
     /// Fetches the manifest for this name from the registry itself, not from a mirror.
-    pub async fn remote_manifest(
-        &self,
-        reference: &str,
-        access: &Access,
-    ) -> Result<RemoteManifest, PullError> {
-        let reference = pull::parse(reference)?;
-        let (repository, fetched) = self.fetch_manifest(&reference, access).await?;
-        let platform = match &fetched.manifest {
-            Manifest::Image { config, .. } => {
-                Some(pull::platform_of(&repository, &reference, config).await?)
-            }
-            Manifest::List(_) => None,
-        };
-        Ok(RemoteManifest {
-            media_type: fetched.media_type,
-            digest: fetched.digest,
-            bytes: fetched.bytes,
-            platform,
+    pub fn remote_manifest<'a>(
+        &'a self,
+        reference: &'a str,
+        access: &'a Access,
+    ) -> BoxFuture<'a, Result<RemoteManifest, PullError>> {
+        Box::pin(async move {
+            let reference = pull::parse(reference)?;
+            let (repository, fetched) = self.fetch_manifest(&reference, access).await?;
+            let platform = match &fetched.manifest {
+                Manifest::Image { config, .. } => {
+                    Some(pull::platform_of(&repository, &reference, config).await?)
+                }
+                Manifest::List(_) => None,
+            };
+            Ok(RemoteManifest {
+                media_type: fetched.media_type,
+                digest: fetched.digest,
+                bytes: fetched.bytes,
+                platform,
+            })
         })
     }
 
     /// Pushes a list of these images as the tag `name`. Images from other repositories are mounted into its repository.
-    pub async fn push_list(
-        &self,
-        name: &str,
-        entries: &[ListEntry],
-        access: &Access,
-    ) -> Result<Pushed, PushError> {
-        let name = pull::parse(name)?;
-        check_list(&name, entries).map_err(PushError::Invalid)?;
-        let failed = |error| PushError::of(&name, error);
-        let mut manifests = Vec::new();
-        for entry in entries {
-            manifests.push(self.fetch_manifest(&entry.source, access).await?.1);
-        }
-        let sources = entries
-            .iter()
-            .map(|entry| entry.source.path().to_owned())
-            .filter(|path| path != name.path())
-            .collect();
-        let trusting = self.trusting(&name, access)?;
-        let registries = trusting.as_ref().unwrap_or(self.registries());
-        let destination =
-            registries.destination(&name, &sources, access.auth.clone(), Arc::new(|_| {}));
-        let destination = destination.await.map_err(failed)?;
-        let mut listed = Vec::new();
-        for (entry, manifest) in entries.iter().zip(&manifests) {
-            ensure_in_repository(&destination, &name, &entry.source, manifest).await?;
-            listed.push(json!({
-                "mediaType": manifest.media_type, "digest": manifest.digest,
-                "size": manifest.bytes.len(), "platform": entry.platform,
-            }));
-        }
-        let is_dockers = manifests
-            .iter()
-            .all(|manifest| manifest.media_type == DOCKER_MANIFEST);
-        let media_type = if is_dockers { DOCKER_LIST } else { OCI_INDEX };
-        let list =
-            json!({ "schemaVersion": 2, "mediaType": media_type, "manifests": listed }).to_string();
-        let digest =
-            destination.put_manifest(name.tag().unwrap_or_default(), media_type, list.as_bytes());
-        Ok(Pushed {
-            digest: digest.await.map_err(failed)?,
-            name,
-            media_type: media_type.to_owned(),
-            size: list.len() as u64,
+    pub fn push_list<'a>(
+        &'a self,
+        name: &'a str,
+        entries: &'a [ListEntry],
+        access: &'a Access,
+    ) -> BoxFuture<'a, Result<Pushed, PushError>> {
+        Box::pin(async move {
+            let name = pull::parse(name)?;
+            check_list(&name, entries).map_err(PushError::Invalid)?;
+            let failed = |error| PushError::of(&name, error);
+            let mut manifests = Vec::new();
+            for entry in entries {
+                manifests.push(self.fetch_manifest(&entry.source, access).await?.1);
+            }
+            let sources = entries
+                .iter()
+                .map(|entry| entry.source.path().to_owned())
+                .filter(|path| path != name.path())
+                .collect();
+            let trusting = self.trusting(&name, access)?;
+            let registries = trusting.as_ref().unwrap_or(self.registries());
+            let destination =
+                registries.destination(&name, &sources, access.auth.clone(), Arc::new(|_| {}));
+            let destination = destination.await.map_err(failed)?;
+            let mut listed = Vec::new();
+            for (entry, manifest) in entries.iter().zip(&manifests) {
+                ensure_in_repository(&destination, &name, &entry.source, manifest).await?;
+                listed.push(json!({
+                    "mediaType": manifest.media_type, "digest": manifest.digest,
+                    "size": manifest.bytes.len(), "platform": entry.platform,
+                }));
+            }
+            let is_dockers = manifests
+                .iter()
+                .all(|manifest| manifest.media_type == DOCKER_MANIFEST);
+            let media_type = if is_dockers { DOCKER_LIST } else { OCI_INDEX };
+            let list = json!({ "schemaVersion": 2, "mediaType": media_type, "manifests": listed })
+                .to_string();
+            let digest = destination.put_manifest(
+                name.tag().unwrap_or_default(),
+                media_type,
+                list.as_bytes(),
+            );
+            Ok(Pushed {
+                digest: digest.await.map_err(failed)?,
+                name,
+                media_type: media_type.to_owned(),
+                size: list.len() as u64,
+            })
         })
     }
 

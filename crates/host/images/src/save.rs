@@ -2,6 +2,7 @@
 //!
 //! Layers are written uncompressed, so that each blob's digest is its diff ID. All docker-archive readers accept that.
 
+use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::pin::Pin;
@@ -33,39 +34,41 @@ type TaggedImage = (Arc<ImageRecord>, Option<Reference>);
 impl Images {
     /// Saves these images as a docker-archive that is also an OCI layout. A repository without a tag means all its
     /// tags.
-    pub async fn save(&self, names: &[String]) -> Result<SaveStream, SaveError> {
-        if names.is_empty() {
-            return Err(SaveError::NoNames);
-        }
-        let mut images: Vec<Saved> = Vec::new();
-        let mut records = Vec::new();
-        let mut seen = BTreeSet::new();
-        for name in names.iter().filter(|name| seen.insert(*name)) {
-            for (record, tag) in self.resolve(name)? {
-                match images.iter_mut().find(|image| image.id == record.id) {
-                    Some(image) => image.names.extend(tag),
-                    None => {
-                        let plans = LayerPlan::of(&record.layers).into_iter();
-                        images.push(Saved {
-                            id: record.id.clone(),
-                            config: None,
-                            chain: plans.map(|plan| plan.chain_id).collect(),
-                            names: tag.into_iter().collect(),
-                        });
-                        records.push(record);
+    pub fn save<'a>(&'a self, names: &'a [String]) -> BoxFuture<'a, Result<SaveStream, SaveError>> {
+        Box::pin(async move {
+            if names.is_empty() {
+                return Err(SaveError::NoNames);
+            }
+            let mut images: Vec<Saved> = Vec::new();
+            let mut records = Vec::new();
+            let mut seen = BTreeSet::new();
+            for name in names.iter().filter(|name| seen.insert(*name)) {
+                for (record, tag) in self.resolve(name)? {
+                    match images.iter_mut().find(|image| image.id == record.id) {
+                        Some(image) => image.names.extend(tag),
+                        None => {
+                            let plans = LayerPlan::of(&record.layers).into_iter();
+                            images.push(Saved {
+                                id: record.id.clone(),
+                                config: None,
+                                chain: plans.map(|plan| plan.chain_id).collect(),
+                                names: tag.into_iter().collect(),
+                            });
+                            records.push(record);
+                        }
                     }
                 }
             }
-        }
-        let inner = self.inner.clone();
-        let hold = inner
-            .holds
-            .take(images.iter().flat_map(|image| inner.needs_of(&image.id)));
-        let (sender, receiver) = mpsc::channel(CHANNEL_CHUNKS);
-        isolation::plain::spawn_blocking(move || write(&inner, &images, hold, &sender));
-        Ok(SaveStream {
-            chunks: receiver,
-            images: records,
+            let inner = self.inner.clone();
+            let hold = inner
+                .holds
+                .take(images.iter().flat_map(|image| inner.needs_of(&image.id)));
+            let (sender, receiver) = mpsc::channel(CHANNEL_CHUNKS);
+            isolation::plain::spawn_blocking(move || write(&inner, &images, hold, &sender));
+            Ok(SaveStream {
+                chunks: receiver,
+                images: records,
+            })
         })
     }
 

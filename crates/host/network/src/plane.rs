@@ -33,6 +33,7 @@ use crate::kernel::KernelError;
 use crate::local::LocalNetworks;
 use crate::nft::NftError;
 pub(crate) use container::VETH_PREFIX;
+use futures_util::future::BoxFuture;
 pub(crate) use guard::next_patrol;
 pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
@@ -149,28 +150,31 @@ impl DataPlane {
     ///
     /// # Errors
     /// When the directory or the kernel's network cannot be used.
-    pub async fn open(settings: Settings) -> Result<DataPlane, PlaneError> {
-        let shared = Arc::new(Shared::open(settings).await?);
-        if let Err(error) = guard::start(&shared).await {
-            // Without nftables in the kernel there is little to repair.
-            let what = "external changes to this host's networks are not repaired";
-            tracing::warn!(error = &error as &dyn Error, "{what}");
-            let remedy = "make sure that the kernel has nftables, and restart the daemon";
-            shared
-                .problems
-                .note(Topic::Repairs, Some(&error.into()), what, remedy);
-        }
-        let protected = host::protect_devices(&shared.links)
-            .await
-            .map_err(PlaneError::from);
-        let what = "containers may reach this host through devices that an earlier version created";
-        shared.problems.note(
-            Topic::Upgrade,
-            protected.err().as_ref(),
-            what,
-            "restart the daemon",
-        );
-        Ok(DataPlane(shared))
+    pub fn open(settings: Settings) -> BoxFuture<'static, Result<DataPlane, PlaneError>> {
+        Box::pin(async move {
+            let shared = Arc::new(Shared::open(settings).await?);
+            if let Err(error) = guard::start(&shared).await {
+                // Without nftables in the kernel there is little to repair.
+                let what = "external changes to this host's networks are not repaired";
+                tracing::warn!(error = &error as &dyn Error, "{what}");
+                let remedy = "make sure that the kernel has nftables, and restart the daemon";
+                shared
+                    .problems
+                    .note(Topic::Repairs, Some(&error.into()), what, remedy);
+            }
+            let protected = host::protect_devices(&shared.links)
+                .await
+                .map_err(PlaneError::from);
+            let what =
+                "containers may reach this host through devices that an earlier version created";
+            shared.problems.note(
+                Topic::Upgrade,
+                protected.err().as_ref(),
+                what,
+                "restart the daemon",
+            );
+            Ok(DataPlane(shared))
+        })
     }
 
     /// Makes the data plane avoid the subnets of local networks, and send overlay updates to their containers.
@@ -205,22 +209,24 @@ impl DataPlane {
     ///
     /// # Errors
     /// When a network is unknown, or a kernel operation fails. Nothing is left behind in that case.
-    pub async fn attach(&self, task: &Joining) -> Result<PathBuf, PlaneError> {
-        let id = task.task.as_str();
-        if id.is_empty() || !id.chars().all(|c| c.is_ascii_alphanumeric()) {
-            return Err(PlaneError::BadTask(id.to_owned()));
-        }
-        let mut task = task.clone();
-        if !self.0.has_v6 {
-            let attachments = task.attachments.iter_mut();
-            attachments.for_each(|attachment| {
-                attachment
-                    .addresses
-                    .retain(|address| address.addr().is_ipv4())
-            });
-        }
-        let mut state = self.0.state.lock().await;
-        self.0.attach(&mut state, &task).await
+    pub fn attach<'a>(&'a self, task: &'a Joining) -> BoxFuture<'a, Result<PathBuf, PlaneError>> {
+        Box::pin(async move {
+            let id = task.task.as_str();
+            if id.is_empty() || !id.chars().all(|c| c.is_ascii_alphanumeric()) {
+                return Err(PlaneError::BadTask(id.to_owned()));
+            }
+            let mut task = task.clone();
+            if !self.0.has_v6 {
+                let attachments = task.attachments.iter_mut();
+                attachments.for_each(|attachment| {
+                    attachment
+                        .addresses
+                        .retain(|address| address.addr().is_ipv4())
+                });
+            }
+            let mut state = self.0.state.lock().await;
+            self.0.attach(&mut state, &task).await
+        })
     }
 
     /// The key that other hosts need to share encrypted networks with this one. `None` if this host cannot encrypt.
@@ -235,34 +241,40 @@ impl DataPlane {
 
     /// Disconnects an exited container, which frees its addresses and ports. The rest is removed in the background,
     /// because the kernel takes tens of milliseconds per device.
-    pub async fn leave(&self, task: &TaskId) {
-        let container = {
-            let mut state = self.0.state.lock().await;
-            self.0.leave(&mut state, task).await
-        };
-        let Some(container) = container else {
-            return;
-        };
-        let (shared, task) = (Arc::clone(&self.0), task.clone());
-        isolation::plain::spawn(async move {
-            shared.remove(&task, Some(&container)).await;
-            let mut state = shared.state.lock().await;
-            shared.follow_fewer_networks(&mut state, &container).await;
-        });
+    pub fn leave<'a>(&'a self, task: &'a TaskId) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let container = {
+                let mut state = self.0.state.lock().await;
+                self.0.leave(&mut state, task).await
+            };
+            let Some(container) = container else {
+                return;
+            };
+            let (shared, task) = (Arc::clone(&self.0), task.clone());
+            isolation::plain::spawn(async move {
+                shared.remove(&task, Some(&container)).await;
+                let mut state = shared.state.lock().await;
+                shared.follow_fewer_networks(&mut state, &container).await;
+            });
+        })
     }
 
     /// Removes all of the data plane's state from this host. Attaching containers afterwards requires new facts.
     ///
     /// # Errors
     /// Returns the first failure to remove something.
-    pub async fn clear(&self) -> Result<(), PlaneError> {
-        let mut state = self.0.state.lock().await;
-        self.0.clear(&mut state).await
+    pub fn clear(&self) -> BoxFuture<'_, Result<(), PlaneError>> {
+        Box::pin(async move {
+            let mut state = self.0.state.lock().await;
+            self.0.clear(&mut state).await
+        })
     }
 
     /// Removes a task's namespace and its devices, if they exist. Failures are logged.
-    pub async fn detach(&self, task: &TaskId) {
-        let mut state = self.0.state.lock().await;
-        self.0.detach(&mut state, task).await;
+    pub fn detach<'a>(&'a self, task: &'a TaskId) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut state = self.0.state.lock().await;
+            self.0.detach(&mut state, task).await;
+        })
     }
 }

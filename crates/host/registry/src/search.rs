@@ -1,5 +1,6 @@
 //! `search`: uses a registry's index if it has one (Docker Hub, Quay), and otherwise its catalog.
 
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
 use reqwest::Url;
@@ -46,37 +47,39 @@ impl Registries {
     ///
     /// # Errors
     /// Fails if the registry does not respond, or offers neither an index nor a catalog.
-    pub async fn search(
-        &self,
-        term: &str,
+    pub fn search<'a>(
+        &'a self,
+        term: &'a str,
         limit: usize,
         auth: Option<Auth>,
-    ) -> Result<Vec<Found>, RegistryError> {
-        let (domain, words) = split(term);
-        let on_wait = Arc::new(|_: &_| {});
-        if domain == DEFAULT_DOMAIN {
-            let index = Url::parse(HUB_INDEX).expect("the constant is a URL");
-            let hub = self
-                .at(&index, Authorization::new(auth, String::new()), on_wait)
-                .await?;
-            return hub
-                .query_index(words.trim_start_matches("library/"), limit)
-                .await;
-        }
-        let authorization = Authorization::new(auth, "registry:catalog:*".to_owned());
-        let registry = self.connect(domain, authorization, on_wait).await?;
-        let mut found = match registry.query_index(words, limit).await {
-            Ok(found) => found,
-            Err(_) => registry.read_catalogue(words, limit).await?,
-        };
-        let prefix = format!("{domain}/");
-        for one in found
-            .iter_mut()
-            .filter(|one| !one.name.starts_with(&prefix))
-        {
-            one.name.insert_str(0, &prefix);
-        }
-        Ok(found)
+    ) -> BoxFuture<'a, Result<Vec<Found>, RegistryError>> {
+        Box::pin(async move {
+            let (domain, words) = split(term);
+            let on_wait = Arc::new(|_: &_| {});
+            if domain == DEFAULT_DOMAIN {
+                let index = Url::parse(HUB_INDEX).expect("the constant is a URL");
+                let hub = self
+                    .at(&index, Authorization::new(auth, String::new()), on_wait)
+                    .await?;
+                return hub
+                    .query_index(words.trim_start_matches("library/"), limit)
+                    .await;
+            }
+            let authorization = Authorization::new(auth, "registry:catalog:*".to_owned());
+            let registry = self.connect(domain, authorization, on_wait).await?;
+            let mut found = match registry.query_index(words, limit).await {
+                Ok(found) => found,
+                Err(_) => registry.read_catalogue(words, limit).await?,
+            };
+            let prefix = format!("{domain}/");
+            for one in found
+                .iter_mut()
+                .filter(|one| !one.name.starts_with(&prefix))
+            {
+                one.name.insert_str(0, &prefix);
+            }
+            Ok(found)
+        })
     }
 }
 

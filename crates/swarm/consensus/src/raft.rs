@@ -1,5 +1,6 @@
 //! The handle to one member of the group.
 
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -65,23 +66,25 @@ impl Raft {
     ///
     /// # Errors
     /// When the directory is in use, belongs to another member or is damaged, or on a disk error.
-    pub async fn start(
+    pub fn start(
         config: Config,
         machine: Arc<dyn StateMachine>,
         connector: Arc<dyn Connector>,
-    ) -> Result<Self, StartError> {
-        let inner = start::start(
-            config,
-            machine,
-            connector,
-            Arc::new(|file| {
-                let _timer = metrics::Timer::start(&metrics::RECORDED.raft_syncs);
-                file.sync_data()
-            }),
-        )
-        .await?;
-        Ok(Self {
-            handle: Arc::new(Handle { inner }),
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let inner = start::start(
+                config,
+                machine,
+                connector,
+                Arc::new(|file| {
+                    let _timer = metrics::Timer::start(&metrics::RECORDED.raft_syncs);
+                    file.sync_data()
+                }),
+            )
+            .await?;
+            Ok(Self {
+                handle: Arc::new(Handle { inner }),
+            })
         })
     }
 
@@ -126,29 +129,33 @@ impl Raft {
     ///
     /// # Errors
     /// When this node is part of a group already.
-    pub async fn initialize(&self) -> Result<(), InitializeError> {
-        let inner = &self.handle.inner;
-        let me = &inner.config.me;
-        let node = MemberNode {
-            node_id: me.node_id.clone(),
-            addr: me.addr.clone(),
-        };
-        let members = std::collections::BTreeMap::from([(me.raft_id, node)]);
-        match inner.raft.initialize(members).await {
-            Ok(()) => {}
-            Err(RaftError::APIError(_)) => return Err(InitializeError::AlreadyInitialized),
-            Err(RaftError::Fatal(_)) => return Err(InitializeError::Stopped(inner.stop_reason())),
-        }
-        let mut leadership = self.leadership();
-        let led = leadership.wait_for(|now| now.is_leader || now.halted.is_some());
-        let led = tokio::time::timeout(INITIALIZE_TIMEOUT, led)
-            .await
-            .is_ok_and(|led| led.is_ok_and(|now| now.is_leader));
-        if led {
-            Ok(())
-        } else {
-            Err(InitializeError::Stopped(inner.stop_reason()))
-        }
+    pub fn initialize(&self) -> BoxFuture<'_, Result<(), InitializeError>> {
+        Box::pin(async move {
+            let inner = &self.handle.inner;
+            let me = &inner.config.me;
+            let node = MemberNode {
+                node_id: me.node_id.clone(),
+                addr: me.addr.clone(),
+            };
+            let members = std::collections::BTreeMap::from([(me.raft_id, node)]);
+            match inner.raft.initialize(members).await {
+                Ok(()) => {}
+                Err(RaftError::APIError(_)) => return Err(InitializeError::AlreadyInitialized),
+                Err(RaftError::Fatal(_)) => {
+                    return Err(InitializeError::Stopped(inner.stop_reason()));
+                }
+            }
+            let mut leadership = self.leadership();
+            let led = leadership.wait_for(|now| now.is_leader || now.halted.is_some());
+            let led = tokio::time::timeout(INITIALIZE_TIMEOUT, led)
+                .await
+                .is_ok_and(|led| led.is_ok_and(|now| now.is_leader));
+            if led {
+                Ok(())
+            } else {
+                Err(InitializeError::Stopped(inner.stop_reason()))
+            }
+        })
     }
 
     /// Whether this node has a log or a vote of a group.
@@ -235,9 +242,11 @@ impl Raft {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn add_member(&self, member: Member) -> Result<(), MembershipError> {
-        self.detached(membership::add(Arc::clone(&self.handle.inner), member))
-            .await
+    pub fn add_member(&self, member: Member) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.detached(membership::add(Arc::clone(&self.handle.inner), member))
+                .await
+        })
     }
 
     /// Removes a member, possibly this one. Fails if the remaining reachable members would not be a quorum, and with
@@ -245,27 +254,33 @@ impl Raft {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn remove_member(&self, raft_id: u64) -> Result<(), MembershipError> {
-        self.detached(membership::remove(Arc::clone(&self.handle.inner), raft_id))
-            .await
+    pub fn remove_member(&self, raft_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.detached(membership::remove(Arc::clone(&self.handle.inner), raft_id))
+                .await
+        })
     }
 
     /// Notifies `member`, which [`force_new_group`](crate::force_new_group) dropped, of its removal when it comes back.
     /// Returns `true` once it is notified or has rejoined, and `false` if this member stops.
-    pub async fn dismiss(&self, member: Member) -> bool {
-        let inner = &self.handle.inner;
-        membership::dismiss(inner, &inner.peers, &member).await
+    pub fn dismiss(&self, member: Member) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let inner = &self.handle.inner;
+            membership::dismiss(inner, &inner.peers, &member).await
+        })
     }
 
     /// As [`Raft::dismiss`], over connections of `connector`, for a member that would refuse this one's.
-    pub async fn dismiss_through(
+    pub fn dismiss_through(
         &self,
         member: Member,
         connector: Arc<dyn crate::Connector>,
-    ) -> bool {
-        let inner = &self.handle.inner;
-        let peers = Peers::new(connector, inner.config.max_entry_bytes);
-        membership::dismiss(inner, &peers, &member).await
+    ) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let inner = &self.handle.inner;
+            let peers = Peers::new(connector, inner.config.max_entry_bytes);
+            membership::dismiss(inner, &peers, &member).await
+        })
     }
 
     /// Checks that [`Raft::remove_member`] would currently leave a quorum.
@@ -280,13 +295,19 @@ impl Raft {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn update_address(&self, raft_id: u64, addr: String) -> Result<(), MembershipError> {
-        self.detached(membership::update_address(
-            Arc::clone(&self.handle.inner),
-            raft_id,
-            addr,
-        ))
-        .await
+    pub fn update_address(
+        &self,
+        raft_id: u64,
+        addr: String,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            self.detached(membership::update_address(
+                Arc::clone(&self.handle.inner),
+                raft_id,
+                addr,
+            ))
+            .await
+        })
     }
 
     /// The members in this node's latest configuration, ordered by ID.
@@ -344,8 +365,10 @@ impl Raft {
 
     /// Transfers leadership to another voter, if this node is the leader and one exists. Takes about the minimum
     /// election timeout, during which nothing is served. If no member takes over, this node remains the leader.
-    pub async fn step_down(&self) {
-        leader::step_down(&self.handle.inner).await;
+    pub fn step_down(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            leader::step_down(&self.handle.inner).await;
+        })
     }
 
     /// Stops the member: ends pending calls, syncs and closes the log, and unlocks the directory. This process can then

@@ -11,6 +11,7 @@ use engine::{
     ContainerView, CreateError, Engine, FindError, LogError, Phase, RemoveError, StartError,
     StopError,
 };
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::TaskId;
 use model::assignment::AssignedTask;
@@ -120,71 +121,81 @@ impl Tasks {
     /// Errors use Docker's message where there is one.
     ///
     /// A container created by an earlier daemon gets its secrets and configs again, as they were only in memory.
-    pub async fn prepare(
-        &self,
-        task: &AssignedTask,
-        node: &NodeContext,
-        secrets_and_configs: &SecretsAndConfigs,
-        nodes: &dyn OtherNodes,
-        say: &ProgressFn,
-    ) -> Result<(), ExecError> {
-        let mut config =
-            container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
-        let volumes = crate::stack_volumes::label(&task.spec, &mut config);
-        let check_volumes = || crate::stack_volumes::check(&self.engine, &task.spec, &volumes);
-        let injected = secrets_and_configs::prepare(task, node, secrets_and_configs, &config.env)
-            .await
-            .map_err(not_created)?;
-        if let Some(view) = self.find(&task.id) {
-            self.engine.inject(&view.record.id, injected);
-            return check_volumes();
-        }
-        let request = ImageRequest {
-            reference: &config.image,
-            auth: auth(task.registry_auth.as_ref())?,
-            nodes,
-            requester: (&task.service, &task.spec),
-        };
-        let image = self.pulls.get(&self.engine, request, say).await;
-        let image = image.map_err(|error| failure(true, &error))?.to_string();
-        // Checked before anything is written to the volumes, and again once the container keeps them from being replaced.
-        check_volumes()?;
-        crate::claims::secure(&self.engine, &config, &task.claims).await?;
-        let guard = self.locks.lock(&task.id).await;
-        let (tasks, id) = (self.clone(), task.id.clone());
-        let work = async move {
-            let _guard = guard;
-            let container = tasks.engine.create_from(image, config, injected).await?;
-            tasks
-                .index
-                .send_modify(|index| drop(index.insert(id, container)));
-            Ok(())
-        };
-        match isolation::run_to_completion(work).await {
-            Ok(()) => check_volumes(),
-            Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => check_volumes(),
-            Err(error) => Err(not_created(error)),
-        }
+    pub fn prepare<'a>(
+        &'a self,
+        task: &'a AssignedTask,
+        node: &'a NodeContext,
+        secrets_and_configs: &'a SecretsAndConfigs,
+        nodes: &'a dyn OtherNodes,
+        say: &'a ProgressFn,
+    ) -> BoxFuture<'a, Result<(), ExecError>> {
+        Box::pin(async move {
+            let mut config =
+                container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
+            let volumes = crate::stack_volumes::label(&task.spec, &mut config);
+            let check_volumes = || crate::stack_volumes::check(&self.engine, &task.spec, &volumes);
+            let injected =
+                secrets_and_configs::prepare(task, node, secrets_and_configs, &config.env)
+                    .await
+                    .map_err(not_created)?;
+            if let Some(view) = self.find(&task.id) {
+                self.engine.inject(&view.record.id, injected);
+                return check_volumes();
+            }
+            let request = ImageRequest {
+                reference: &config.image,
+                auth: auth(task.registry_auth.as_ref())?,
+                nodes,
+                requester: (&task.service, &task.spec),
+            };
+            let image = self.pulls.get(&self.engine, request, say).await;
+            let image = image.map_err(|error| failure(true, &error))?.to_string();
+            // Checked before anything is written to the volumes, and again once the container keeps them from being replaced.
+            check_volumes()?;
+            crate::claims::secure(&self.engine, &config, &task.claims).await?;
+            let guard = self.locks.lock(&task.id).await;
+            let (tasks, id) = (self.clone(), task.id.clone());
+            let work = async move {
+                let _guard = guard;
+                let container = tasks.engine.create_from(image, config, injected).await?;
+                tasks
+                    .index
+                    .send_modify(|index| drop(index.insert(id, container)));
+                Ok(())
+            };
+            match isolation::run_to_completion(work).await {
+                Ok(()) => check_volumes(),
+                Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => {
+                    check_volumes()
+                }
+                Err(error) => Err(not_created(error)),
+            }
+        })
     }
 
     /// Starts a task's container.
     ///
     /// # Errors
     /// Fails if the container does not exist or its command cannot be executed.
-    pub async fn start(&self, task: &TaskId) -> Result<ContainerStatus, ExecError> {
-        let id = self.container_id(task)?;
-        crate::devices::until_free(&self.engine, &id).await?;
-        match self.engine.start(&id).await {
-            Ok(view) => Ok(outcome::status(&view)),
-            Err(error) => {
-                let permanent = !matches!(error, StartError::Supervisor(_));
-                let ExecError { message, .. } = failure(permanent, &error);
-                Err(ExecError {
-                    message: format!("{}: {message}", TaskStatus::START_FAILED),
-                    permanent,
-                })
+    pub fn start<'a>(
+        &'a self,
+        task: &'a TaskId,
+    ) -> BoxFuture<'a, Result<ContainerStatus, ExecError>> {
+        Box::pin(async move {
+            let id = self.container_id(task)?;
+            crate::devices::until_free(&self.engine, &id).await?;
+            match self.engine.start(&id).await {
+                Ok(view) => Ok(outcome::status(&view)),
+                Err(error) => {
+                    let permanent = !matches!(error, StartError::Supervisor(_));
+                    let ExecError { message, .. } = failure(permanent, &error);
+                    Err(ExecError {
+                        message: format!("{}: {message}", TaskStatus::START_FAILED),
+                        permanent,
+                    })
+                }
             }
-        }
+        })
     }
 
     /// Waits for a task's container to exit and returns its exit status.
@@ -203,33 +214,37 @@ impl Tasks {
     ///
     /// # Errors
     /// Fails if its processes do not exit. A retry may succeed.
-    pub async fn stop(&self, task: &TaskId) -> Result<(), ExecError> {
-        let _guard = self.locks.lock(task).await;
-        let Some(view) = self.find(task) else {
-            return Ok(());
-        };
-        match self.engine.stop(&view.record.id, None).await {
-            Ok(()) | Err(StopError::Find(_)) => Ok(()),
-            Err(error) => Err(failure(false, &error)),
-        }
+    pub fn stop<'a>(&'a self, task: &'a TaskId) -> BoxFuture<'a, Result<(), ExecError>> {
+        Box::pin(async move {
+            let _guard = self.locks.lock(task).await;
+            let Some(view) = self.find(task) else {
+                return Ok(());
+            };
+            match self.engine.stop(&view.record.id, None).await {
+                Ok(()) | Err(StopError::Find(_)) => Ok(()),
+                Err(error) => Err(failure(false, &error)),
+            }
+        })
     }
 
     /// Removes a task's container with its root filesystem and logs. Succeeds if the container is missing.
     ///
     /// # Errors
     /// Fails if the container is running and cannot be killed. A retry may succeed.
-    pub async fn remove(&self, task: &TaskId) -> Result<(), ExecError> {
-        let _guard = self.locks.lock(task).await;
-        let Some(id) = self.index.borrow().get(task).cloned() else {
-            return Ok(());
-        };
-        match self.engine.remove(&id, true).await {
-            Ok(()) | Err(RemoveError::Find(_)) => {
-                self.index.send_modify(|index| drop(index.remove(task)));
-                Ok(())
+    pub fn remove<'a>(&'a self, task: &'a TaskId) -> BoxFuture<'a, Result<(), ExecError>> {
+        Box::pin(async move {
+            let _guard = self.locks.lock(task).await;
+            let Some(id) = self.index.borrow().get(task).cloned() else {
+                return Ok(());
+            };
+            match self.engine.remove(&id, true).await {
+                Ok(()) | Err(RemoveError::Find(_)) => {
+                    self.index.send_modify(|index| drop(index.remove(task)));
+                    Ok(())
+                }
+                Err(error) => Err(failure(false, &error)),
             }
-            Err(error) => Err(failure(false, &error)),
-        }
+        })
     }
 
     /// Streams health updates until the task's container stops. `None` if there is no container or health check.
@@ -296,19 +311,21 @@ impl Tasks {
 
     /// Removes all task containers when this node leaves the swarm. Call it only after task preparation has stopped.
     /// Failures are logged.
-    pub async fn remove_all(&self) {
-        self.locks.settle().await;
-        let removals = self.containers().into_iter().map(|found| async move {
-            let task = found.task;
-            if matches!(found.container.state.phase, Phase::Running)
-                && let Err(error) = self.stop(&task).await
-            {
-                tracing::warn!(%task, %error, "the task's container did not stop in time");
-            }
-            if let Err(error) = self.remove(&task).await {
-                tracing::error!(%task, %error, "cannot remove the task's container");
-            }
-        });
-        futures_util::future::join_all(removals).await;
+    pub fn remove_all(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.locks.settle().await;
+            let removals = self.containers().into_iter().map(|found| async move {
+                let task = found.task;
+                if matches!(found.container.state.phase, Phase::Running)
+                    && let Err(error) = self.stop(&task).await
+                {
+                    tracing::warn!(%task, %error, "the task's container did not stop in time");
+                }
+                if let Err(error) = self.remove(&task).await {
+                    tracing::error!(%task, %error, "cannot remove the task's container");
+                }
+            });
+            futures_util::future::join_all(removals).await;
+        })
     }
 }

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyper_util::rt::TokioIo;
 use pki::Credentials;
@@ -172,29 +173,31 @@ impl Connector {
     ///
     /// # Errors
     /// Fails if the peer cannot be reached within three seconds or is not a manager of this cluster.
-    pub async fn channel(&self, addr: &str) -> io::Result<Channel> {
-        self.open(addr, MANAGER_UNIT, CALL).await
+    pub fn channel<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Channel>> {
+        Box::pin(async move { self.open(addr, MANAGER_UNIT, CALL).await })
     }
 
     /// As [`Connector::channel`], for an agent's session.
     ///
     /// # Errors
     /// As [`Connector::channel`].
-    pub async fn session_channel(&self, addr: &str) -> io::Result<Channel> {
-        self.open(addr, MANAGER_UNIT, self.in_turn(SESSION)).await
+    pub fn session_channel<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Channel>> {
+        Box::pin(async move { self.open(addr, MANAGER_UNIT, self.in_turn(SESSION)).await })
     }
 
     /// Connects without a client certificate, which may expire meanwhile, for a call that is idle for a long time.
     ///
     /// # Errors
     /// As [`Connector::channel`].
-    pub async fn idle_channel(&self, addr: &str) -> io::Result<Channel> {
-        let config = pki::tls::anonymous(self.credentials.get().identity.root_pem());
-        let config = config.map_err(io::Error::other)?;
-        connect(addr, MANAGER_UNIT, self.in_turn(IDLE), move || {
-            Arc::clone(&config)
+    pub fn idle_channel<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Channel>> {
+        Box::pin(async move {
+            let config = pki::tls::anonymous(self.credentials.get().identity.root_pem());
+            let config = config.map_err(io::Error::other)?;
+            connect(addr, MANAGER_UNIT, self.in_turn(IDLE), move || {
+                Arc::clone(&config)
+            })
+            .await
         })
-        .await
     }
 
     /// Notes the address and the channel of the agent's session, or its end, for this connector and its clones.
@@ -261,8 +264,8 @@ impl Connector {
     ///
     /// # Errors
     /// As [`Connector::channel`].
-    pub async fn bulk_channel(&self, addr: &str) -> io::Result<Channel> {
-        self.open(addr, MANAGER_UNIT, BULK).await
+    pub fn bulk_channel<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Channel>> {
+        Box::pin(async move { self.open(addr, MANAGER_UNIT, BULK).await })
     }
 
     async fn open(&self, addr: &str, name: &str, alive: KeepAlive) -> io::Result<Channel> {
@@ -287,8 +290,8 @@ impl consensus::Connector for Connector {
 }
 
 /// Connects without a client certificate to a manager whose root certificate is known.
-pub async fn connect_with(addr: &str, config: Arc<ClientConfig>) -> io::Result<Channel> {
-    connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await
+pub fn connect_with(addr: &str, config: Arc<ClientConfig>) -> BoxFuture<'_, io::Result<Channel>> {
+    Box::pin(async move { connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await })
 }
 
 async fn tcp(target: &str, alive: KeepAlive) -> io::Result<TcpStream> {

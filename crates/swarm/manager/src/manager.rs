@@ -22,6 +22,7 @@ use crate::standalone_containers::StandaloneContainerService;
 use crate::tunnel::{self, TunnelBroker};
 use crate::volume_moves::{OrderBoard, VolumeMovesService};
 use consensus::{Halt, Leadership, Member, Raft};
+use futures_util::future::BoxFuture;
 use isolation::Mutex;
 use leader::Limits;
 use model::control::{ControlError, Found, Query, WriteRequest, Written};
@@ -96,89 +97,95 @@ pub enum End {
 
 impl Manager {
     /// Recovers the state from disk, serves the node port and takes part in the Raft group.
-    pub async fn start(config: ManagerConfig) -> Result<Manager, consensus::StartError> {
-        let ManagerConfig {
-            raft: mut raft_config,
-            listener,
-            credentials,
-            limits,
-        } = config;
-        let identity = credentials.get().identity.clone();
-        let me = raft_config.me.raft_id;
-        let max_entry = raft_config.max_entry_bytes;
-        raft_config.reads = wire::log::formats::NEWEST;
-        let connector = Connector::new(Arc::clone(&credentials));
-        let (machine, applied) = Machine::new();
-        let authorizer = Authorizer::new(Arc::clone(&credentials), Arc::clone(&machine));
-        let state_machine: Arc<dyn consensus::StateMachine> = Arc::clone(&machine) as _;
-        let start = Raft::start(raft_config, state_machine, Arc::new(connector.clone()));
-        let started = crate::consensus_runtime::handle().spawn(start).await;
-        let raft = started.map_err(|error| consensus::StartError::Engine(error.to_string()))??;
-        authorizer.follow(raft.leadership());
-        let sessions = Arc::new(Sessions::default());
-        let (handle, driver) = Driver::start(
-            Arc::clone(&machine),
-            applied,
-            raft.clone(),
-            Arc::clone(&sessions),
-            limits,
-            max_entry,
-            identity.node().clone(),
-        );
-        let leader = LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector.clone());
-        let leader = Arc::new(leader);
-        let images = Arc::new(ImageDirectory::new(Arc::clone(&machine)));
-        let doctor = Doctor::new(
-            Arc::clone(&machine),
-            Arc::clone(&sessions),
-            Arc::clone(&images),
-        );
-        let here = LocalControl {
-            machine: Arc::clone(&machine),
-            raft: raft.clone(),
-            driver: handle,
-            doctor: Arc::new(doctor),
-            images,
-        };
-        let inner = Inner {
-            node: identity.node().clone(),
-            raft_id: me,
-            tunnels: Arc::new(TunnelBroker::new(
-                authorizer.clone(),
-                here.clone(),
+    pub fn start(
+        config: ManagerConfig,
+    ) -> BoxFuture<'static, Result<Manager, consensus::StartError>> {
+        Box::pin(async move {
+            let ManagerConfig {
+                raft: mut raft_config,
+                listener,
+                credentials,
+                limits,
+            } = config;
+            let identity = credentials.get().identity.clone();
+            let me = raft_config.me.raft_id;
+            let max_entry = raft_config.max_entry_bytes;
+            raft_config.reads = wire::log::formats::NEWEST;
+            let connector = Connector::new(Arc::clone(&credentials));
+            let (machine, applied) = Machine::new();
+            let authorizer = Authorizer::new(Arc::clone(&credentials), Arc::clone(&machine));
+            let state_machine: Arc<dyn consensus::StateMachine> = Arc::clone(&machine) as _;
+            let start = Raft::start(raft_config, state_machine, Arc::new(connector.clone()));
+            let started = crate::consensus_runtime::handle().spawn(start).await;
+            let raft =
+                started.map_err(|error| consensus::StartError::Engine(error.to_string()))??;
+            authorizer.follow(raft.leadership());
+            let sessions = Arc::new(Sessions::default());
+            let (handle, driver) = Driver::start(
+                Arc::clone(&machine),
+                applied,
+                raft.clone(),
                 Arc::clone(&sessions),
-            )),
-            here,
-            membership: MembershipService {
-                authorizer: authorizer.clone(),
+                limits,
+                max_entry,
+                identity.node().clone(),
+            );
+            let leader =
+                LeaderChannel::new(me, raft.clone(), Arc::clone(&machine), connector.clone());
+            let leader = Arc::new(leader);
+            let images = Arc::new(ImageDirectory::new(Arc::clone(&machine)));
+            let doctor = Doctor::new(
+                Arc::clone(&machine),
+                Arc::clone(&sessions),
+                Arc::clone(&images),
+            );
+            let here = LocalControl {
                 machine: Arc::clone(&machine),
-                raft,
-                leader: Arc::clone(&leader),
-                connector,
-            },
-            logs: Arc::new(LogBroker::new(machine, Arc::clone(&sessions))),
-            leader,
-            sessions,
-            running: Mutex::new(None),
-        };
-        let manager = Manager {
-            inner: Arc::new(inner),
-        };
-        let board = OrderBoard::default();
-        let routes = manager.routes(&authorizer, board.clone());
-        let server = NodeServer::start(listener, credentials, authorizer, routes);
-        let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
-        let images = isolation::plain::spawn(Arc::clone(&here.images).run());
-        let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
-        let roles = isolation::plain::spawn(roles::reconcile(here, node));
-        *manager.inner.running.lock().await = Some(Running {
-            server,
-            driver,
-            roles,
-            images,
-            moves,
-        });
-        Ok(manager)
+                raft: raft.clone(),
+                driver: handle,
+                doctor: Arc::new(doctor),
+                images,
+            };
+            let inner = Inner {
+                node: identity.node().clone(),
+                raft_id: me,
+                tunnels: Arc::new(TunnelBroker::new(
+                    authorizer.clone(),
+                    here.clone(),
+                    Arc::clone(&sessions),
+                )),
+                here,
+                membership: MembershipService {
+                    authorizer: authorizer.clone(),
+                    machine: Arc::clone(&machine),
+                    raft,
+                    leader: Arc::clone(&leader),
+                    connector,
+                },
+                logs: Arc::new(LogBroker::new(machine, Arc::clone(&sessions))),
+                leader,
+                sessions,
+                running: Mutex::new(None),
+            };
+            let manager = Manager {
+                inner: Arc::new(inner),
+            };
+            let board = OrderBoard::default();
+            let routes = manager.routes(&authorizer, board.clone());
+            let server = NodeServer::start(listener, credentials, authorizer, routes);
+            let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
+            let images = isolation::plain::spawn(Arc::clone(&here.images).run());
+            let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
+            let roles = isolation::plain::spawn(roles::reconcile(here, node));
+            *manager.inner.running.lock().await = Some(Running {
+                server,
+                driver,
+                roles,
+                images,
+                moves,
+            });
+            Ok(manager)
+        })
     }
 
     fn routes(&self, authorizer: &Authorizer, board: OrderBoard) -> Routes {
@@ -260,26 +267,32 @@ impl Manager {
     }
 
     /// Forms a new cluster with this manager as its only member.
-    pub async fn initialize(&self, cluster: Cluster, node: Node) -> Result<(), ControlError> {
-        let failed = |text: String| ControlError::FailedPrecondition(text);
-        let raft = &self.inner.here.raft;
-        raft.initialize().await.map_err(|e| failed(e.to_string()))?;
-        let changes = vec![
-            Change::CreateCluster(Box::new(cluster)),
-            Change::CreateNode(Box::new(node)),
-        ];
-        let changes = &changes;
-        let attempt = |route| async move {
-            let Route::Local = route else {
-                return Err(Failed::Again("another manager is the leader".into()));
+    pub fn initialize(
+        &self,
+        cluster: Cluster,
+        node: Node,
+    ) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move {
+            let failed = |text: String| ControlError::FailedPrecondition(text);
+            let raft = &self.inner.here.raft;
+            raft.initialize().await.map_err(|e| failed(e.to_string()))?;
+            let changes = vec![
+                Change::CreateCluster(Box::new(cluster)),
+                Change::CreateNode(Box::new(node)),
+            ];
+            let changes = &changes;
+            let attempt = |route| async move {
+                let Route::Local = route else {
+                    return Err(Failed::Again("another manager is the leader".into()));
+                };
+                let proposed = self.inner.here.driver.propose(changes.clone()).await;
+                proposed.map_err(|error| match error {
+                    ProposalError::Lost => Failed::Again(error.to_string().into()),
+                    ProposalError::Refused(_) => Failed::Final(failed(error.to_string())),
+                })
             };
-            let proposed = self.inner.here.driver.propose(changes.clone()).await;
-            proposed.map_err(|error| match error {
-                ProposalError::Lost => Failed::Again(error.to_string().into()),
-                ProposalError::Refused(_) => Failed::Final(failed(error.to_string())),
-            })
-        };
-        self.inner.leader.ask(LEADER_WAIT, attempt).await
+            self.inner.leader.ask(LEADER_WAIT, attempt).await
+        })
     }
 
     /// Applies a change and returns once it is committed. Works on any manager.
@@ -287,8 +300,10 @@ impl Manager {
     /// # Errors
     /// [`ControlError::Unavailable`] when there was no leader for 20 s; the text says if the change may have been
     /// applied anyway. Retrying the request with the same ID is safe.
-    pub async fn write(&self, request: WriteRequest) -> Result<Written, ControlError> {
-        control::write(&self.inner.here, &self.inner.leader, &request).await
+    pub fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<Written, ControlError>> {
+        Box::pin(
+            async move { control::write(&self.inner.here, &self.inner.leader, &request).await },
+        )
     }
 
     /// Runs a linearizable query. Works on any manager.
@@ -296,30 +311,35 @@ impl Manager {
     /// # Errors
     /// [`ControlError::Unavailable`] when there was no leader for 20 s, [`ControlError::NotFound`] when a reference
     /// matches nothing.
-    pub async fn query(&self, query: Query) -> Result<Found, ControlError> {
-        control::query(&self.inner.here, &self.inner.leader, &query).await
+    pub fn query(&self, query: Query) -> BoxFuture<'_, Result<Found, ControlError>> {
+        Box::pin(async move { control::query(&self.inner.here, &self.inner.leader, &query).await })
     }
 
     /// Logs of tasks from all nodes.
     ///
     /// # Errors
     /// [`ControlError::Unavailable`] when there was no leader for 20 s.
-    pub async fn logs(
+    pub fn logs(
         &self,
         selector: LogSelector,
         options: LogOptions,
-    ) -> Result<LogStream, ControlError> {
-        let source = LogSource {
-            leader: Arc::clone(&self.inner.leader),
-            broker: Arc::clone(&self.inner.logs),
-            raft: self.inner.here.raft.clone(),
-        };
-        source.read(selector, options).await
+    ) -> BoxFuture<'_, Result<LogStream, ControlError>> {
+        Box::pin(async move {
+            let source = LogSource {
+                leader: Arc::clone(&self.inner.leader),
+                broker: Arc::clone(&self.inner.logs),
+                raft: self.inner.here.raft.clone(),
+            };
+            source.read(selector, options).await
+        })
     }
 
     /// Opens a connection to the API of `node`, through the leader.
-    pub async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
-        tunnel::open(&self.inner.tunnels, &self.inner.leader, node).await
+    pub fn tunnel<'a>(
+        &'a self,
+        node: &'a NodeId,
+    ) -> BoxFuture<'a, Result<DuplexStream, ControlError>> {
+        Box::pin(async move { tunnel::open(&self.inner.tunnels, &self.inner.leader, node).await })
     }
 
     /// Passes the connections from the monitor sockets of workers to `api`, which must give them the monitor's rights.
@@ -408,22 +428,22 @@ impl Manager {
     ///
     /// # Errors
     /// If there is no leader, or the group would lose its quorum.
-    pub async fn remove_member(
-        &self,
-        request: &wire::pb::membership::LeaveRequest,
-    ) -> Result<(), ControlError> {
-        self.inner.membership.leave(request).await
+    pub fn remove_member<'a>(
+        &'a self,
+        request: &'a wire::pb::membership::LeaveRequest,
+    ) -> BoxFuture<'a, Result<(), ControlError>> {
+        Box::pin(async move { self.inner.membership.leave(request).await })
     }
 
     /// Changes the address of a manager in the Raft group.
     ///
     /// # Errors
     /// If there is no leader, or it cannot reach the manager at that address.
-    pub async fn change_address(
-        &self,
-        request: &wire::pb::membership::ChangeAddressRequest,
-    ) -> Result<(), ControlError> {
-        self.inner.membership.change_address(request).await
+    pub fn change_address<'a>(
+        &'a self,
+        request: &'a wire::pb::membership::ChangeAddressRequest,
+    ) -> BoxFuture<'a, Result<(), ControlError>> {
+        Box::pin(async move { self.inner.membership.change_address(request).await })
     }
 
     /// The nodes that have no session with this manager, with the addresses that their last sessions came from.

@@ -18,6 +18,7 @@ use async_trait::async_trait;
 use backend::events::{EventHub, of_leader};
 use engine::{Engine, Phase};
 use executor::{TaskContainer, Tasks};
+use futures_util::future::BoxFuture;
 use manager::{EventReader, EventsGone};
 use model::NodeId;
 use notation::error::with_causes;
@@ -179,63 +180,65 @@ async fn hand_over(parts: &Parts, agent: &AgentHandle) {
 }
 
 /// Follows the node's membership until `stop`. Tasks keep running when the agent stops, unless the host shuts down.
-pub async fn follow(parts: Parts, stop: CancellationToken) {
-    let mut membership = parts.swarm.membership();
-    let mut running: Option<Running> = None;
-    loop {
-        let now = membership.borrow_and_update().clone();
-        if let Some(running) = running.take() {
-            let removed = now.is_none() && running.agent.status().borrow().refused;
-            if now.is_none() {
-                parts
-                    .standalone_containers
-                    .disconnect_all(&parts.engine)
-                    .await;
-                hand_over(&parts, &running.agent).await;
+pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut membership = parts.swarm.membership();
+        let mut running: Option<Running> = None;
+        loop {
+            let now = membership.borrow_and_update().clone();
+            if let Some(running) = running.take() {
+                let removed = now.is_none() && running.agent.status().borrow().refused;
+                if now.is_none() {
+                    parts
+                        .standalone_containers
+                        .disconnect_all(&parts.engine)
+                        .await;
+                    hand_over(&parts, &running.agent).await;
+                }
+                running.stop().await;
+                if removed {
+                    // This node gets no more assignments, and its tasks run elsewhere, so remove them. If this daemon
+                    // stops meanwhile, the supervisor finishes that.
+                    tokio::select! {
+                        () = leave_nothing(&parts.tasks, &parts.host) => {}
+                        () = stop.cancelled() => {}
+                    }
+                }
+                parts.busy.send_replace(false);
+                // End cluster events until this node is a manager (again).
+                parts.events.end();
             }
+            if let Some(membership) = now {
+                match start(&parts, membership).await {
+                    Ok(started) => {
+                        running = Some(started);
+                        parts.busy.send_replace(true);
+                    }
+                    Err(error) => {
+                        tracing::error!(
+                            error = with_causes(&*error),
+                            "the agent cannot start; retrying"
+                        );
+                        tokio::time::sleep(RETRY).await;
+                        continue;
+                    }
+                }
+            } else if !parts.swarm.is_locked()
+                && let Err(error) = parts.journal.clear()
+            {
+                // A later membership must not mistake this journal for its own.
+                tracing::error!(%error, "the agent's journal cannot be emptied");
+            }
+            tokio::select! {
+                () = stop.cancelled() => break,
+                changed = membership.changed() => if changed.is_err() { break },
+            }
+        }
+        announce_shutdown(&parts, running.as_ref().map(|running| &running.agent)).await;
+        if let Some(running) = running {
             running.stop().await;
-            if removed {
-                // This node gets no more assignments, and its tasks run elsewhere, so remove them. If this daemon
-                // stops meanwhile, the supervisor finishes that.
-                tokio::select! {
-                    () = leave_nothing(&parts.tasks, &parts.host) => {}
-                    () = stop.cancelled() => {}
-                }
-            }
-            parts.busy.send_replace(false);
-            // End cluster events until this node is a manager (again).
-            parts.events.end();
         }
-        if let Some(membership) = now {
-            match start(&parts, membership).await {
-                Ok(started) => {
-                    running = Some(started);
-                    parts.busy.send_replace(true);
-                }
-                Err(error) => {
-                    tracing::error!(
-                        error = with_causes(&*error),
-                        "the agent cannot start; retrying"
-                    );
-                    tokio::time::sleep(RETRY).await;
-                    continue;
-                }
-            }
-        } else if !parts.swarm.is_locked()
-            && let Err(error) = parts.journal.clear()
-        {
-            // A later membership must not mistake this journal for its own.
-            tracing::error!(%error, "the agent's journal cannot be emptied");
-        }
-        tokio::select! {
-            () = stop.cancelled() => break,
-            changed = membership.changed() => if changed.is_err() { break },
-        }
-    }
-    announce_shutdown(&parts, running.as_ref().map(|running| &running.agent)).await;
-    if let Some(running) = running {
-        running.stop().await;
-    }
+    })
 }
 
 /// Removes all of a cluster's tasks and networks from this host.

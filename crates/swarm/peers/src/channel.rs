@@ -3,6 +3,7 @@
 mod relay;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use model::NodeId;
 use pki::{Credentials, Identity, NodeCertificate};
@@ -72,32 +73,36 @@ pub struct Connection {
 
 impl Connection {
     /// Connects to `node` at `addr`. Fails if another node answers.
-    pub async fn open(
-        credentials: &Credentials,
-        node: &str,
-        addr: &str,
+    pub fn open<'a>(
+        credentials: &'a Credentials,
+        node: &'a str,
+        addr: &'a str,
         stall: Duration,
-    ) -> io::Result<Connection> {
-        let own = credentials.get();
-        let mut config = (*own.client).clone();
-        config.alpn_protocols = vec![ALPN.to_vec()];
-        let name = ServerName::try_from(node.to_owned()).map_err(io::Error::other)?;
-        let tcp = within(CONNECT_TIMEOUT, TcpStream::connect(addr)).await?;
-        let handshake = TlsConnector::from(Arc::new(config)).connect(name, tcp);
-        Connection::new(within(stall, handshake).await?.into(), &own.identity, stall)
+    ) -> BoxFuture<'a, io::Result<Connection>> {
+        Box::pin(async move {
+            let own = credentials.get();
+            let mut config = (*own.client).clone();
+            config.alpn_protocols = vec![ALPN.to_vec()];
+            let name = ServerName::try_from(node.to_owned()).map_err(io::Error::other)?;
+            let tcp = within(CONNECT_TIMEOUT, TcpStream::connect(addr)).await?;
+            let handshake = TlsConnector::from(Arc::new(config)).connect(name, tcp);
+            Connection::new(within(stall, handshake).await?.into(), &own.identity, stall)
+        })
     }
 
     /// Completes the handshake of an accepted connection.
-    pub async fn accept(
+    pub fn accept(
         credentials: &Credentials,
         tcp: TcpStream,
         stall: Duration,
-    ) -> io::Result<Connection> {
-        let own = credentials.get();
-        let mut config = (*own.server).clone();
-        config.alpn_protocols = vec![ALPN.to_vec()];
-        let handshake = TlsAcceptor::from(Arc::new(config)).accept(tcp);
-        Connection::new(within(stall, handshake).await?.into(), &own.identity, stall)
+    ) -> BoxFuture<'_, io::Result<Connection>> {
+        Box::pin(async move {
+            let own = credentials.get();
+            let mut config = (*own.server).clone();
+            config.alpn_protocols = vec![ALPN.to_vec()];
+            let handshake = TlsAcceptor::from(Arc::new(config)).accept(tcp);
+            Connection::new(within(stall, handshake).await?.into(), &own.identity, stall)
+        })
     }
 
     /// TLS has verified the certificate, if there is one. Several clusters may share a root.

@@ -12,6 +12,7 @@ use crate::events::ContainerAction;
 use crate::record::Phase;
 use crate::volumes::KEPT_ATTRIBUTES;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use rooted::Links;
 use rustix::io::Errno;
@@ -59,62 +60,75 @@ impl Engine {
     ///
     /// # Errors
     /// When the container or the path does not exist.
-    pub async fn stat_path(&self, reference: &str, path: &str) -> Result<PathStat, FilesError> {
-        let (container, requested) = (
-            self.0.find(reference)?,
-            RequestedPath::new(reference, path)?,
-        );
-        self.with_view(&container, Scope::WithMounts, move |view| {
-            Ok(requested.find(view.root())?.1)
+    pub fn stat_path<'a>(
+        &'a self,
+        reference: &'a str,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<PathStat, FilesError>> {
+        Box::pin(async move {
+            let (container, requested) = (
+                self.0.find(reference)?,
+                RequestedPath::new(reference, path)?,
+            );
+            self.with_view(&container, Scope::WithMounts, move |view| {
+                Ok(requested.find(view.root())?.1)
+            })
+            .await
         })
-        .await
     }
 
     /// Returns a tar of a path, rooted at the path's last component.
     ///
     /// # Errors
     /// As [`Engine::stat_path`].
-    pub async fn copy_out(
-        &self,
-        reference: &str,
-        path: &str,
-    ) -> Result<(PathStat, TarStream), FilesError> {
-        let (container, requested) = (
-            self.0.find(reference)?,
-            RequestedPath::new(reference, path)?,
-        );
-        let (stat, tar, view) = self
-            .with_view(&container, Scope::WithMounts, move |view| {
-                let (node, stat) = requested.find(view.root())?;
-                let members = tree(stat.name.trim_end_matches('/').as_bytes(), node)?;
-                Ok((
-                    stat,
-                    Tar::new(members, view.owners(), &COPIED_ATTRIBUTES),
-                    view,
-                ))
-            })
-            .await?;
-        self.0.emit(&container, ContainerAction::ArchivePath);
-        Ok((stat, of_container(tar, view, container)))
+    pub fn copy_out<'a>(
+        &'a self,
+        reference: &'a str,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<(PathStat, TarStream), FilesError>> {
+        Box::pin(async move {
+            let (container, requested) = (
+                self.0.find(reference)?,
+                RequestedPath::new(reference, path)?,
+            );
+            let (stat, tar, view) = self
+                .with_view(&container, Scope::WithMounts, move |view| {
+                    let (node, stat) = requested.find(view.root())?;
+                    let members = tree(stat.name.trim_end_matches('/').as_bytes(), node)?;
+                    Ok((
+                        stat,
+                        Tar::new(members, view.owners(), &COPIED_ATTRIBUTES),
+                        view,
+                    ))
+                })
+                .await?;
+            self.0.emit(&container, ContainerAction::ArchivePath);
+            Ok((stat, of_container(tar, view, container)))
+        })
     }
 
     /// A tar of a container's root, without what is mounted on it.
     ///
     /// # Errors
     /// When there is no such container, or its root cannot be mounted.
-    pub async fn export(&self, reference: &str) -> Result<TarStream, FilesError> {
-        let container = self.0.find(reference)?;
-        let (tar, view) = self
-            .with_view(&container, Scope::Bare, move |view| {
-                let all = Walk::below(&Node::new(view.root().try_clone()?)?)?;
-                let own =
-                    all.filter(|step| !matches!(step, Ok((path, _)) if path == b".dockerenv"));
-                let members = own.map(|step| step.map(|(path, node)| Member::File(path, node)));
-                Ok((Tar::new(members, view.owners(), &KEPT_ATTRIBUTES), view))
-            })
-            .await?;
-        self.0.emit(&container, ContainerAction::Export);
-        Ok(of_container(tar, view, container))
+    pub fn export<'a>(
+        &'a self,
+        reference: &'a str,
+    ) -> BoxFuture<'a, Result<TarStream, FilesError>> {
+        Box::pin(async move {
+            let container = self.0.find(reference)?;
+            let (tar, view) = self
+                .with_view(&container, Scope::Bare, move |view| {
+                    let all = Walk::below(&Node::new(view.root().try_clone()?)?)?;
+                    let own =
+                        all.filter(|step| !matches!(step, Ok((path, _)) if path == b".dockerenv"));
+                    let members = own.map(|step| step.map(|(path, node)| Member::File(path, node)));
+                    Ok((Tar::new(members, view.owners(), &KEPT_ATTRIBUTES), view))
+                })
+                .await?;
+            self.0.emit(&container, ContainerAction::Export);
+            Ok(of_container(tar, view, container))
+        })
     }
 
     /// Unpacks a tar, compressed or not, into a container's directory. A stopped container cannot start during the
@@ -127,7 +141,7 @@ impl Engine {
         reference: &str,
         path: &str,
         how: CopyIn,
-        tar: impl Read + Send + 'static,
+        mut tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
         let (container, requested) = (
             self.0.find(reference)?,
@@ -152,7 +166,7 @@ impl Engine {
                 keep_kinds: how.keep_kinds,
                 is_volume: false,
             };
-            view.as_root(move || extraction.run(tar))?
+            view.as_root(move || extraction.run(&mut tar))?
         })
         .await?;
         self.0.emit(&container, ContainerAction::ExtractToDir);

@@ -8,6 +8,7 @@ use crate::error::PauseError;
 use crate::events::ContainerAction;
 use crate::record::Phase;
 use crate::volumes::KEPT_ATTRIBUTES;
+use futures_util::future::BoxFuture;
 use images::{Commit, ImageId, ImportError};
 use sandbox::Owners;
 use std::io;
@@ -23,55 +24,57 @@ impl Engine {
     ///
     /// # Errors
     /// When the name is invalid, or on an I/O error. Nothing is left behind.
-    pub async fn commit(
-        &self,
-        reference: &str,
+    pub fn commit<'a>(
+        &'a self,
+        reference: &'a str,
         mut commit: Commit,
         pause: bool,
-    ) -> Result<ImageId, FilesError> {
-        let _timer = metrics::RECORDED.container_actions.time("commit");
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        commit.check()?;
-        let record = container.record();
-        let parent = self.0.images.inspect(&record.image_id).map_err(|error| {
-            FilesError::Invalid(format!(
-                "the container's image is missing ({error}): pull it again, or use export and import"
-            ))
-        })?;
-        commit.parent = Some(parent.id.clone());
-        // Include the volumes that the container overrides with its own mounts.
-        commit
-            .config
-            .volumes
-            .0
-            .extend(parent.config.volumes.0.clone());
-        commit.container.clone_from(&record.id);
-        commit.container_image.clone_from(&record.config.image);
-        commit.created_by = record.process.command.join(" ");
-        let (comment, image_ref) = (
-            commit.comment.clone(),
-            commit.reference.clone().unwrap_or_default(),
-        );
-        run_to_completion(async move {
-            let _alone = container.committing.lock().await;
-            if pause {
-                engine.pause_for_commit(&container).await?;
-            }
-            let made = engine.make_image(Arc::clone(&container), commit).await;
-            engine.end_commit(&container).await;
-            let id = made?;
-            let image_id = id.to_string();
-            engine.0.emit(
-                &container,
-                ContainerAction::Commit {
-                    comment,
-                    image_id,
-                    image_ref,
-                },
+    ) -> BoxFuture<'a, Result<ImageId, FilesError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.container_actions.time("commit");
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            commit.check()?;
+            let record = container.record();
+            let parent = self.0.images.inspect(&record.image_id).map_err(|error| {
+                FilesError::Invalid(format!(
+                    "the container's image is missing ({error}): pull it again, or use export and import"
+                ))
+            })?;
+            commit.parent = Some(parent.id.clone());
+            // Include the volumes that the container overrides with its own mounts.
+            commit
+                .config
+                .volumes
+                .0
+                .extend(parent.config.volumes.0.clone());
+            commit.container.clone_from(&record.id);
+            commit.container_image.clone_from(&record.config.image);
+            commit.created_by = record.process.command.join(" ");
+            let (comment, image_ref) = (
+                commit.comment.clone(),
+                commit.reference.clone().unwrap_or_default(),
             );
-            Ok(id)
+            run_to_completion(async move {
+                let _alone = container.committing.lock().await;
+                if pause {
+                    engine.pause_for_commit(&container).await?;
+                }
+                let made = engine.make_image(Arc::clone(&container), commit).await;
+                engine.end_commit(&container).await;
+                let id = made?;
+                let image_id = id.to_string();
+                engine.0.emit(
+                    &container,
+                    ContainerAction::Commit {
+                        comment,
+                        image_id,
+                        image_ref,
+                    },
+                );
+                Ok(id)
+            })
+            .await
         })
-        .await
     }
 
     async fn make_image(

@@ -36,7 +36,7 @@ pub(super) struct Extraction<'a> {
 }
 
 impl Extraction<'_> {
-    pub(super) fn run(&self, tar: impl Read) -> Result<(), FilesError> {
+    pub(super) fn run(&self, tar: &mut dyn Read) -> Result<(), FilesError> {
         self.check_writable(&self.into.fd)?;
         let mut tar = images::tarball::open(tar).map_err(damaged)?;
         self.members(&mut tar)?;

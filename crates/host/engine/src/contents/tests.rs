@@ -24,7 +24,7 @@ fn pack(root: &Path, path: &str) -> Tar {
     )
 }
 
-fn unpack(root: &Path, tar: impl Read) -> Result<(), super::FilesError> {
+fn unpack(root: &Path, mut tar: impl Read) -> Result<(), super::FilesError> {
     let root = &Node::of_host(root)?.fd;
     let into = RequestedPath::new("c", "/")?.directory(root)?;
     Extraction {
@@ -35,7 +35,7 @@ fn unpack(root: &Path, tar: impl Read) -> Result<(), super::FilesError> {
         keep_kinds: false,
         is_volume: false,
     }
-    .run(tar)
+    .run(&mut tar)
 }
 
 fn two_directories() -> [tempfile::TempDir; 2] {

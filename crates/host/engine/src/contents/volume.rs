@@ -9,6 +9,7 @@ use super::{FilesError, TarStream, blocking};
 use crate::engine::Engine;
 use crate::files;
 use crate::volumes::{self, Volume};
+use futures_util::future::BoxFuture;
 use rustix::io::Errno;
 use sandbox::Owners;
 use std::collections::BTreeMap;
@@ -54,54 +55,60 @@ impl Engine {
     ///
     /// # Errors
     /// When the volume is missing, is backed by a device, or is being written.
-    pub async fn export_volume(&self, name: &str, live: bool) -> Result<TarStream, FilesError> {
-        let mut events = self.volume_events();
-        let volume = self.volume(name)?.volume;
-        refuse_device(&volume)?;
-        let writers = self.running_with(name, true);
-        if !live && !writers.is_empty() {
-            return Err(FilesError::Conflict(format!(
-                "volume {name} is being written by {}, so the archive would be no consistent backup: stop the writer first, or use --live",
-                writers.join(", ")
-            )));
-        }
-        if !live {
-            self.0.volumes.check_no_upload(name)?;
-        }
-        let tar = blocking(move || {
-            let root = Node::of_host(&volume.mountpoint).map_err(|error| {
-                io::Error::other(format!(
-                    "cannot read {}: {error}",
-                    volume.mountpoint.display()
-                ))
-            })?;
-            Ok(Tar::new(tree(b".", root)?, Owners::default(), &VOLUME_ATTRIBUTES).exact())
-        });
-        let (source, name) = (format!("volume {name}"), name.to_owned());
-        let check = move || loop {
-            let event = match events.try_recv() {
-                Ok(event) if event.name == name => event,
-                Ok(_) => continue,
-                Err(TryRecvError::Lagged(_)) if live => continue,
-                Err(TryRecvError::Lagged(_)) => {
+    pub fn export_volume<'a>(
+        &'a self,
+        name: &'a str,
+        live: bool,
+    ) -> BoxFuture<'a, Result<TarStream, FilesError>> {
+        Box::pin(async move {
+            let mut events = self.volume_events();
+            let volume = self.volume(name)?.volume;
+            refuse_device(&volume)?;
+            let writers = self.running_with(name, true);
+            if !live && !writers.is_empty() {
+                return Err(FilesError::Conflict(format!(
+                    "volume {name} is being written by {}, so the archive would be no consistent backup: stop the writer first, or use --live",
+                    writers.join(", ")
+                )));
+            }
+            if !live {
+                self.0.volumes.check_no_upload(name)?;
+            }
+            let tar = blocking(move || {
+                let root = Node::of_host(&volume.mountpoint).map_err(|error| {
+                    io::Error::other(format!(
+                        "cannot read {}: {error}",
+                        volume.mountpoint.display()
+                    ))
+                })?;
+                Ok(Tar::new(tree(b".", root)?, Owners::default(), &VOLUME_ATTRIBUTES).exact())
+            });
+            let (source, name) = (format!("volume {name}"), name.to_owned());
+            let check = move || loop {
+                let event = match events.try_recv() {
+                    Ok(event) if event.name == name => event,
+                    Ok(_) => continue,
+                    Err(TryRecvError::Lagged(_)) if live => continue,
+                    Err(TryRecvError::Lagged(_)) => {
+                        return Err(io::Error::other(
+                            "too many volumes changed to tell whether this one did",
+                        ));
+                    }
+                    Err(_) => return Ok(()),
+                };
+                if matches!(event.action, "destroy" | "import") {
                     return Err(io::Error::other(
-                        "too many volumes changed to tell whether this one did",
+                        "the volume was removed or replaced during the export",
                     ));
                 }
-                Err(_) => return Ok(()),
+                if !live && event.place.is_some_and(|(_, is_writable)| is_writable) {
+                    return Err(io::Error::other(
+                        "a container that writes to the volume started during the export",
+                    ));
+                }
             };
-            if matches!(event.action, "destroy" | "import") {
-                return Err(io::Error::other(
-                    "the volume was removed or replaced during the export",
-                ));
-            }
-            if !live && event.place.is_some_and(|(_, is_writable)| is_writable) {
-                return Err(io::Error::other(
-                    "a container that writes to the volume started during the export",
-                ));
-            }
-        };
-        Ok(stream(tar.await?, source, check))
+            Ok(stream(tar.await?, source, check))
+        })
     }
 
     /// Creates a volume from a tar, compressed or not, or replaces its content in one step.
@@ -113,7 +120,7 @@ impl Engine {
         &self,
         name: &str,
         how: VolumeImport,
-        tar: impl Read + Send + 'static,
+        mut tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
         let (engine, volume, force) = (self.clone(), name.to_owned(), how.force);
         let staging = blocking(move || {
@@ -128,7 +135,7 @@ impl Engine {
             let staging = Staging(engine.clone(), engine.0.paths.begin_import()?);
             engine.0.paths.check_beside_volumes(&staging.1)?;
             let old = engine.0.paths.volumes().join(&volume).join("_data");
-            unpack(tar, &staging.1.join("_data"), &old)?;
+            unpack(&mut tar, &staging.1.join("_data"), &old)?;
             Ok((staging, admitted))
         });
         let ((staging, admitted), name) = (staging.await?, name.to_owned());
@@ -175,7 +182,7 @@ fn refuse_device(volume: &Volume) -> Result<(), FilesError> {
 }
 
 /// Unpacks a tar into a new directory, durably. If it has no `./`, the directory gets the owner and mode of `old`.
-fn unpack(tar: impl Read, directory: &Path, old: &Path) -> Result<(), FilesError> {
+fn unpack(tar: &mut dyn Read, directory: &Path, old: &Path) -> Result<(), FilesError> {
     files::make_directory(directory, files::PUBLIC)?;
     match std::fs::metadata(old) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -10,6 +10,7 @@ use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::files;
 use crate::record::{ContainerRecord, Phase};
+use futures_util::future::BoxFuture;
 use model::task::BRIDGE_NETWORK;
 use std::sync::Arc;
 
@@ -18,33 +19,41 @@ impl Engine {
     ///
     /// # Errors
     /// When the container cannot be connected. Nothing is changed in that case.
-    pub async fn connect(
-        &self,
-        reference: &str,
+    pub fn connect<'a>(
+        &'a self,
+        reference: &'a str,
         endpoint: EndpointConfig,
-    ) -> Result<(), NetworkError> {
-        let _timer = metrics::RECORDED.network_actions.time("connect");
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        run_to_completion(async move {
-            let _busy = container.busy.lock().await;
-            engine.add_endpoint(&container, endpoint).await
+    ) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let _timer = metrics::RECORDED.network_actions.time("connect");
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            run_to_completion(async move {
+                let _busy = container.busy.lock().await;
+                engine.add_endpoint(&container, endpoint).await
+            })
+            .await
         })
-        .await
     }
 
     /// Disconnects a container from a network, even one that was removed.
     ///
     /// # Errors
     /// When the container is not connected to the network.
-    pub async fn disconnect(&self, reference: &str, network: &str) -> Result<(), NetworkError> {
-        let (engine, container) = (self.clone(), self.0.find(reference)?);
-        let found = self.networks().find(network);
-        let network = found.map_or(network.to_owned(), |found| found.name.clone());
-        run_to_completion(async move {
-            let _busy = container.busy.lock().await;
-            engine.remove_endpoint(&container, &network).await
+    pub fn disconnect<'a>(
+        &'a self,
+        reference: &'a str,
+        network: &'a str,
+    ) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            let found = self.networks().find(network);
+            let network = found.map_or(network.to_owned(), |found| found.name.clone());
+            run_to_completion(async move {
+                let _busy = container.busy.lock().await;
+                engine.remove_endpoint(&container, &network).await
+            })
+            .await
         })
-        .await
     }
 
     async fn add_endpoint(

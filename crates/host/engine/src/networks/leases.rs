@@ -61,13 +61,15 @@ impl Engine {
     }
 
     /// The known problems of cluster and local networks on this host.
-    pub async fn network_problems(&self) -> Vec<Problem> {
-        let mut problems = match self.cluster_networks() {
-            Some(cluster) => cluster.problems().await,
-            None => Vec::new(),
-        };
-        problems.extend(self.networks().problems().await);
-        problems
+    pub fn network_problems(&self) -> BoxFuture<'_, Vec<Problem>> {
+        Box::pin(async move {
+            let mut problems = match self.cluster_networks() {
+                Some(cluster) => cluster.problems().await,
+                None => Vec::new(),
+            };
+            problems.extend(self.networks().problems().await);
+            problems
+        })
     }
 
     /// The static addresses that running or stopped containers request on a local network.

@@ -6,6 +6,7 @@ use crate::container::Container;
 use crate::engine::Engine;
 use crate::events::ContainerAction;
 use crate::record::{ContainerView, Phase, State};
+use futures_util::future::BoxFuture;
 use model::Timestamp;
 use model::logs::LogOptions;
 use notation::keys::DetachKeys;
@@ -30,43 +31,46 @@ impl Engine {
     ///
     /// # Errors
     /// When the container is paused or restarting, or the detach keys are invalid.
-    pub async fn attach(
-        &self,
-        reference: &str,
-        options: &AttachOptions,
-    ) -> Result<Relay, StreamError> {
-        let keys = DetachKeys::parse(&options.detach_keys).map_err(StreamError::Invalid)?;
-        let container = self.0.find(reference)?;
-        let view = container.view();
-        if view.state.paused {
-            let text =
-                format!("container {reference} is paused, unpause the container before attach");
-            return Err(StreamError::Conflict(text));
-        }
-        if view.state.restarting {
-            let text =
-                format!("container {reference} is restarting, wait until the container is running");
-            return Err(StreamError::Conflict(text));
-        }
-        let mut relay = Relay::default();
-        if options.stream {
-            relay.live = Some(
-                self.attach_to_run(&container, view, options.wanted, keys)
-                    .await?,
-            );
-        }
-        if options.logs {
-            let since = relay.live.as_ref().map(|live| live.attachment.since);
-            let lines = LogOptions {
-                stdout: options.wanted.stdout,
-                stderr: options.wanted.stderr,
-                until: since.map(|at| Timestamp(at as i64)),
-                ..LogOptions::default()
-            };
-            relay.earlier = Some(self.log_batches(&container.id, &lines)?);
-        }
-        self.0.emit(&container, ContainerAction::Attach);
-        Ok(relay)
+    pub fn attach<'a>(
+        &'a self,
+        reference: &'a str,
+        options: &'a AttachOptions,
+    ) -> BoxFuture<'a, Result<Relay, StreamError>> {
+        Box::pin(async move {
+            let keys = DetachKeys::parse(&options.detach_keys).map_err(StreamError::Invalid)?;
+            let container = self.0.find(reference)?;
+            let view = container.view();
+            if view.state.paused {
+                let text =
+                    format!("container {reference} is paused, unpause the container before attach");
+                return Err(StreamError::Conflict(text));
+            }
+            if view.state.restarting {
+                let text = format!(
+                    "container {reference} is restarting, wait until the container is running"
+                );
+                return Err(StreamError::Conflict(text));
+            }
+            let mut relay = Relay::default();
+            if options.stream {
+                relay.live = Some(
+                    self.attach_to_run(&container, view, options.wanted, keys)
+                        .await?,
+                );
+            }
+            if options.logs {
+                let since = relay.live.as_ref().map(|live| live.attachment.since);
+                let lines = LogOptions {
+                    stdout: options.wanted.stdout,
+                    stderr: options.wanted.stderr,
+                    until: since.map(|at| Timestamp(at as i64)),
+                    ..LogOptions::default()
+                };
+                relay.earlier = Some(self.log_batches(&container.id, &lines)?);
+            }
+            self.0.emit(&container, ContainerAction::Attach);
+            Ok(relay)
+        })
     }
 
     async fn attach_to_run(
@@ -121,19 +125,25 @@ impl Engine {
     ///
     /// # Errors
     /// When it does not run.
-    pub async fn resize(&self, reference: &str, size: TerminalSize) -> Result<(), StreamError> {
-        let container = self.0.find(reference)?;
-        let state = container.view().state;
-        if state.phase != Phase::Running {
-            return Err(StreamError::not_running(&container.id));
-        }
-        self.0
-            .supervisor()
-            .resize(&container.id, Process::Run(state.run), size)
-            .await?;
-        let TerminalSize { height, width } = size;
-        self.0
-            .emit(&container, ContainerAction::Resize { height, width });
-        Ok(())
+    pub fn resize<'a>(
+        &'a self,
+        reference: &'a str,
+        size: TerminalSize,
+    ) -> BoxFuture<'a, Result<(), StreamError>> {
+        Box::pin(async move {
+            let container = self.0.find(reference)?;
+            let state = container.view().state;
+            if state.phase != Phase::Running {
+                return Err(StreamError::not_running(&container.id));
+            }
+            self.0
+                .supervisor()
+                .resize(&container.id, Process::Run(state.run), size)
+                .await?;
+            let TerminalSize { height, width } = size;
+            self.0
+                .emit(&container, ContainerAction::Resize { height, width });
+            Ok(())
+        })
     }
 }

@@ -7,6 +7,7 @@ use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::events::ContainerAction;
 use crate::record::{EXIT_UNKNOWN, Phase};
+use futures_util::future::BoxFuture;
 use notation::keys::DetachKeys;
 use sandbox::streams::{Process, Session};
 use sandbox::{ClientError, ExecError, ExecSpec};
@@ -78,65 +79,73 @@ impl Engine {
     ///
     /// # Errors
     /// When the container is not running, the exec was already started, or its command cannot be executed.
-    pub async fn start_exec(
-        &self,
-        id: &str,
+    pub fn start_exec<'a>(
+        &'a self,
+        id: &'a str,
         detach: bool,
         size: Option<TerminalSize>,
-    ) -> Result<Relay, StreamError> {
-        let exec = self.0.execs.get(id)?;
-        let container = self.enterable(&exec.container)?;
-        let attaches = !detach && exec.config.wanted != Wanted::default();
-        let lease = Arc::clone(&exec.lease).try_lock_owned().ok();
-        let phase = *exec.phase.borrow();
-        let started = |how| Err(StreamError::Started(format!("exec command {id} {how}")));
-        match phase {
-            ExecPhase::Created if lease.is_some() => {}
-            ExecPhase::Running { .. } if lease.is_some() && attaches => {}
-            ExecPhase::Ended { .. } => return started("has already run"),
-            _ => return started("is already running"),
-        }
-        let mut relay = Relay::default();
-        if attaches {
-            let live = self.attach_to_exec(&exec).await?;
-            relay.live = Some(LiveProcess { lease, ..live });
-        }
-        if phase == ExecPhase::Created {
-            exec.phase.send_replace(ExecPhase::Starting);
-            let spec = spec(&exec.config, attaches, size);
-            let engine = self.clone();
-            run_to_completion(async move { engine.launch_exec(&container, exec, spec).await })
-                .await?;
-        } else if let Some(size) = size {
-            self.resize_exec(id, size).await?;
-        }
-        Ok(relay)
+    ) -> BoxFuture<'a, Result<Relay, StreamError>> {
+        Box::pin(async move {
+            let exec = self.0.execs.get(id)?;
+            let container = self.enterable(&exec.container)?;
+            let attaches = !detach && exec.config.wanted != Wanted::default();
+            let lease = Arc::clone(&exec.lease).try_lock_owned().ok();
+            let phase = *exec.phase.borrow();
+            let started = |how| Err(StreamError::Started(format!("exec command {id} {how}")));
+            match phase {
+                ExecPhase::Created if lease.is_some() => {}
+                ExecPhase::Running { .. } if lease.is_some() && attaches => {}
+                ExecPhase::Ended { .. } => return started("has already run"),
+                _ => return started("is already running"),
+            }
+            let mut relay = Relay::default();
+            if attaches {
+                let live = self.attach_to_exec(&exec).await?;
+                relay.live = Some(LiveProcess { lease, ..live });
+            }
+            if phase == ExecPhase::Created {
+                exec.phase.send_replace(ExecPhase::Starting);
+                let spec = spec(&exec.config, attaches, size);
+                let engine = self.clone();
+                run_to_completion(async move { engine.launch_exec(&container, exec, spec).await })
+                    .await?;
+            } else if let Some(size) = size {
+                self.resize_exec(id, size).await?;
+            }
+            Ok(relay)
+        })
     }
 
     /// Resizes an exec's terminal. Succeeds if it has none, or no longer has one.
     ///
     /// # Errors
     /// When there is no such exec, or it is not started soon.
-    pub async fn resize_exec(&self, id: &str, size: TerminalSize) -> Result<(), StreamError> {
-        let exec = self.0.execs.get(id)?;
-        let mut phases = exec.phase.subscribe();
-        let started =
-            phases.wait_for(|phase| !matches!(phase, ExecPhase::Created | ExecPhase::Starting));
-        if tokio::time::timeout(START_PATIENCE, started).await.is_err() {
-            return Err(StreamError::Conflict(format!(
-                "exec command {id} is not started"
-            )));
-        }
-        let process = Process::Session(id.into());
-        match self
-            .0
-            .supervisor()
-            .resize(&exec.container, process, size)
-            .await
-        {
-            Ok(()) | Err(ClientError::Conflict(_) | ClientError::NotRunning(_)) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+    pub fn resize_exec<'a>(
+        &'a self,
+        id: &'a str,
+        size: TerminalSize,
+    ) -> BoxFuture<'a, Result<(), StreamError>> {
+        Box::pin(async move {
+            let exec = self.0.execs.get(id)?;
+            let mut phases = exec.phase.subscribe();
+            let started =
+                phases.wait_for(|phase| !matches!(phase, ExecPhase::Created | ExecPhase::Starting));
+            if tokio::time::timeout(START_PATIENCE, started).await.is_err() {
+                return Err(StreamError::Conflict(format!(
+                    "exec command {id} is not started"
+                )));
+            }
+            let process = Process::Session(id.into());
+            match self
+                .0
+                .supervisor()
+                .resize(&exec.container, process, size)
+                .await
+            {
+                Ok(()) | Err(ClientError::Conflict(_) | ClientError::NotRunning(_)) => Ok(()),
+                Err(error) => Err(error.into()),
+            }
+        })
     }
 
     /// Adopts the execs that earlier daemons started. Their containers must be adopted first.

@@ -7,6 +7,7 @@ use super::options::Options;
 use super::{AddressPool, Driver, LocalNetworks, Network, Pool, store};
 use crate::dns::Upstreams;
 use crate::kernel::{KernelError, Kind, Links, Mac, sysctl};
+use futures_util::future::BoxFuture;
 use ipnet::IpNet;
 use model::task::BRIDGE_NETWORK_ID;
 use std::net::IpAddr;
@@ -130,64 +131,66 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// Fails if the network is invalid, conflicts with another, or cannot be stored. Nothing changes in that case.
-    pub async fn create(&self, mut network: Network) -> Result<Arc<Network>> {
-        (network.id, network.created_at) = (store::new_id(), now());
-        let (ipv4, ipv6) = (network.ipv4, network.ipv6);
-        (network.pools, network.unused_pools) = std::mem::take(&mut network.pools)
-            .into_iter()
-            .partition(|pool| if pool.is_v4() { ipv4 } else { ipv6 });
-        let sizes = network.pools.extract_if(.., |pool| pool.is_only_a_size());
-        let sizes: Vec<Pool> = sizes.collect();
-        // Each size costs a search of the address pools.
-        if sizes.len() > usize::from(ipv4) + usize::from(ipv6) {
-            return Err(NetworkError::Invalid(
-                "too many subnets without an address: give one for each family, and name the others".into(),
-            ));
-        }
-        network.check()?;
-        if ipv6 && !sysctl::has_v6() {
-            return Err(NetworkError::Invalid(
-                "this host's kernel has no IPv6".into(),
-            ));
-        }
-        let _state = self.0.state.lock().await;
-        if self.named(&network.name).is_some() {
-            return Err(NetworkError::Conflict(format!(
-                "network with name {} already exists",
-                network.name
-            )));
-        }
-        let mut taken = self.subnets();
-        for pool in &network.pools {
-            if taken.iter().any(|other| overlap(other, &pool.subnet)) {
-                return Err(NetworkError::Forbidden(
-                    "invalid pool request: Pool overlaps with other one on this address space"
-                        .into(),
+    pub fn create(&self, mut network: Network) -> BoxFuture<'_, Result<Arc<Network>>> {
+        Box::pin(async move {
+            (network.id, network.created_at) = (store::new_id(), now());
+            let (ipv4, ipv6) = (network.ipv4, network.ipv6);
+            (network.pools, network.unused_pools) = std::mem::take(&mut network.pools)
+                .into_iter()
+                .partition(|pool| if pool.is_v4() { ipv4 } else { ipv6 });
+            let sizes = network.pools.extract_if(.., |pool| pool.is_only_a_size());
+            let sizes: Vec<Pool> = sizes.collect();
+            // Each size costs a search of the address pools.
+            if sizes.len() > usize::from(ipv4) + usize::from(ipv6) {
+                return Err(NetworkError::Invalid(
+                    "too many subnets without an address: give one for each family, and name the others".into(),
                 ));
             }
-            taken.push(*pool.subnet);
-        }
-        network.borrows_device = self.check_device(&network).await?;
-        self.check_addresses(&network).await?;
-        self.allocate_sizes(&mut network, &sizes).await?;
-        self.complete(&mut network, &[]).await?;
-        let options = Options::of(&network)?;
-        let is_closed = network.driver == Driver::Bridge && network.internal;
-        for pool in &mut network.pools {
-            pool.lacks_gateway =
-                is_closed && pool.gateway.is_none() && !options.is_gateway_of(pool);
-        }
-        let (path, stored) = (
-            store::file(&self.0.settings.data_dir, &network.id),
-            network.clone(),
-        );
-        self.0
-            .host
-            .run(move || store::save(&path, &stored, true))
-            .await??;
-        let network = self.put(network);
-        self.emit(network.event("create"));
-        Ok(network)
+            network.check()?;
+            if ipv6 && !sysctl::has_v6() {
+                return Err(NetworkError::Invalid(
+                    "this host's kernel has no IPv6".into(),
+                ));
+            }
+            let _state = self.0.state.lock().await;
+            if self.named(&network.name).is_some() {
+                return Err(NetworkError::Conflict(format!(
+                    "network with name {} already exists",
+                    network.name
+                )));
+            }
+            let mut taken = self.subnets();
+            for pool in &network.pools {
+                if taken.iter().any(|other| overlap(other, &pool.subnet)) {
+                    return Err(NetworkError::Forbidden(
+                        "invalid pool request: Pool overlaps with other one on this address space"
+                            .into(),
+                    ));
+                }
+                taken.push(*pool.subnet);
+            }
+            network.borrows_device = self.check_device(&network).await?;
+            self.check_addresses(&network).await?;
+            self.allocate_sizes(&mut network, &sizes).await?;
+            self.complete(&mut network, &[]).await?;
+            let options = Options::of(&network)?;
+            let is_closed = network.driver == Driver::Bridge && network.internal;
+            for pool in &mut network.pools {
+                pool.lacks_gateway =
+                    is_closed && pool.gateway.is_none() && !options.is_gateway_of(pool);
+            }
+            let (path, stored) = (
+                store::file(&self.0.settings.data_dir, &network.id),
+                network.clone(),
+            );
+            self.0
+                .host
+                .run(move || store::save(&path, &stored, true))
+                .await??;
+            let network = self.put(network);
+            self.emit(network.event("create"));
+            Ok(network)
+        })
     }
 
     /// Validates the network's device. Returns whether it already exists and was not created by Starling.
@@ -302,38 +305,40 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When it is predefined, or in use.
-    pub async fn remove(&self, id: &str) -> Result<()> {
-        let mut state = self.0.state.lock().await;
-        let network = self.get(id)?;
-        let name = &network.name;
-        if network.is_predefined() {
-            return Err(NetworkError::Forbidden(format!(
-                "{name} is a pre-defined network and cannot be removed"
-            )));
-        }
-        let users = state.endpoints_on(id);
-        let users: Vec<String> = users
-            .map(|(place, e)| format!("name:{:?} id:\"{:.12}\"", place.request.name, e.id))
-            .collect();
-        if !users.is_empty() {
-            return Err(NetworkError::Forbidden(format!(
-                "error while removing network: network {name} has active endpoints ({})",
-                users.join(", ")
-            )));
-        }
-        // Remove the file last: as long as it exists, the rest can be found.
-        let device = Options::of(&network)?.device;
-        if !network.borrows_device && self.other_network_on(&network, &device).is_none() {
-            self.delete_device(device).await?;
-        }
-        state.names.remove(id);
-        if state.active.remove(id) {
-            note(self.filter(&mut state).await);
-        }
-        let path = store::file(&self.0.settings.data_dir, id);
-        self.0.host.run(move || store::remove(&path)).await??;
-        self.shown().networks.remove(id);
-        self.emit(network.event("destroy"));
-        Ok(())
+    pub fn remove<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut state = self.0.state.lock().await;
+            let network = self.get(id)?;
+            let name = &network.name;
+            if network.is_predefined() {
+                return Err(NetworkError::Forbidden(format!(
+                    "{name} is a pre-defined network and cannot be removed"
+                )));
+            }
+            let users = state.endpoints_on(id);
+            let users: Vec<String> = users
+                .map(|(place, e)| format!("name:{:?} id:\"{:.12}\"", place.request.name, e.id))
+                .collect();
+            if !users.is_empty() {
+                return Err(NetworkError::Forbidden(format!(
+                    "error while removing network: network {name} has active endpoints ({})",
+                    users.join(", ")
+                )));
+            }
+            // Remove the file last: as long as it exists, the rest can be found.
+            let device = Options::of(&network)?.device;
+            if !network.borrows_device && self.other_network_on(&network, &device).is_none() {
+                self.delete_device(device).await?;
+            }
+            state.names.remove(id);
+            if state.active.remove(id) {
+                note(self.filter(&mut state).await);
+            }
+            let path = store::file(&self.0.settings.data_dir, id);
+            self.0.host.run(move || store::remove(&path)).await??;
+            self.shown().networks.remove(id);
+            self.emit(network.event("destroy"));
+            Ok(())
+        })
     }
 }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::kernel::{Link, Mac};
 use crate::plane::overlay_bridge;
+use futures_util::future::BoxFuture;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -42,61 +43,69 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When a network is missing, or an address or a port is in use. Nothing is left behind in that case.
-    pub async fn join(
+    pub fn join(
         &self,
         request: Request,
         mut networks: Vec<Joining>,
-    ) -> Result<Arc<NetworkSandbox>> {
-        let (container, id) = (request.container.clone(), store::new_id());
-        self.leave(&container).await;
-        let namespace = self.0.settings.run_dir.join(&id);
-        let place = NetworkSandbox {
-            id,
-            namespace,
-            request,
-            ..NetworkSandbox::default()
-        };
-        let inside = NamespaceHandle::make(&place.namespace).await;
-        let inside = inside.inspect_err(|_| self.sweep_later(place.clone()))?;
-        let mut sandbox = Sandbox {
-            place,
-            namespace: inside.namespace.clone(),
-            resolver: None,
-            held: Vec::new(),
-            fault: None,
-        };
-        networks.sort_by_key(|joining| Reverse(joining.config.priority));
-        let mut state = self.0.state.lock().await;
-        if state.sandbox(&sandbox.place.request.succeeds).is_ok() {
-            sandbox.place.duty = Duty::Waiting;
-        }
-        state.sandboxes.insert(container.clone(), sandbox);
-        let joined = self.extend(&mut state, &container, networks, &inside).await;
-        if joined.is_err() {
-            self.vacate(&mut state, &container).await;
-        }
-        joined
+    ) -> BoxFuture<'_, Result<Arc<NetworkSandbox>>> {
+        Box::pin(async move {
+            let (container, id) = (request.container.clone(), store::new_id());
+            self.leave(&container).await;
+            let namespace = self.0.settings.run_dir.join(&id);
+            let place = NetworkSandbox {
+                id,
+                namespace,
+                request,
+                ..NetworkSandbox::default()
+            };
+            let inside = NamespaceHandle::make(&place.namespace).await;
+            let inside = inside.inspect_err(|_| self.sweep_later(place.clone()))?;
+            let mut sandbox = Sandbox {
+                place,
+                namespace: inside.namespace.clone(),
+                resolver: None,
+                held: Vec::new(),
+                fault: None,
+            };
+            networks.sort_by_key(|joining| Reverse(joining.config.priority));
+            let mut state = self.0.state.lock().await;
+            if state.sandbox(&sandbox.place.request.succeeds).is_ok() {
+                sandbox.place.duty = Duty::Waiting;
+            }
+            state.sandboxes.insert(container.clone(), sandbox);
+            let joined = self.extend(&mut state, &container, networks, &inside).await;
+            if joined.is_err() {
+                self.vacate(&mut state, &container).await;
+            }
+            joined
+        })
     }
 
     /// Connects a running container to another network.
     ///
     /// # Errors
     /// Fails if the container cannot be connected. It is left unchanged in that case.
-    pub async fn connect(&self, container: &str, joining: Joining) -> Result<Arc<NetworkSandbox>> {
-        let mut state = self.0.state.lock().await;
-        let sandbox = state.sandbox(container)?;
-        let old = sandbox.place.endpoints.clone();
-        let inside = NamespaceHandle::of(sandbox.namespace.clone()).await?;
-        let joined = self
-            .extend(&mut state, container, vec![joining], &inside)
-            .await;
-        if joined.is_err() {
-            note(
-                self.reduce(&mut state, container, |e| !old.contains(e))
-                    .await,
-            );
-        }
-        joined
+    pub fn connect<'a>(
+        &'a self,
+        container: &'a str,
+        joining: Joining,
+    ) -> BoxFuture<'a, Result<Arc<NetworkSandbox>>> {
+        Box::pin(async move {
+            let mut state = self.0.state.lock().await;
+            let sandbox = state.sandbox(container)?;
+            let old = sandbox.place.endpoints.clone();
+            let inside = NamespaceHandle::of(sandbox.namespace.clone()).await?;
+            let joined = self
+                .extend(&mut state, container, vec![joining], &inside)
+                .await;
+            if joined.is_err() {
+                note(
+                    self.reduce(&mut state, container, |e| !old.contains(e))
+                        .await,
+                );
+            }
+            joined
+        })
     }
 
     /// Adds endpoints, if any, and updates everything that depends on the container's endpoints.

@@ -4,6 +4,7 @@ use super::error::{Result, note};
 use super::veths::NamespaceHandle;
 use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State, store};
 use crate::kernel::Namespace;
+use futures_util::future::BoxFuture;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +15,19 @@ const LINGER: Duration = Duration::from_secs(1);
 
 impl LocalNetworks {
     /// Disconnects an exited container from its networks, and returns its last network state.
-    pub async fn leave(&self, container: &str) -> Option<Arc<NetworkSandbox>> {
-        self.place(container)?;
-        let mut state = self.0.state.lock().await;
-        let place = self.shown().places.remove(container)?;
-        self.promote_successor(&mut state, container).await;
-        self.vacate(&mut state, container).await;
-        self.reinstate(&mut state, &place.request.succeeds).await;
-        for endpoint in place.endpoints() {
-            self.emit(endpoint.event("disconnect", container));
-        }
-        Some(place)
+    pub fn leave<'a>(&'a self, container: &'a str) -> BoxFuture<'a, Option<Arc<NetworkSandbox>>> {
+        Box::pin(async move {
+            self.place(container)?;
+            let mut state = self.0.state.lock().await;
+            let place = self.shown().places.remove(container)?;
+            self.promote_successor(&mut state, container).await;
+            self.vacate(&mut state, container).await;
+            self.reinstate(&mut state, &place.request.succeeds).await;
+            for endpoint in place.endpoints() {
+                self.emit(endpoint.event("disconnect", container));
+            }
+            Some(place)
+        })
     }
 
     pub(super) async fn vacate(&self, state: &mut State, container: &str) {
@@ -76,17 +79,19 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// When the container has exited, or a kernel operation fails.
-    pub async fn disconnect(
-        &self,
-        container: &str,
-        endpoint: &Endpoint,
-    ) -> Result<Arc<NetworkSandbox>> {
-        let mut state = self.0.state.lock().await;
-        let place = self
-            .reduce(&mut state, container, |e| e.id == endpoint.id)
-            .await?;
-        self.emit(endpoint.event("disconnect", container));
-        Ok(place)
+    pub fn disconnect<'a>(
+        &'a self,
+        container: &'a str,
+        endpoint: &'a Endpoint,
+    ) -> BoxFuture<'a, Result<Arc<NetworkSandbox>>> {
+        Box::pin(async move {
+            let mut state = self.0.state.lock().await;
+            let place = self
+                .reduce(&mut state, container, |e| e.id == endpoint.id)
+                .await?;
+            self.emit(endpoint.event("disconnect", container));
+            Ok(place)
+        })
     }
 
     /// Removes endpoints, and moves routes and ports to the remaining ones.

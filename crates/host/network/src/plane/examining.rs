@@ -4,6 +4,7 @@ use super::{DataPlane, PlaneError};
 use crate::doctor;
 use crate::kernel::Namespace;
 use crate::secure::address_of;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use model::TaskId;
 use model::doctor::{Decrypted, Examination, Heard, Tunnels};
@@ -28,29 +29,34 @@ impl DataPlane {
     ///
     /// # Errors
     /// Fails if this host cannot set up tunnels.
-    pub async fn try_tunnels(&self, examination: &Examination) -> Result<Tunnels, PlaneError> {
-        let (own, start) = (self.0.tunnels()?.address, Instant::now());
-        {
-            let mut state = self.0.state.lock().await;
-            state.examination = Some(examination.clone());
-            // An nftables failure is reported as a problem.
-            let _ = self.0.filter(&mut state).await;
-        }
-        let tunnels = doctor::try_tunnels(&self.0.host, own, examination, start).await;
-        // Clean up in the background, so that the result does not wait for other work.
-        let plane = self.clone();
-        let number = examination.number;
-        isolation::plain::spawn(async move {
-            let mut state = plane.0.state.lock().await;
-            if state
-                .examination
-                .take_if(|last| last.number == number)
-                .is_some()
+    pub fn try_tunnels<'a>(
+        &'a self,
+        examination: &'a Examination,
+    ) -> BoxFuture<'a, Result<Tunnels, PlaneError>> {
+        Box::pin(async move {
+            let (own, start) = (self.0.tunnels()?.address, Instant::now());
             {
-                let _ = plane.0.filter(&mut state).await;
+                let mut state = self.0.state.lock().await;
+                state.examination = Some(examination.clone());
+                // An nftables failure is reported as a problem.
+                let _ = self.0.filter(&mut state).await;
             }
-        });
-        tunnels
+            let tunnels = doctor::try_tunnels(&self.0.host, own, examination, start).await;
+            // Clean up in the background, so that the result does not wait for other work.
+            let plane = self.clone();
+            let number = examination.number;
+            isolation::plain::spawn(async move {
+                let mut state = plane.0.state.lock().await;
+                if state
+                    .examination
+                    .take_if(|last| last.number == number)
+                    .is_some()
+                {
+                    let _ = plane.0.filter(&mut state).await;
+                }
+            });
+            tunnels
+        })
     }
 
     /// Exchanges probes inside the encrypted tunnels with the hosts that are doing the same. Decrypted packets pass the

@@ -42,6 +42,7 @@ pub use user_port::{UserPort, fingerprint};
 
 use crate::announce::Hint;
 use backoff::Backoff;
+use futures_util::future::BoxFuture;
 use isolation::Mutex;
 use local_node::LocalNode;
 use manager::Connector;
@@ -381,16 +382,18 @@ impl Swarm {
 
     /// Stops the node; call this after the agent has stopped. A leader steps down, and the Raft log is closed.
     /// [`Swarm::open`] restores the node.
-    pub async fn shutdown(&self) {
-        let _turn = self.inner.changing.lock().await;
-        let local_node = self.inner.phase.borrow().local_node();
-        if let Some(local_node) = local_node {
-            if let Some(manager) = &local_node.manager {
-                manager.raft().step_down().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _turn = self.inner.changing.lock().await;
+            let local_node = self.inner.phase.borrow().local_node();
+            if let Some(local_node) = local_node {
+                if let Some(manager) = &local_node.manager {
+                    manager.raft().step_down().await;
+                }
+                local_node.stop().await;
             }
-            local_node.stop().await;
-        }
-        self.inner.phase.send_replace(Phase::Outside);
+            self.inner.phase.send_replace(Phase::Outside);
+        })
     }
 }
 

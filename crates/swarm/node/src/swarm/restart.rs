@@ -5,6 +5,7 @@ use super::state::{self, State};
 use super::transition::Transition;
 use super::{Inner, Phase, Swarm, SwarmConfig, SwarmError, ca_client};
 use backoff::Backoff;
+use futures_util::future::BoxFuture;
 use isolation::Mutex;
 use lifecycle::Cause;
 use model::Role;
@@ -94,33 +95,35 @@ impl Found {
 impl Swarm {
     /// Restores this node's previous swarm membership, if any. If that fails (for example, a manager's port is in use),
     /// the node is in [`LocalState::Error`] and retries; its agent can work meanwhile.
-    pub async fn open(config: SwarmConfig) -> Swarm {
-        let swarm = Swarm {
-            inner: Arc::new(Inner {
-                config,
-                changing: Mutex::new(()),
-                phase: watch::Sender::default(),
-                membership: watch::Sender::default(),
-                role: watch::Sender::default(),
-                fingerprint: watch::Sender::default(),
-                key_unread: watch::Sender::default(),
-                held_back: Lock::default(),
-                user_port_error: Lock::default(),
-                peer_port_problem: Lock::default(),
-                backoff: Lock::new(Backoff::new(RETRY, RETRY_MAX)),
-            }),
-        };
-        isolation::plain::spawn(swarm.clone().follow_role());
-        {
-            let _turn = swarm.inner.changing.lock().await;
-            let mut found = None;
-            if let Err(error) = swarm.start(&mut found).await {
-                tracing::error!(%error, "cannot restore the swarm membership");
-                swarm.try_later(error.to_string(), None, found);
+    pub fn open(config: SwarmConfig) -> BoxFuture<'static, Swarm> {
+        Box::pin(async move {
+            let swarm = Swarm {
+                inner: Arc::new(Inner {
+                    config,
+                    changing: Mutex::new(()),
+                    phase: watch::Sender::default(),
+                    membership: watch::Sender::default(),
+                    role: watch::Sender::default(),
+                    fingerprint: watch::Sender::default(),
+                    key_unread: watch::Sender::default(),
+                    held_back: Lock::default(),
+                    user_port_error: Lock::default(),
+                    peer_port_problem: Lock::default(),
+                    backoff: Lock::new(Backoff::new(RETRY, RETRY_MAX)),
+                }),
+            };
+            isolation::plain::spawn(swarm.clone().follow_role());
+            {
+                let _turn = swarm.inner.changing.lock().await;
+                let mut found = None;
+                if let Err(error) = swarm.start(&mut found).await {
+                    tracing::error!(%error, "cannot restore the swarm membership");
+                    swarm.try_later(error.to_string(), None, found);
+                }
             }
-        }
-        swarm.await_first_attempt().await;
-        swarm
+            swarm.await_first_attempt().await;
+            swarm
+        })
     }
 
     /// Reports an error for a node that cannot start now, and retries in the background. `left` is the previous
