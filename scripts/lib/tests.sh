@@ -8,7 +8,7 @@ same_features="-p starling -p test-support"
 
 # From here on, clippy compiles the workspace's crates. A separate `cargo clippy` would analyse them and all their
 # dependencies a second time. Clippy leaves out some of the compiler's optimizations, so this is not for benchmarks.
-compile_with_clippy() { export RUSTC_WORKSPACE_WRAPPER=clippy-driver; }
+compile_with_clippy() { export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/lib/clippy-wrapper; }
 
 # build_without_warnings CARGO-ARGUMENTS...  Cargo repeats the warnings of crates that it does not build again.
 build_without_warnings() {
