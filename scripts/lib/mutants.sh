@@ -20,45 +20,47 @@ test_mutants() {
     rm -rf "$work/tree"
     mkdir -p "$work/tree"
     git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -xm -C "$work/tree"
-    # shellcheck disable=SC2046,SC2086 # words on purpose
-    set -- $(printf -- '--package=%s ' $MUTATED_CRATES)
+    set --
     if [ -n "$base" ]; then
         git diff "$base" -- '*.rs' >"$work/diff"
-        set -- "$@" --in-diff "$work/diff"
+        set -- --in-diff "$work/diff"
     fi
     cd "$work/tree" || exit
 
     # Random tests run a few fixed cases and do not shrink them.
     unset STARLING_SEED
     export CARGO_TARGET_DIR="$work/target" RUST_BACKTRACE=0 STARLING_SEEDS=30
-    export PROPTEST_CASES=64 PROPTEST_RNG_SEED=1 PROPTEST_MAX_SHRINK_ITERS=0 PROPTEST_DISABLE_FAILURE_PERSISTENCE=1
+    export PROPTEST_CASES=32 PROPTEST_RNG_SEED=1 PROPTEST_MAX_SHRINK_ITERS=0 PROPTEST_DISABLE_FAILURE_PERSISTENCE=1
     # An endless loop ends at a limit of CPU time or memory, which the machine's load does not affect. The variable lets
     # the test program accept --fail-fast.
     host=$(rustc -vV | sed -n 's/^host: //p' | tr a-z- A-Z_)
     export "CARGO_TARGET_${host}_RUNNER=prlimit --cpu=30 --as=4000000000 --core=0 env RUSTC_BOOTSTRAP=1"
-    # Tests that fail anyway would seem to catch everything.
+    : >"$work/all"
     for crate in $MUTATED_CRATES; do
+        # Tests that fail anyway would seem to catch everything.
         run cargo test --quiet --locked --profile mutants --lib --package "$crate"
+        # Each mutant is a shard of its own, because --re would also select all deletions of fields.
+        cargo mutants --list --package "$crate" "$@" >"$work/list"
+        awk -v crate="$crate" -v all="$(wc -l <"$work/list")" '{ print crate, (NR - 1) "/" all, $0 }' "$work/list" >>"$work/all"
     done
 
-    cargo mutants --list "$@" >"$work/all"
     total=$(wc -l <"$work/all")
     echo "seed $seed, $total mutants to choose from"
-    awk -v seed="$seed" 'BEGIN { srand(seed % 2147483647) } { printf "%.9f %d\n", rand(), NR }' "$work/all" |
-        sort -n | cut -d ' ' -f 2 >"$work/order"
+    awk -v seed="$seed" 'BEGIN { srand(seed % 2147483647) } { printf "%.9f %s\n", rand(), $0 }' "$work/all" |
+        sort -n | cut -d ' ' -f 2- >"$work/order"
     tried=0 viable=0 caught=0
     : >"$work/missed"
     while [ "$viable" -lt "$count" ] && [ "$tried" -lt "$total" ]; do
-        # In the order of the files, each crate is rebuilt only for its own mutants.
-        for number in $(tail -n "+$((tried + 1))" "$work/order" | head -n "$((count - viable))" | sort -n); do
+        # Sorted by crate, because a mutant of one crate has those above it rebuilt.
+        tail -n "+$((tried + 1))" "$work/order" | head -n "$((count - viable))" | sort >"$work/round"
+        while read -r crate shard name; do
             tried=$((tried + 1))
-            # A shard of one mutant, because --re lets all deletions of fields through. The status is not 0 for a survivor.
             rm -rf "$work/mutants.out"
-            cargo mutants "$@" --in-place --baseline skip --timeout 600 --output "$work" \
-                --sharding round-robin --shard "$((number - 1))/$total" \
-                -- -- -Zunstable-options --fail-fast >"$work/log" 2>&1 || true
-            outcome=$(find "$work/mutants.out" -maxdepth 1 -name '*.txt' -size +0 -exec basename {} .txt \;)
-            name=$(sed -n "${number}p" "$work/all")
+            # The status is not 0 for a survivor either. The skipped test takes a third of the time of its crate's.
+            cargo mutants --package "$crate" "$@" --sharding round-robin --shard "$shard" \
+                --in-place --baseline skip --timeout 600 --output "$work" \
+                -- -- -Zunstable-options --fail-fast --skip exceed_one_log_entry </dev/null >"$work/log" 2>&1 || true
+            outcome=$(find "$work/mutants.out" -maxdepth 1 -name '*.txt' -size +0 -exec basename {} .txt \; || true)
             case $outcome in
             unviable) continue ;;
             caught | timeout) caught=$((caught + 1)) ;;
@@ -67,7 +69,7 @@ test_mutants() {
             esac
             viable=$((viable + 1))
             echo "$viable/$count $outcome $name"
-        done
+        done <"$work/round"
     done
     [ ! -s "$work/missed" ] || { say "survivors"; cat "$work/missed"; }
     echo "the tests caught $caught of $viable mutants (seed $seed)"

@@ -441,3 +441,23 @@ fn a_task_that_is_placed_during_a_release_gets_a_new_claim() {
     assert_eq!(claim.state, ClaimState::New);
     assert_eq!(task.unwrap().placed_on(), Some(&claim.node));
 }
+
+#[test]
+fn a_claim_on_the_same_node_gets_another_mark_only_if_that_is_asked_for() {
+    let mut h = Harness::new(&["a"]);
+    h.set_volume_claims(true).unwrap();
+    for (mark, replace, kept) in [
+        ("one", false, "one"),
+        ("two", false, "one"),
+        ("two", true, "two"),
+    ] {
+        h.execute(Write::ClaimVolume {
+            volume: "data".into(),
+            node: "a".into(),
+            mark: mark.into(),
+            replace,
+        })
+        .unwrap();
+        assert_eq!(h.store.claim("data").unwrap().task.as_str(), kept);
+    }
+}

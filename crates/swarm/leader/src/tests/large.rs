@@ -154,3 +154,22 @@ fn only_the_progress_of_a_lone_task_outside_of_an_update_may_be_looked_at_later(
     h.settle();
     assert!(!is_plain(&h, DesiredState::Running, [Assigned, Running]));
 }
+
+#[test]
+fn a_change_that_concerns_many_services_is_worked_off_in_passes_with_pauses() {
+    let mut h = Harness::new(&[]);
+    h.step(Input::LostLeadership);
+    let create = |n: u32| Change::CreateService {
+        id: n.to_string().into(),
+        spec: replicated(&n.to_string(), 0).into(),
+    };
+    h.apply((0..1500).map(create).collect());
+    h.step(Input::BecameLeader);
+    let mut passes = 0;
+    while let Some(at) = h.leader.loop_state.backlog.due() {
+        assert!(passes < 3 && h.wake == Some(at));
+        (h.now, passes) = (at, passes + 1);
+        h.step(Input::Tick);
+    }
+    assert!(passes > 0);
+}

@@ -199,7 +199,6 @@ fn only_what_may_allow_a_move_makes_the_leader_look_again() {
 #[test]
 fn a_service_with_a_task_that_does_not_run_is_left_alone() {
     let (mut h, services) = crowded(1, true);
-    let before = h.running(&services[0]);
     h.update(
         &services[0],
         ServiceSpec {
@@ -215,5 +214,5 @@ fn a_service_with_a_task_that_does_not_run_is_left_alone() {
         .states
         .extend(agent.tasks.keys().map(|id| (id.clone(), TaskState::Failed)));
     h.advance(Duration::from_secs(35));
-    assert_eq!(h.running(&services[0]), before);
+    assert!(h.store.tasks().all(|task| task.replace.is_none()));
 }

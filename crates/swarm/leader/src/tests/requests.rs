@@ -332,3 +332,18 @@ fn requests_that_cannot_have_an_effect_say_why() {
         assert!(said.contains(why), "{said}");
     }
 }
+
+#[test]
+fn the_leader_asks_to_be_woken_for_a_restart_delay() {
+    let mut h = Harness::new(&["a"]);
+    h.agents.get_mut("a").unwrap().fails = true;
+    let delay = Duration::from_millis(300);
+    let restart = model::task::RestartPolicy {
+        delay: Some(delay),
+        ..Default::default()
+    };
+    h.start(changed(&replicated("web", 1), |it| {
+        it.restart = Some(restart)
+    }));
+    assert_eq!(h.wake, Some(h.now + delay));
+}

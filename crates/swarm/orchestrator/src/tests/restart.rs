@@ -310,6 +310,12 @@ fn a_wait_is_called_a_back_off_from_the_fourth_restart_on_and_ends_on_time() {
         let reason = |at| waiting_reason(&task, at).unwrap();
         assert_eq!(reason(world.now).contains("back-off"), is_back_off);
         assert!(!reason(task.start_after.unwrap()).starts_with("restart in"));
+        let waits_for = |task, at| crate::waits_for(&world.store, task, at);
+        assert_eq!(
+            waits_for(&task, world.now),
+            Some(model::reason::Reason::RestartDelay)
+        );
+        assert_eq!(waits_for(&task, task.start_after.unwrap()), None);
         world.advance(10 * SECOND);
     }
 }

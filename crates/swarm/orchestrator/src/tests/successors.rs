@@ -164,8 +164,16 @@ fn a_successor_whose_restart_delay_has_passed_takes_over() {
     });
     world.update(|s| image(s, "unfit"));
     world.behaviours.remove("unfit");
-    world.settle();
+    // The second attempt has failed too, so the third is prepared after five seconds and due after ten.
+    world.advance(9 * SECOND);
     assert_eq!(world.live(1).spec.container.image, "good");
-    world.advance(10 * SECOND);
+    world.advance(SECOND);
     assert_eq!(world.live(1).spec.container.image, "unfit");
+}
+
+#[test]
+fn a_start_first_drain_replaces_a_successor_that_would_wait_for_the_stop() {
+    let mut world = preparing();
+    world.drain("n1", 1, UpdateOrder::StartFirst);
+    world.check("1:running,assigned(shutdown),assigned(running)");
 }

@@ -309,3 +309,16 @@ fn a_count_of_zero_and_a_port_that_is_chosen_later_exclude_no_node() {
     fixture.service("web", "gpu=0 port=0", 1..=2);
     fixture.check("web", "1: a\n2: a");
 }
+
+#[test]
+fn a_decision_that_is_exactly_full_postpones_nothing() {
+    let mut fixture = Fixture::new("a");
+    fixture.service("web", "", 1..=2);
+    let decision = fixture.decide(
+        &Dirty::everything(),
+        Limits {
+            changes_per_decision: 2,
+        },
+    );
+    assert_eq!((decision.changes.len(), decision.postponed.len()), (2, 0));
+}

@@ -43,12 +43,13 @@ fn an_unknown_service_is_made_from_its_task_under_a_name_that_is_free() {
         let (mut h, (mut has, status)) = restored(replicated(&"x".repeat(63), 1));
         (has.service, has.slot, has.desired) = ("0123456789".into(), slot, desired);
         has.service_labels = Arc::new([("tier".into(), "1".into())].into());
+        let labels = has.service_labels.clone();
         let task = h.adopt(&(has, status));
         let spec = &h.service(&task.service).spec;
         assert_eq!(spec.name, "x".repeat(54) + "-01234567");
         assert_eq!(
             (&spec.mode, &spec.labels, &spec.endpoint),
-            (&mode, &*task.service_labels, &task.endpoint)
+            (&mode, &*labels, &task.endpoint)
         );
     }
 }
