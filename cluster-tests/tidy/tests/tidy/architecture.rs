@@ -147,6 +147,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "notation",
             "client",
             "console",
             "commands",

@@ -55,7 +55,10 @@ fn each_guide_and_the_performance_page_are_short() {
 #[test]
 fn the_index_lists_every_page() {
     let index = std::fs::read_to_string(root().join("docs/SUMMARY.md")).expect("an index");
-    for (path, _) in pages() {
+    let mut pages = pages();
+    // These have a generated index, which scripts/manual adds to the site's.
+    pages.retain(|(path, _)| !path.starts_with("reference/commands"));
+    for (path, _) in pages {
         let link = format!("]({})", path.display());
         assert!(
             path.ends_with("SUMMARY.md") || index.contains(&link),
