@@ -164,10 +164,18 @@ impl Switch {
     pub(super) fn unplug(&self, host: &str) -> Result<()> {
         in_network(&self.namespace, || {
             netlink(async |handle| {
-                if let Ok(link) = index(&handle, &port(host)).await {
-                    handle.link().del(link).execute().await?;
+                let Ok(link) = index(&handle, &port(host)).await else {
+                    return Ok(());
+                };
+                match handle.link().del(link).execute().await {
+                    // The kernel removes the port by itself, some time after the host's last process has ended.
+                    Err(rtnetlink::Error::NetlinkError(error))
+                        if error.raw_code() == -(nix::errno::Errno::ENODEV as i32) =>
+                    {
+                        Ok(())
+                    }
+                    removed => Ok(removed?),
                 }
-                Ok(())
             })
         })
         .with_context(|| format!("cannot remove the port of host {host}"))
