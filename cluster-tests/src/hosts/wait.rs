@@ -4,8 +4,9 @@ use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use test_support::poll_pause;
 
-/// The poll interval: short compared to the times that tests measure, long compared to the cost of one poll.
+/// The first poll interval: short compared to the times that tests measure, long compared to the cost of one poll.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Calls `look` until it returns `Ok`, for at most `limit`. An `Err` describes what was seen instead; the last one is
@@ -25,7 +26,7 @@ pub fn eventually<T, E: Display>(
                     start.elapsed().as_secs_f64()
                 )
             }
-            Err(_) => std::thread::sleep(LOOK_EVERY),
+            Err(_) => std::thread::sleep(poll_pause(start.elapsed()).max(LOOK_EVERY)),
         }
     }
 }

@@ -11,4 +11,4 @@ pub use fuzz::fuzz;
 pub use output::Output;
 pub use prerequisite::{not_checked, released};
 pub use speed::expect_within;
-pub use wait::{DEADLINE, eventually, eventually_some, in_time};
+pub use wait::{DEADLINE, eventually, eventually_some, in_time, poll_pause};
