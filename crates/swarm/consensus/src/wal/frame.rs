@@ -96,9 +96,20 @@ fn whole(seed: u32, buffer: &[u8], at: usize) -> Option<IntactFrame> {
 /// reached the disk: no crash explains it.
 pub(crate) fn find_after(seed: u32, buffer: &[u8], at: usize) -> Option<usize> {
     let first = (at + 1).next_multiple_of(ALIGN);
-    (first..buffer.len())
+    // A frame's length is never zero, so none starts in the zeros at the end.
+    (first..len_without_zeros(buffer))
         .step_by(ALIGN)
         .find(|&offset| whole(seed, buffer, offset).is_some())
+}
+
+/// The length of `buffer` without the zeros at its end. Compares whole blocks, because most of a new segment is zeros.
+pub(crate) fn len_without_zeros(mut buffer: &[u8]) -> usize {
+    static ZEROS: [u8; 1024] = [0; 1024];
+    while let Some(rest) = buffer.strip_suffix(ZEROS.as_slice()) {
+        buffer = rest;
+    }
+    let last = buffer.iter().rposition(|byte| *byte != 0);
+    last.map_or(0, |last| last + 1)
 }
 
 fn checksum(seed: u32, len: &[u8], rest: &[u8]) -> u32 {
@@ -155,5 +166,15 @@ mod tests {
         buffer.extend(encode(seed, b"x"));
         assert_eq!(find_after(seed, &buffer, 0), Some(64));
         assert_eq!(find_after(seed, &buffer, 64), None);
+    }
+
+    #[test]
+    fn only_the_zeros_at_the_end_are_left_out() {
+        let mut buffer = vec![0; 3000];
+        assert_eq!(len_without_zeros(&buffer), 0);
+        for last in [0, 951, 952, 1975, 1976, 2999] {
+            buffer[last] = 1;
+            assert_eq!(len_without_zeros(&buffer), last + 1);
+        }
     }
 }

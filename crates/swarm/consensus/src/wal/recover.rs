@@ -230,11 +230,11 @@ impl Reader<'_> {
         newest: usize,
         at: usize,
     ) -> Result<(), StartError> {
-        let torn = buffer[at..].iter().rposition(|byte| *byte != 0);
+        let torn = frame::len_without_zeros(&buffer[at..]);
         let mut tail = buffer[newest..at].to_vec();
-        if let Some(dirty) = torn {
+        if torn > 0 {
             tracing::warn!(path = %self.path.display(), offset = at, "discarding a write that the last shutdown interrupted");
-            tail.resize(tail.len() + dirty + 1, 0);
+            tail.resize(tail.len() + torn, 0);
         }
         file.write_all_at(&tail, newest as u64)
             .map_err(io_error("write", &self.path))?;
