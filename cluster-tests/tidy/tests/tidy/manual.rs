@@ -72,6 +72,9 @@ fn the_index_lists_every_page() {
 fn pages_that_the_source_names_exist() {
     let mut wrong = Vec::new();
     for (path, content) in sources() {
+        if !content.contains("docs/") {
+            continue;
+        }
         let names = content.split(|c: char| !c.is_alphanumeric() && !"/._-".contains(c));
         for name in names.map(|name| name.trim_matches(['.', '/'])) {
             if name.starts_with("docs/") && name.ends_with(".md") && !root().join(name).exists() {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use serde_json::Value;
 
@@ -25,6 +26,11 @@ pub(crate) fn root() -> &'static Path {
 
 /// `cargo metadata` for the platform that we ship on, with the locked versions.
 pub(crate) fn metadata() -> Value {
+    static METADATA: OnceLock<Value> = OnceLock::new();
+    METADATA.get_or_init(read_metadata).clone()
+}
+
+fn read_metadata() -> Value {
     let output = Command::new(env!("CARGO"))
         .args([
             "metadata",
@@ -72,6 +78,11 @@ pub(crate) fn directory(package: &Value) -> &Path {
 
 /// All files of the repository's own text, with their content.
 pub(crate) fn sources() -> Vec<(PathBuf, String)> {
+    static SOURCES: OnceLock<Vec<(PathBuf, String)>> = OnceLock::new();
+    SOURCES.get_or_init(read_sources).clone()
+}
+
+fn read_sources() -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     for top in [
         "crates",
