@@ -16,6 +16,7 @@ use super::daemon::{Daemon, helper};
 use super::host::{Harness, Host};
 use super::image;
 use super::keeper::{Keeper, cgroup_of, claim_dir, sweep, take_down_kept};
+use super::process::{OWN_GROUP, Process};
 use super::switch::{Switch, in_network};
 use super::wait::eventually;
 
@@ -247,6 +248,13 @@ impl Cluster {
     /// Where the hosts' directories are.
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// The processes of the containers of all hosts, found in one search.
+    pub fn container_processes(&self) -> Vec<Process> {
+        let mut all = Process::under(&cgroup_of(&self.dir));
+        all.retain(|process| process.group != OWN_GROUP);
+        all
     }
 
     /// Starts every host that is down, all at once, and waits until each answers.

@@ -106,8 +106,13 @@ fn clusters() -> Result<Vec<PathBuf>> {
 pub(super) fn take_down(dir: &Path) -> Result<()> {
     // Repeat until none is left, because a process may fork just before it is killed.
     let cgroup = cgroup_of(dir);
+    let mut left: Vec<Process> = Vec::new();
     eventually(&format!("no process is left in {cgroup}"), DEADLINE, || {
-        let left = Process::under(&cgroup);
+        // A search reads a file of every process of the machine, so the next one waits until the killed are gone.
+        left.retain(|process| process.id.alive());
+        if left.is_empty() {
+            left = Process::under(&cgroup);
+        }
         left.iter()
             .try_for_each(|process| process.id.signal(Signal::SIGKILL))?;
         ensure!(left.is_empty(), "{left:?}");

@@ -116,7 +116,7 @@ impl Process {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
         let paths = groups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
         let inside: Vec<&str> = paths
-            .filter_map(|path| path.strip_prefix(&inside))
+            .filter_map(|path| path.strip_prefix(&inside)?.rsplit('/').next())
             .collect();
         // An engine need not use every hierarchy: where it does not, a container's process is still in its parent's group.
         let group = inside
@@ -133,7 +133,7 @@ impl Process {
                 .replace('\0', " ")
                 .trim_end()
                 .to_owned(),
-            group: group.rsplit('/').next().unwrap_or(group).to_owned(),
+            group: (*group).to_owned(),
         })
     }
 }

@@ -14,10 +14,12 @@ use test_support::{DEADLINE, expect_within};
 const ABSENCE_LIMIT: &str = "4s";
 /// Exits slowly, so that a replacement that does not wait overlaps with it.
 const SLOW_TO_END: &str = "trap 'sleep 1; exit 0' TERM; sleep 1000000 & wait";
+/// Short compared to that exit. Each count reads a file of every process of the machine.
+const COUNT_EVERY: Duration = Duration::from_millis(50);
 
 /// The first process of each container of the service.
 fn containers(cluster: &Cluster) -> Vec<Process> {
-    let all = cluster.hosts().flat_map(Host::container_processes);
+    let all = cluster.container_processes().into_iter();
     let mut found: Vec<_> = all.filter(|p| p.args.contains("sleep 1000000")).collect();
     // A shell's child looks like it until it has executed its own program.
     let mut groups = BTreeSet::new();
@@ -38,7 +40,7 @@ fn never_two<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<T
             while !over.load(Ordering::Relaxed) {
                 most.fetch_max(containers(cluster).len(), Ordering::Relaxed);
                 polls.fetch_add(1, Ordering::Relaxed);
-                std::thread::sleep(Duration::from_millis(10));
+                std::thread::sleep(COUNT_EVERY);
             }
         });
         let done = work();
