@@ -47,6 +47,8 @@ pub struct Grant {
     pub stacks: BTreeSet<String>,
     /// The ports that a deployer may publish. Empty for other roles.
     pub ports: Vec<RangeInclusive<u16>>,
+    /// The host names that a deployer may route. `*.example.com` covers every name below it. Empty for other roles.
+    pub hosts: BTreeSet<String>,
 }
 
 impl Grant {
@@ -56,6 +58,7 @@ impl Grant {
             role,
             stacks: BTreeSet::new(),
             ports: Vec::new(),
+            hosts: BTreeSet::new(),
         }
     }
 

@@ -332,6 +332,8 @@ pub enum Change {
         /// The copies that the decision has considered, each as its node and its name there.
         copies: Vec<(NodeId, String)>,
     },
+    /// Changes floating addresses or certificates.
+    Routing(Box<crate::routing::RoutingChange>),
     /// Releases a claim. The volume stays, as a settled copy.
     RemoveClaim {
         /// The volume.

@@ -27,6 +27,8 @@ pub struct Cluster {
     pub trust: Trust,
     /// The schedule of backups, and the state of a recovery.
     pub backups: crate::backup::Backups,
+    /// The floating addresses, and what issues the certificates of routes.
+    pub routing: crate::routing::RoutingState,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.
     pub worker_token: JoinSecret,
     /// Secret part of the join token of managers. Written at `swarm init` and on rotation.
@@ -85,6 +87,8 @@ pub struct ClusterSpec {
     /// Whether tasks stay with their local volumes; see [`crate::claim`]. `swarm init` enables it, and disabling it
     /// releases all claims.
     pub volume_claims: bool,
+    /// The settings of routers and of ACME.
+    pub routing: crate::routing::RoutingSettings,
 }
 
 /// Defaults for networks that do not specify their own values. Empty and 0 mean Docker's defaults.
@@ -148,6 +152,7 @@ impl Default for ClusterSpec {
             node_cert_expiry: Duration::from_secs(2160 * 3600),
             networks: NetworkDefaults::default(),
             volume_claims: false,
+            routing: crate::routing::RoutingSettings::default(),
         }
     }
 }

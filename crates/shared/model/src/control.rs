@@ -189,6 +189,8 @@ pub enum Write {
     },
     /// Cancels the move of the volume with this name. Answers [`Written::Done`].
     CancelMove(String),
+    /// Changes floating addresses or certificates. Answers [`Written::Done`].
+    Routing(Box<crate::routing::RoutingWrite>),
 }
 
 /// The answer to a [`Write`] that was committed.
@@ -235,6 +237,8 @@ pub enum Query {
     Plan(Arc<Actor>, Box<Write>),
     /// Diagnoses problems between hosts, which takes a few seconds; answers [`Found::diagnosis`].
     Diagnosis,
+    /// All routes; answers [`Found::routes`].
+    Routes,
 }
 
 /// Selects objects.
@@ -294,6 +298,8 @@ pub struct Found {
     pub plan: Option<WritePlan>,
     /// The problems found between hosts.
     pub diagnosis: Option<Diagnosis>,
+    /// Routes, by host and path.
+    pub routes: Vec<crate::routing::RouteStatus>,
 }
 
 /// A node, with information that only the leader has.

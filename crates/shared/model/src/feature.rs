@@ -110,6 +110,9 @@ features! {
     FullDisks:        "nearly full disks",                    V0_4, Managers;
     OutdatedBackups:  "backups that predate the root CA",     V0_4, Managers;
     Reasons:          "reasons of updates",                   V0_4, Managers;
+    Routes:           "routes",                               V0_4, Managers | OwnNode;
+    Addresses:        "floating addresses",                   V0_4, Managers | OwnNode;
+    Unready:          "tasks that are unready",               V0_4, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod actor;
+pub mod address;
 pub mod assignment;
 pub mod audit;
 pub mod backup;
@@ -31,9 +32,12 @@ pub mod network;
 pub mod node;
 pub mod plan;
 pub mod replicas;
+pub mod route;
+pub mod routing;
 pub mod schedule;
 pub mod secret_or_config;
 pub mod service;
+pub mod site_certificate;
 pub mod snapshot;
 pub mod stack;
 pub mod task;

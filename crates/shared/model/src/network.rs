@@ -282,6 +282,8 @@ pub struct ServiceFact {
     pub addresses: Vec<IpAddr>,
     /// On the ingress network, the published ports; on other networks, the named ports.
     pub ports: Vec<Port>,
+    /// On the ingress network, the TCP ports of its routes. Only hosts may connect to them.
+    pub routed_ports: Vec<u16>,
 }
 
 /// A task on a network.

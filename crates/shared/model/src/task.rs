@@ -552,6 +552,8 @@ pub struct TaskStatus {
     pub error: String,
     /// The container, once there is one.
     pub container: Option<ContainerStatus>,
+    /// Whether it runs but fails its health check, and so gets no new connections; see [`crate::route::UNREADY`].
+    pub unready: bool,
 }
 
 impl TaskStatus {

@@ -2,6 +2,7 @@
 
 use super::{DEFAULT_REPLICAS, EndpointSpec, Mode, RegistryAuth, UpdateConfig};
 use crate::dependency::Dependency;
+use crate::route::Route;
 use crate::schedule::JobSchedule;
 use crate::validate::{
     Invalid, MAX_DEPENDENCIES, MAX_REPLICAS, invalid, invalid_field, service_name,
@@ -49,6 +50,8 @@ pub struct ServiceSpec {
     pub host_wait: Option<HostWait>,
     /// How long a task keeps running after it is no longer wanted, from [`STOP_DELAY_LABEL`]. A Starling extension.
     pub stop_delay: Option<Duration>,
+    /// Its routes, from the labels that begin with [`ROUTE_LABEL`](crate::route::ROUTE_LABEL). A Starling extension.
+    pub routes: Vec<Route>,
 }
 
 /// Calls the macro `$then` with the table of Starling's plain settings: each field of [`ServiceSpec`], its name in the
@@ -134,6 +137,7 @@ impl ServiceSpec {
             depends_on: self.depends_on.clone(),
             host_wait: self.host_wait,
             stop_delay: self.stop_delay,
+            routes: self.routes.clone(),
             ..old.clone()
         }
     }

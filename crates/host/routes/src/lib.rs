@@ -1,0 +1,3 @@
+//! Decides what the router does with a request.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,140 @@
+//! The certificates of routes' host names, and the swarm's account at an ACME server.
+
+use crate::cluster::RootCa;
+use crate::{Meta, Timestamp};
+use std::fmt;
+
+/// A private key in PEM.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct PrivateKey(pub String);
+
+impl fmt::Debug for PrivateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PrivateKey(…)")
+    }
+}
+
+/// The certificate of one host name in the replicated state, with the progress of getting it. Written by the leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiteCertificate {
+    /// The host name, as in routes. It identifies the object.
+    pub host: String,
+    /// Written by the store.
+    pub meta: Meta,
+    /// The certificate that routers serve.
+    pub issued: Option<Issued>,
+    /// The order in progress. The next leader continues it.
+    pub order: Option<Order>,
+    /// The last failure since a certificate was issued.
+    pub failure: Option<OrderFailure>,
+    /// When ACME servers issued certificates for the name in the last week, which they limit.
+    pub history: Vec<Timestamp>,
+    /// Whether an operator has asked for a renewal.
+    pub renew: bool,
+}
+
+/// A certificate with its key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Issued {
+    /// The chain in PEM, with the host's certificate first.
+    pub chain_pem: String,
+    /// Its key.
+    pub key: PrivateKey,
+    /// The start of its validity.
+    pub not_before: Timestamp,
+    /// The end of its validity.
+    pub not_after: Timestamp,
+    /// The directory of the ACME server that issued it; empty for the swarm's CA for routes.
+    pub directory: String,
+}
+
+/// An order at an ACME server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Order {
+    /// The server's directory.
+    pub directory: String,
+    /// The order's URL; empty until the server has answered.
+    pub url: String,
+    /// The key that is to be certified.
+    pub key: PrivateKey,
+    /// When it was begun.
+    pub begun_at: Timestamp,
+}
+
+/// Why a name got no certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OrderFailure {
+    /// The failures in a row.
+    pub count: u32,
+    /// When the last one happened.
+    pub at: Timestamp,
+    /// No order begins before this.
+    pub retry_at: Timestamp,
+    /// The directory of the server that failed. A change of servers ends the wait.
+    pub directory: String,
+    /// The cause, for the user.
+    pub reason: String,
+}
+
+/// The swarm's account at an ACME server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AcmeAccount {
+    /// The server's directory.
+    pub directory: String,
+    /// The contact that the server knows.
+    pub email: String,
+    /// The account's URL.
+    pub url: String,
+    /// Its key.
+    pub key: PrivateKey,
+    /// The key's JWK thumbprint, with which routers answer challenges. It is not secret.
+    pub thumbprint: String,
+}
+
+/// A change that the leader makes to certificates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CertificateChange {
+    /// Replaces the account.
+    SetAccount(AcmeAccount),
+    /// Creates the CA for routes. Refused if there is one.
+    CreateCa(RootCa),
+    /// Creates or replaces a certificate.
+    Put {
+        /// The [`Meta::changed`] that the decision was based on; 0 if there was no object. Refused if it differs.
+        expected: u64,
+        /// The whole new object.
+        certificate: Box<SiteCertificate>,
+    },
+    /// Removes a certificate.
+    Remove {
+        /// As in [`CertificateChange::Put`].
+        expected: u64,
+        /// Its host name.
+        host: String,
+    },
+}
+
+/// Where a host name's certificate comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CertificateSource {
+    /// The swarm's CA for routes.
+    #[default]
+    Internal,
+    /// An ACME server.
+    Acme,
+    /// The secret that the route names.
+    Secret,
+}
+
+/// What users are told about a host name's certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateStatus {
+    /// Where it comes from, or is to come from.
+    pub source: CertificateSource,
+    /// The end of the served certificate's validity; absent if there is none.
+    pub not_after: Option<Timestamp>,
+    /// Why there is no certificate, or no fresh or public one, and what to do; empty if nothing is wrong.
+    pub problem: String,
+    /// When the next order begins after a failure.
+    pub retry_at: Option<Timestamp>,
+}
