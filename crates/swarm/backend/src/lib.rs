@@ -18,6 +18,7 @@ use model::cluster::{Cluster, ClusterSpec, LabelledToken, RootCa, UnlockKey};
 use model::control::{ControlError, Found, Query, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::node::Availability;
+use model::routing::RouteCounters;
 use model::task::GenericResource;
 use model::{Actor, NodeId};
 use std::sync::Arc;
@@ -231,6 +232,9 @@ pub struct ListedVolume {
 /// Whether a volume is to be pruned.
 pub type WantedVolume = Box<dyn Fn(&Volume) -> bool + Send>;
 
+/// Whether a line of the access log is to be returned.
+pub type WantedLine = Box<dyn Fn(&str) -> bool + Send>;
+
 /// Information about this host.
 #[async_trait]
 pub trait Host: Send + Sync + 'static {
@@ -243,6 +247,14 @@ pub trait Host: Send + Sync + 'static {
     /// A warning about a bind mount of this path of the host.
     fn bind_warning(&self, _source: &std::path::Path) -> Option<String> {
         None
+    }
+    /// What this node's router has counted for each route since it started; empty if none runs.
+    async fn route_counters(&self) -> Vec<RouteCounters> {
+        Vec::new()
+    }
+    /// The last `count` lines of this node's access log that `wanted` selects, oldest first and without their line ends.
+    async fn access_log(&self, _count: usize, _wanted: WantedLine) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
     }
     /// `/version`.
     fn version(&self) -> system::VersionInfo;
