@@ -5,6 +5,7 @@ use crate::routes::backup;
 use crate::routes::copies;
 use crate::routes::moves;
 use crate::routes::users;
+use crate::routes::{addresses, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
@@ -163,6 +164,20 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/swarm/unlock"        "swarm.unlock"       Write Swarm Client |call| swarm::unlock(call).await;
     POST   "/swarm/tokens"        "swarm.create_token" Write Swarm Client |call| swarm::create_token(call).await;
     DELETE "/swarm/tokens/{name}" "swarm.remove_token" Write Swarm Client |call, name| swarm::remove_token(call, name).await;
+
+    GET  "/routes"              "route.list"      Read  Swarm  Client |call| routing::list(call).await;
+    GET  "/routes/ca"           "route.ca"        Read  Swarm  Client |call| routing::ca(call).await;
+    GET  "/routes/counters"     "route.counters"  Read  Swarm  Client |call| routing::counters::of_swarm(call).await;
+    GET  "/routes/logs"         "route.logs"      Read  Swarm  Client |call| routing::logs::of_swarm(call).await;
+    POST "/routes/resume"       "route.resume"    Write Swarm  Client |call| routing::resume(call).await;
+    POST "/routes/{host}/renew" "route.renew"     Write Swarm  Client |call, host| routing::renew(call, host).await;
+    GET  "/router/counters"     "router.counters" Read  System Tunnel |call| Ok(routing::counters::of_node(call).await);
+    GET  "/router/logs"         "router.logs"     Read  System Tunnel |call| routing::logs::of_node(call).await;
+
+    GET    "/addresses"                "address.list"   Read  Swarm Client |call| addresses::list(call).await;
+    POST   "/addresses/create"         "address.create" Write Swarm Client |call| addresses::create(call).await;
+    POST   "/addresses/{address}/move" "address.move"   Write Swarm Client |call, address| addresses::relocate(call, address).await;
+    DELETE "/addresses/{address}"      "address.remove" Write Swarm Client |call, address| addresses::remove(call, address).await;
 
     GET    "/nodes"             "node.list"    Read  Node Client |call| nodes::list(call).await;
     GET    "/nodes/{id}"        "node.inspect" Read  Node Client |call, id| nodes::inspect(call, id).await;

@@ -223,6 +223,16 @@ go_json! {
         api_port: Change<u16> = "APIPort" omitempty,
         /// Whether tasks stay on the node that has their local volumes.
         volume_claims: Change<bool> = "VolumeClaims" omitempty,
+        /// The contact for the ACME account. Setting it or `ACMEDirectory` accepts the server's terms and turns ACME on.
+        acme_email: Change<String> = "ACMEEmail" omitempty,
+        /// The URL of the ACME server's directory; that of Let's Encrypt if absent.
+        acme_directory: Change<String> = "ACMEDirectory" omitempty,
+        /// More roots in PEM that are trusted for the connection to the ACME server.
+        acme_ca: Change<String> = "ACMECACert" omitempty,
+        /// The subnets of the proxies whose forwarded headers routers believe.
+        trusted_proxies: Change<Vec<String>> = "TrustedProxies" omitempty,
+        /// Which nodes run a router, like the placement constraints of a service; all if absent.
+        router_constraints: Change<Vec<String>> = "RouterConstraints" omitempty,
     }
 
     /// Part of the response to `GET /volumes?claims=1` on a manager.

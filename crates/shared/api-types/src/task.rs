@@ -39,6 +39,8 @@ go_json! {
         err: String = "Err" omitempty,
         /// Starling's addition: why the task waits, a [`notation::reason::Reason`]. Read [`TaskStatus::waits_for`].
         reason: String = "Reason" omitempty,
+        /// Starling's addition: whether the task runs but fails its health check, and so gets no new connections.
+        unready: bool = "Unready" omitempty,
         container_status: Option<ContainerStatus> = "ContainerStatus" omitempty,
         port_status: PortStatus = "PortStatus",
     }

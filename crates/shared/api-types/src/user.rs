@@ -30,6 +30,8 @@ go_json! {
         stacks: Vec<String> = "Stacks" omitempty,
         /// The ports that a deployer may publish, each as `PORT` or `FIRST-LAST`.
         ports: Vec<String> = "Ports" omitempty,
+        /// The host names that a deployer may route. `*.example.com` covers every name below it.
+        hosts: Vec<String> = "Hosts" omitempty,
     }
 
     /// The body of `POST /users/create`.
