@@ -33,8 +33,10 @@ pub mod shell;
 pub mod stored;
 mod story;
 mod switch;
+pub mod traffic;
 pub mod visitors;
 mod wait;
+pub mod web;
 pub mod writers;
 
 pub use api::{Api, ApiError, Reply, filters};

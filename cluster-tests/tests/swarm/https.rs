@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,9 +11,10 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use test_support::not_checked;
 
+use crate::pebble::Pebble;
+
 const PAGE: &str = include_str!("../../../docs/guides/https.md");
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients");
-const PEBBLE: &str = "/usr/bin/pebble";
 const WWW: &str = "www.example.com";
 const API: &str = "api.example.com";
 const SERVICES: [&str; 2] = ["site_www", "site_api"];
@@ -36,11 +36,6 @@ fn stack_file(number: usize, replacements: &[(&str, &str)]) -> Result<String> {
     Ok(file)
 }
 
-/// Pebble and its DNS server, which resolves all names to the manager.
-struct Acme {
-    _servers: [Background; 2],
-}
-
 /// A manager and a worker that run both stacks.
 struct Site {
     cluster: Cluster,
@@ -58,45 +53,6 @@ impl Site {
     fn write(&self, name: &str, content: &str) -> Result<String> {
         fs::write(self.path(name), content)?;
         Ok(self.path(name))
-    }
-
-    fn start_acme(&self) -> Result<Acme> {
-        let (host, address) = (self.manager(), self.manager().address());
-        let pair = rcgen::generate_simple_self_signed([address.to_string()])?;
-        let certificate = self.write("pebble.pem", &pair.cert.pem())?;
-        let config = json!({"pebble": {
-            "listenAddress": format!("{address}:14000"),
-            "managementListenAddress": format!("{address}:15000"),
-            "certificate": certificate,
-            "privateKey": self.write("pebble.key", &pair.signing_key.serialize_pem())?,
-            "httpPort": 80,
-            "tlsPort": 443,
-        }});
-        let config = self.write("pebble.json", &config.to_string())?;
-        let dns = format!(
-            "pebble-challtestsrv -defaultIPv4={address} -defaultIPv6= -dns01=127.0.0.1:8053 -management=127.0.0.1:8055 -http01= -https01= -tlsalpn01="
-        );
-        let pebble = format!(
-            "env -i PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 {PEBBLE} -dnsserver 127.0.0.1:8053 -config {config}"
-        );
-        let servers = [
-            host.run("dns", &Vec::from_iter(dns.split(' ')))?,
-            host.run("pebble", &Vec::from_iter(pebble.split(' ')))?,
-        ];
-        let root = self.path("root.pem");
-        let fetch = format!(
-            "curl -fsS --noproxy * --cacert {certificate} -o {root} https://{address}:15000/roots/0"
-        );
-        eventually("Pebble responds", LIMIT, || {
-            let output = host.exec(&Vec::from_iter(fetch.split(' ')))?;
-            ensure!(
-                output.status.success(),
-                "{output:?} {}",
-                servers[1].output()
-            );
-            Ok(())
-        })?;
-        Ok(Acme { _servers: servers })
     }
 
     /// Writes a stack file and a second one with this machine's programs. Returns the arguments of a client.
@@ -254,7 +210,7 @@ impl Load {
 /// Deploys both stacks and waits for their certificates. Returns `None` if a program is missing.
 fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Site>> {
     let traefik = std::env::var("STARLING_TRAEFIK").ok();
-    let Some(traefik) = traefik.filter(|_| Path::new(PEBBLE).exists()) else {
+    let Some(traefik) = traefik.filter(|_| Pebble::is_installed()) else {
         not_checked(
             "traefik",
             "STARLING_TRAEFIK does not name the program traefik, or pebble is missing",
@@ -266,7 +222,7 @@ fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Si
     // A stall must not count as the loss of the node that runs Traefik.
     site.manager()
         .docker_words("swarm update --dispatcher-heartbeat 20s", &[])?;
-    let _acme = site.start_acme()?;
+    let _acme = Pebble::start(&site.cluster, site.manager(), site.manager().address())?;
     story.step("Traefik runs on the worker", || {
         site.deploy_proxy(&traefik, refresh)
     })?;

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod demo;
+mod echo;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -54,6 +55,8 @@ enum Command {
     Enter(Enter),
     #[command(hide = true)]
     Keep(Keep),
+    #[command(hide = true)]
+    Echo,
 }
 
 fn main() {
@@ -80,6 +83,7 @@ fn run(command: Command) -> Result<i32> {
         Command::Boot(arguments) => run_boot(&arguments).map(ended),
         Command::Init { hostname } => run_init(&hostname).map(|never: Infallible| match never {}),
         Command::Enter(arguments) => run_enter(&arguments).map(ended),
+        Command::Echo => echo::serve().map(|()| 0),
         Command::Keep(arguments) => run_keep(&arguments).map(|()| 0),
     }
 }
