@@ -62,6 +62,14 @@ impl Grant {
         }
     }
 
+    /// Whether [`Grant::hosts`] covers this host name, which may be a wildcard.
+    pub fn has_host(&self, host: &str) -> bool {
+        self.hosts.iter().any(|own| match own.strip_prefix('*') {
+            Some(below) => below.starts_with('.') && host.ends_with(below),
+            None => own == host,
+        })
+    }
+
     /// Whether an object with these labels belongs to one of the stacks.
     pub fn owns(&self, labels: &Labels) -> bool {
         let stack = labels.get(STACK_LABEL);

@@ -1,7 +1,10 @@
 //! Floating addresses: each is held and announced by one node at a time.
 
-use crate::{NodeId, Timestamp};
+use crate::{Node, NodeId, Timestamp, constraint};
 use ipnet::IpNet;
+
+/// The maximum floating addresses of a swarm. They are part of the cluster object, which every move copies.
+pub const MAX_ADDRESSES: usize = 64;
 
 /// The floating address that the operator requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +32,13 @@ pub struct FloatingAddress {
     pub moved_at: Timestamp,
     /// Why it last moved, or why no node holds it, for the user.
     pub reason: String,
+}
+
+impl FloatingAddress {
+    /// Whether the node satisfies its constraints.
+    pub fn admits(&self, node: &Node) -> bool {
+        constraint::all_match(&self.spec.constraints, node)
+    }
 }
 
 /// An address that a node is to hold.

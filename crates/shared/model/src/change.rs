@@ -33,6 +33,10 @@ pub struct RequestId(pub u128);
 
 /// One decided change of the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "only the cluster's spec is large, and values live for one log entry"
+)]
 pub enum Change {
     /// Creates the cluster. This is always the first change.
     CreateCluster(Box<Cluster>),

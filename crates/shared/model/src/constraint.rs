@@ -189,6 +189,11 @@ pub fn parse_all(expressions: &[String]) -> Result<Vec<Constraint>, ConstraintEr
     expressions.iter().map(|e| Constraint::parse(e)).collect()
 }
 
+/// Whether `node` satisfies all of `expressions`. No node satisfies one that cannot be parsed.
+pub fn all_match(expressions: &[String], node: &Node) -> bool {
+    parse_all(expressions).is_ok_and(|all| all.iter().all(|it| it.matches(node)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

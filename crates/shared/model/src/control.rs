@@ -31,6 +31,10 @@ pub struct WriteRequest {
 
 /// The changes that a client can request. Objects are referenced by ID; names are resolved beforehand.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "only the cluster's spec is large, and values live for one request"
+)]
 pub enum Write {
     /// Answers [`Written::Service`].
     CreateService(Arc<ServiceSpec>),

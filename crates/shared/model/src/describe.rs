@@ -2,8 +2,10 @@
 
 use crate::backup::BackupChange;
 use crate::control::Write;
+use crate::routing::RoutingWrite;
 use crate::user::UserAction;
 use crate::{Feature, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
+use std::net::IpAddr;
 use std::slice::from_ref;
 
 /// What [`Write::describe`] returns.
@@ -32,14 +34,16 @@ pub enum Target<'a> {
     Network(&'a NetworkId),
     /// A node.
     Node(&'a NodeId),
+    /// A floating address.
+    Address(IpAddr),
 }
 
 impl Write {
     /// Its name in the audit log, and the feature that it needs.
     #[rustfmt::skip]
     pub fn describe(&self) -> WriteDescription<'_> {
-        use Feature::{Audit, Backups, CaRotation, Canaries, Claims, Copies, Moves, Networks, Users};
-        use Target::{Name, Network, Node, SecretOrConfig, Services, Tasks};
+        use Feature::{Addresses, Audit, Backups, CaRotation, Canaries, Claims, Copies, Moves, Networks, Routes, Users};
+        use Target::{Address, Name, Network, Node, SecretOrConfig, Services, Tasks};
         let (kind, verb, target, feature) = match self {
             Write::CreateService(spec) => ("service", "create", Name(&spec.name), None),
             Write::UpdateService { id, .. } => ("service", "update", Services(from_ref(id)), None),
@@ -87,6 +91,16 @@ impl Write {
                 };
                 ("swarm", verb, Name(""), Some(Backups))
             }
+            Write::Routing(write) => match &**write {
+                RoutingWrite::AddAddress(spec) => ("address", "add", Address(spec.address.addr()), Some(Addresses)),
+                RoutingWrite::RemoveAddress(address) => ("address", "remove", Address(*address), Some(Addresses)),
+                RoutingWrite::MoveAddress { address, .. } => ("address", "move", Address(*address), Some(Addresses)),
+                RoutingWrite::Renew(host) => ("route", "renew", Name(host), Some(Routes)),
+                RoutingWrite::Resume => ("route", "resume", Name(""), Some(Routes)),
+                RoutingWrite::Certificate(_) => {
+                    return WriteDescription { action: None, target: Name(""), feature: Some(Routes) };
+                }
+            },
             Write::Record { action, object } => {
                 return WriteDescription { action: Some(action.clone()), target: Name(object), feature: Some(Audit) };
             }

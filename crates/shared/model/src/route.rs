@@ -1,7 +1,12 @@
 //! Routes: the HTTP requests that the router sends to a service. A service label `starling.route[.NAME]` sets each.
 
-use crate::{Labels, SecretOrConfigId};
+mod parse;
+
+pub use parse::{is_route_label, of_labels};
+
+use crate::{Feature, Features, Labels, SecretOrConfigId, ServiceSpec};
 use ipnet::IpNet;
+use std::collections::BTreeSet;
 
 /// The service label that sets a route, and the prefix of those that set more. Docker's client keeps labels, and drops
 /// unknown fields.
@@ -10,6 +15,32 @@ pub const ROUTE_LABEL: &str = "starling.route";
 pub const UNHEALTHY_LABEL: &str = "starling.unhealthy";
 /// The value of [`UNHEALTHY_LABEL`] with which the task keeps running, and gets no requests until it is healthy again.
 pub const UNREADY: &str = "unready";
+/// The default value of [`UNHEALTHY_LABEL`]: the task is replaced, as in Docker.
+pub const RESTART: &str = "restart";
+/// The user and group of the router's process. systemd and Debian give this number to nobody.
+pub const ROUTER_UID: u32 = 65_521;
+/// The maximum routes of one service. Every revision of the service stores them.
+pub const MAX_ROUTES_PER_SERVICE: usize = 256;
+/// The maximum routes of a swarm. Every router keeps all of them in memory, with their certificates.
+pub const MAX_ROUTES: usize = 10_000;
+/// The top-level domains that are reserved or commonly used in private, for which no public CA issues certificates.
+const PRIVATE_DOMAINS: [&str; 15] = [
+    "alt",
+    "arpa",
+    "corp",
+    "example",
+    "home",
+    "internal",
+    "intranet",
+    "invalid",
+    "lan",
+    "local",
+    "localdomain",
+    "localhost",
+    "onion",
+    "private",
+    "test",
+];
 /// The router's port for HTTP. An ACME server validates only there.
 pub const HTTP_PORT: u16 = 80;
 /// The router's port for HTTPS.
@@ -64,3 +95,95 @@ pub struct RouteSecret {
     /// The secret that the name meant when the service was written. Only the leader sets it.
     pub id: Option<SecretOrConfigId>,
 }
+
+impl Route {
+    /// The key of its label.
+    pub fn label(&self) -> String {
+        match self.name.as_str() {
+            "" => ROUTE_LABEL.into(),
+            name => format!("{ROUTE_LABEL}.{name}"),
+        }
+    }
+
+    /// Its host and path, such as `shop.example.com/api`, without a lone `/`.
+    pub fn key(&self) -> String {
+        format!("{}{}", self.host, self.path.trim_end_matches('/'))
+    }
+
+    /// Its key with the scheme.
+    pub fn url(&self) -> String {
+        let scheme = if self.https { "https" } else { "http" };
+        format!("{scheme}://{}", self.key())
+    }
+
+    /// The secrets that it names.
+    pub fn secrets(&self) -> impl Iterator<Item = &RouteSecret> {
+        self.auth.iter().chain(&self.cert)
+    }
+}
+
+impl ServiceSpec {
+    /// The tasks' ports to which routers connect, in order, each once.
+    pub fn routed_ports(&self) -> Vec<u16> {
+        let ports = self.routes.iter().filter(|it| it.redirect.is_none());
+        Vec::from_iter(BTreeSet::from_iter(ports.map(|it| it.port)))
+    }
+
+    /// Whether routers connect to its tasks.
+    pub fn is_routed(&self) -> bool {
+        self.routes.iter().any(|it| it.redirect.is_none())
+    }
+
+    /// Whether its tasks are attached to the ingress network, for a route or a published port.
+    pub fn joins_ingress(&self) -> bool {
+        self.is_routed() || self.endpoint.iter().any(|it| it.publishes_everywhere())
+    }
+
+    /// The IDs of the secrets that its routes name. One may appear more than once.
+    pub fn route_secrets(&self) -> impl Iterator<Item = &SecretOrConfigId> {
+        let secrets = self.routes.iter().flat_map(Route::secrets);
+        secrets.filter_map(|it| it.id.as_ref())
+    }
+
+    /// The features that it uses, with those of its template.
+    pub fn features(&self) -> Features {
+        let stays = stays_when_unhealthy(&self.labels, &self.task.container.labels);
+        (self.task.features())
+            .with(Feature::Routes, !self.routes.is_empty())
+            .with(Feature::Unready, stays)
+    }
+
+    /// This spec with the routes of `other`, and the labels that set them.
+    #[must_use]
+    pub fn with_routes_of(&self, other: &ServiceSpec) -> ServiceSpec {
+        let own = self.labels.iter().filter(|(key, _)| !is_route_label(key));
+        let taken = other.labels.iter().filter(|(key, _)| is_route_label(key));
+        let labels = own.chain(taken).map(|(k, v)| (k.clone(), v.clone()));
+        ServiceSpec {
+            labels: labels.collect(),
+            routes: other.routes.clone(),
+            ..self.clone()
+        }
+    }
+}
+
+/// Whether [`UNHEALTHY_LABEL`] is [`UNREADY`] for a task. The container's label takes precedence.
+pub fn stays_when_unhealthy(service: &Labels, container: &Labels) -> bool {
+    let own = container.get(UNHEALTHY_LABEL);
+    own.or(service.get(UNHEALTHY_LABEL))
+        .is_some_and(|value| value == UNREADY)
+}
+
+/// A host name as routes have it: in lower case, without a final dot.
+pub fn normal_host(host: &str) -> String {
+    host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()
+}
+
+/// Whether a public CA could validate this host name over HTTP. It cannot validate a wildcard.
+pub fn is_public(host: &str) -> bool {
+    let top = host.rsplit_once('.').map(|(_, top)| top);
+    !host.starts_with('*') && top.is_some_and(|top| !PRIVATE_DOMAINS.contains(&top))
+}
+
+#[cfg(test)]
+mod tests;

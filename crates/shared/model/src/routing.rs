@@ -4,10 +4,13 @@ use crate::address::{AddressSpec, FloatingAddress, HeldAddress};
 use crate::cluster::RootCa;
 use crate::route::Route;
 use crate::site_certificate::{AcmeAccount, CertificateChange, CertificateStatus, PrivateKey};
-use crate::{NodeId, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId};
+use crate::{Node, NodeId, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, constraint};
 use ipnet::IpNet;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+/// The directory of Let's Encrypt.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// The settings that the operator requested for routes. A Starling extension.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,6 +27,21 @@ pub struct RoutingSettings {
     pub router_constraints: Vec<String>,
 }
 
+impl RoutingSettings {
+    /// The directory of the ACME server in force; `None` while ACME is off.
+    pub fn acme(&self) -> Option<&str> {
+        match self.acme_directory.as_str() {
+            "" => (!self.acme_email.is_empty()).then_some(LETS_ENCRYPT),
+            directory => Some(directory),
+        }
+    }
+
+    /// Whether the node satisfies the constraints of routers.
+    pub fn admits(&self, node: &Node) -> bool {
+        constraint::all_match(&self.router_constraints, node)
+    }
+}
+
 /// The part of the cluster object that routes and floating addresses need. Written by the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoutingState {
@@ -35,6 +53,14 @@ pub struct RoutingState {
     pub addresses: Vec<FloatingAddress>,
     /// Set in a clone, which orders no certificate and announces no address until an operator clears it.
     pub suspended: bool,
+}
+
+impl RoutingState {
+    /// The floating address with this address.
+    pub fn address(&self, address: IpAddr) -> Option<&FloatingAddress> {
+        let mut all = self.addresses.iter();
+        all.find(|it| it.spec.address.addr() == address)
+    }
 }
 
 /// A change of [`RoutingState`] or of certificates that a client, or the leader's own manager, requests.

@@ -3,6 +3,7 @@
 use crate::audit::AuditRecord;
 use crate::change::RequestId;
 use crate::control::Written;
+use crate::site_certificate::SiteCertificate;
 use crate::{
     Claim, Cluster, Network, Node, NodeId, SecretOrConfig, Service, ServiceId, Task, Timestamp,
 };
@@ -27,6 +28,8 @@ pub struct Snapshot {
     pub networks: Vec<Arc<Network>>,
     /// By volume.
     pub claims: Vec<Arc<Claim>>,
+    /// By host name.
+    pub site_certificates: Vec<Arc<SiteCertificate>>,
     /// Recently applied requests, oldest first, so that a retry is not applied again.
     pub requests: Vec<AppliedRequest>,
     /// The audit log, oldest first.

@@ -574,6 +574,7 @@ impl TaskStatus {
             message: message.into(),
             error: String::new(),
             container: None,
+            unready: false,
         }
     }
 }

@@ -114,6 +114,7 @@ pub fn covers(new: &Grant, old: &Grant) -> bool {
         (new_role, old_role) => {
             new_role == old_role
                 && new.stacks.is_superset(&old.stacks)
+                && old.hosts.iter().all(|host| new.has_host(host))
                 && old.ports.iter().cloned().flatten().all(has_port)
         }
     }

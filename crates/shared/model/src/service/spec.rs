@@ -110,9 +110,11 @@ impl ServiceSpec {
     pub fn rollback_config(&self) -> UpdateConfig {
         self.rollback.clone().unwrap_or_default()
     }
-    /// Whether a change from `old` to this spec makes its tasks outdated.
+    /// Whether a change from `old` to this spec makes its tasks outdated. A route does if they lack the ingress network.
     pub fn replaces_tasks_of(&self, old: &ServiceSpec) -> bool {
-        self.task != old.task || self.endpoint != old.endpoint
+        self.task != old.task
+            || self.endpoint != old.endpoint
+            || (self.is_routed() && !old.joins_ingress())
     }
     /// Whether a change from `old` to this spec starts a new [`Revision`](super::Revision).
     pub fn begins_revision(&self, old: &ServiceSpec) -> bool {

@@ -35,6 +35,7 @@ pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
         ));
     }
     networks(&spec.networks)?;
+    super::routing::settings(&spec.routing)?;
     labels("the cluster", &spec.labels)?;
     match &spec.log_driver {
         Some(driver) => log_settings(driver).map(|_| ()),

@@ -13,6 +13,8 @@ mod log;
 mod mount;
 mod name;
 mod network;
+mod route;
+mod routing;
 mod secret_or_config;
 mod service;
 mod size;
@@ -30,6 +32,7 @@ pub use log::{
 pub use mount::is_volume_name;
 pub use name::{MAX_NAME_LEN, secret_or_config_name, service_name};
 pub use network::network;
+pub(crate) use route::{invalid_route, route, routes};
 pub use secret_or_config::secret_or_config;
 pub use service::{MAX_DEPENDENCIES, MAX_REPLICAS, service};
 pub use size::{MAX_COPIES, MAX_SPEC_BYTES, MAX_TASKS, allowed_bytes, not_held_back, size};

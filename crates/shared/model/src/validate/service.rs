@@ -1,6 +1,6 @@
 //! A service as a whole.
 
-use super::{Invalid, cluster, invalid, invalid_field, name, network, task};
+use super::{Invalid, cluster, invalid, invalid_field, name, network, route, task};
 use crate::service::{Mode, ServiceSpec, UpdateConfig, validate_additions};
 use notation::reason::Field;
 use std::time::Duration;
@@ -28,6 +28,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     for (config, of) in [(&spec.update, "update"), (&spec.rollback, "rollback")] {
         config.as_ref().map_or(Ok(()), |c| update_config(c, of))?;
     }
+    route::of_service(spec)?;
     validate_additions(spec)
 }
 

@@ -1,9 +1,9 @@
 //! Users and their rights.
 
-use super::{Invalid, invalid, name};
+use super::{Invalid, invalid, name, route};
 use crate::actor::{Grant, ROOT, UserRole};
 
-/// The maximum number of stacks, and of port ranges, in a grant. It bounds the size of the list of users.
+/// The maximum number of stacks, of port ranges and of host names in a grant. It bounds the size of the list of users.
 const MAX_GRANTED: usize = 64;
 
 /// Validates a user's name and rights.
@@ -18,6 +18,12 @@ pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
         ));
     }
     if grant.role != UserRole::Deployer {
+        if !grant.hosts.is_empty() {
+            return invalid(format!(
+                "only a deployer has host names: omit them for the role {}",
+                grant.role.name()
+            ));
+        }
         if grant.stacks.is_empty() && grant.ports.is_empty() {
             return Ok(());
         }
@@ -33,6 +39,14 @@ pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
         return invalid(format!(
             "a deployer can have at most {MAX_GRANTED} stacks and {MAX_GRANTED} port ranges"
         ));
+    }
+    if grant.hosts.len() > MAX_GRANTED {
+        return invalid(format!(
+            "a deployer can have at most {MAX_GRANTED} host names: use a wildcard such as *.example.com"
+        ));
+    }
+    for host in &grant.hosts {
+        route::host(host).or_else(invalid)?;
     }
     for stack in &grant.stacks {
         name::secret_or_config_name(stack)
