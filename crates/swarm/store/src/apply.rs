@@ -6,6 +6,7 @@ mod cluster;
 mod moves;
 mod network;
 mod node;
+mod routing;
 mod secret_or_config;
 mod service;
 mod task;
@@ -213,6 +214,7 @@ impl Run<'_> {
             Change::CreateClaim(_) | Change::MarkClaim { .. } | Change::RemoveClaim { .. } => {
                 self.change_claim(change)
             }
+            Change::Routing(change) => self.change_routing(change),
             Change::Move(change) => self.change_move(change),
             Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),
             // These are not objects; see `Store::remember`.

@@ -1,6 +1,7 @@
 //! What an applied entry did to the objects.
 
 use crate::object::{Changed, Kind};
+use model::site_certificate::SiteCertificate;
 use model::{Claim, Cluster, Network, Node, SecretOrConfig, Service, Task};
 
 /// One change of one object.
@@ -20,6 +21,8 @@ pub enum Event {
     Network(Changed<Network>),
     /// A volume claim.
     Claim(Changed<Claim>),
+    /// The certificate of a route's host name.
+    SiteCertificate(Changed<SiteCertificate>),
 }
 
 impl Event {
@@ -33,6 +36,7 @@ impl Event {
             Event::SecretOrConfig(changed) => changed.kind,
             Event::Network(changed) => changed.kind,
             Event::Claim(changed) => changed.kind,
+            Event::SiteCertificate(changed) => changed.kind,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The conditions under which changes are refused: small predicates, used by `apply`.
 
-use crate::indexes::Holder;
+use crate::indexes::{Holder, secrets_and_configs_of};
 use crate::tables::Tables;
 use crate::usage::{covers, fits};
 use model::cluster::{LabelledToken, MAX_LABELLED_TOKENS};
@@ -10,7 +10,6 @@ use model::task::GenericResource;
 use model::{
     Cluster, DesiredState, Network, NetworkId, NewTask, Node, NodeId, Refusal, SecretOrConfig,
     SecretOrConfigId, Service, ServiceId, ServiceSpec, SlotKey, Task, TaskId, TaskState,
-    secret_or_config,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -122,6 +121,9 @@ impl Tables {
     pub(crate) fn network_is_unused(&self, id: &NetworkId) -> Result<(), Refusal> {
         let mut services = self.services.values();
         let wanted = services.any(|s| s.spec.task.networks.iter().any(|n| n.target == id.as_str()));
+        let is_ingress = self.networks.get(id).is_some_and(|it| it.spec.ingress);
+        let mut specs = self.services.values().flat_map(|it| it.specs_in_use());
+        let is_routed = is_ingress && specs.any(|spec| spec.is_routed());
         let mut taken = self.indexes.taken_on(id);
         let ends = |holder: &Holder| match holder {
             Holder::Node(_) => true,
@@ -135,7 +137,7 @@ impl Tables {
             Holder::Task(task) => !self.is_meant_to_run(task),
         };
         ensure(
-            !wanted && taken.all(|(_, holder)| ends(holder)),
+            !wanted && !is_routed && taken.all(|(_, holder)| ends(holder)),
             "a network that is in use cannot be removed",
         )
     }
@@ -254,7 +256,7 @@ impl Tables {
 
     /// Checks that all secrets and configs that `spec` needs exist.
     pub(crate) fn secrets_and_configs_exist(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
-        let used = secret_or_config::used_by(&spec.task.container);
+        let used = secrets_and_configs_of(spec);
         used.iter().try_for_each(|id| {
             self.known_secret_or_config(id)?;
             Ok(())

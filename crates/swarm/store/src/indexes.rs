@@ -1,10 +1,11 @@
 //! Indexes over the tables. All are derived from the objects, so a snapshot does not carry them.
 
+use crate::routes::RouteIndex;
 use crate::{GenericUse, Usage};
 use model::network::{Attachment, Endpoint, Protocol, PublishMode};
 use model::{
     Network, NetworkId, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, Service,
-    ServiceId, SlotKey, Task, TaskId, TaskState, secret_or_config,
+    ServiceId, ServiceSpec, SlotKey, Task, TaskId, TaskState, secret_or_config,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -26,6 +27,8 @@ pub(crate) struct Indexes {
     pub(crate) taken: BTreeMap<(NetworkId, IpAddr), Holder>,
     /// Ingress ports, with their service.
     pub(crate) ports: BTreeMap<(Protocol, u16), ServiceId>,
+    /// The services with routes, and those that publish the routers' ports.
+    pub(crate) routes: RouteIndex,
     /// The services whose current spec uses each secret or config. Unused ones have no entry.
     pub(crate) secret_or_config_users: BTreeMap<SecretOrConfigId, BTreeSet<ServiceId>>,
     /// Tasks by service, including removed services.
@@ -106,6 +109,13 @@ fn published(endpoint: &Endpoint) -> impl Iterator<Item = (Protocol, u16)> {
     ports.map(|port| (port.protocol, port.published))
 }
 
+/// The secrets and configs of a spec's tasks and routes.
+pub(crate) fn secrets_and_configs_of(spec: &ServiceSpec) -> Vec<SecretOrConfigId> {
+    let mut used = secret_or_config::used_by(&spec.task.container);
+    used.extend(spec.route_secrets().cloned());
+    used
+}
+
 fn age(task: &Task) -> (u64, &TaskId) {
     (task.meta.version, &task.id)
 }
@@ -152,6 +162,7 @@ impl Indexes {
     }
 
     pub(crate) fn service_changed(&mut self, old: Option<&Service>, new: Option<&Service>) {
+        self.routes.service_changed(old, new);
         if let Some(old) = old {
             self.names.remove(&old.spec.name.to_ascii_lowercase());
             self.release_addresses(&old.endpoint.addresses);
@@ -161,7 +172,7 @@ impl Indexes {
             self.global.remove(&old.id);
             self.held.remove(&old.id);
             let specs = old.specs_in_use();
-            for id in specs.flat_map(|spec| secret_or_config::used_by(&spec.task.container)) {
+            for id in specs.flat_map(|spec| secrets_and_configs_of(spec)) {
                 if let Some(users) = self.secret_or_config_users.get_mut(&id) {
                     users.remove(&old.id);
                     if users.is_empty() {
@@ -185,7 +196,7 @@ impl Indexes {
                 self.global.insert(new.id.clone());
             }
             let specs = new.specs_in_use();
-            for id in specs.flat_map(|spec| secret_or_config::used_by(&spec.task.container)) {
+            for id in specs.flat_map(|spec| secrets_and_configs_of(spec)) {
                 let users = self.secret_or_config_users.entry(id).or_default();
                 users.insert(new.id.clone());
             }

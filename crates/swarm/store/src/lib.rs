@@ -4,7 +4,7 @@
 //! atomically or refuses it. The result is the same on every manager, because it reads no clock, generates no IDs and
 //! uses only ordered maps. Objects are shared ([`std::sync::Arc`]) and never changed in place.
 //!
-//! The store checks invariants when it applies an entry: versions match, addresses and ports are unique, task states
+//! The store checks invariants when it applies an entry: versions match, addresses, ports and routes are unique, task states
 //! only advance, and a drained node gets no new task. Each proposal of an entry is applied atomically or refused,
 //! independently of the others and with its own result.
 #![forbid(unsafe_code)]
@@ -22,6 +22,7 @@ mod object;
 mod read;
 mod removed;
 mod requests;
+mod routes;
 mod size;
 mod snapshot;
 mod tables;

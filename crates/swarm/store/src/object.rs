@@ -2,6 +2,7 @@
 
 use crate::Event;
 use crate::tables::Tables;
+use model::site_certificate::SiteCertificate;
 use model::{
     Claim, Cluster, ClusterId, Meta, Network, NetworkId, Node, NodeId, SecretOrConfig,
     SecretOrConfigId, Service, ServiceId, Task, TaskId,
@@ -47,6 +48,7 @@ objects! {
     SecretOrConfig id SecretOrConfigId;
     Network id NetworkId;
     Claim volume String;
+    SiteCertificate host String;
 }
 
 /// What happened to an object.

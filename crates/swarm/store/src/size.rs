@@ -5,6 +5,7 @@
 //! hasher, and other objects by the length of their `Debug` output. Both include every current and future field.
 
 use crate::{Changed, Event, Store};
+use model::site_certificate::SiteCertificate;
 use model::{Change, Claim, Network, Node, SecretOrConfig, Service, ServiceSpec, Task};
 use std::fmt::{self, Write};
 use std::hash::{Hash, Hasher};
@@ -119,6 +120,13 @@ fn claim(claim: &Claim) -> u64 {
         + length(&claim.follows)
 }
 
+/// `Debug` omits the keys.
+fn site_certificate(certificate: &SiteCertificate) -> u64 {
+    let issued = certificate.issued.iter().map(|it| &it.key);
+    let keys = issued.chain(certificate.order.iter().map(|it| &it.key));
+    OBJECT + length(certificate) + keys.map(|key| key.0.len() as u64).sum::<u64>()
+}
+
 /// The size of an event's object before and after the change.
 fn of_event(event: &Event) -> (u64, u64) {
     fn both<T>(old: Option<&T>, new: Option<&T>, size: fn(&T) -> u64) -> (u64, u64) {
@@ -140,6 +148,9 @@ fn of_event(event: &Event) -> (u64, u64) {
         }
         Event::Network(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), network),
         Event::Claim(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), claim),
+        Event::SiteCertificate(Changed { old, new, .. }) => {
+            both(old.as_deref(), new.as_deref(), site_certificate)
+        }
     }
 }
 
@@ -196,6 +207,7 @@ impl Store {
             .sum();
         let networks: u64 = self.networks().map(|n| network(n)).sum();
         let claims: u64 = self.claims().map(|c| claim(c)).sum();
-        services + tasks + nodes + secrets_and_configs + networks + claims
+        let certificates: u64 = self.site_certificates().map(|c| site_certificate(c)).sum();
+        services + tasks + nodes + secrets_and_configs + networks + claims + certificates
     }
 }

@@ -18,6 +18,7 @@ impl Store {
             secrets_and_configs: self.tables.secrets_and_configs.values().cloned().collect(),
             networks: self.tables.networks.values().cloned().collect(),
             claims: self.tables.claims.values().cloned().collect(),
+            site_certificates: self.site_certificates().cloned().collect(),
             requests: self.requests.iter().cloned().collect(),
             audit: self.audit.records(),
             failures: self.failures.iter().collect(),
@@ -56,6 +57,9 @@ impl Store {
         }
         for claim in snapshot.claims {
             store.put(claim);
+        }
+        for certificate in snapshot.site_certificates {
+            store.put(certificate);
         }
         for request in snapshot.requests {
             store.requests.insert(request);

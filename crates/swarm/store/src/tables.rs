@@ -3,6 +3,7 @@
 use crate::Event;
 use crate::indexes::Indexes;
 use crate::object::{Stored, Table, replace};
+use model::site_certificate::SiteCertificate;
 use model::{
     Claim, Cluster, ClusterId, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
     Service, ServiceId, Task, TaskId,
@@ -19,6 +20,7 @@ pub(crate) struct Tables {
     pub(crate) secrets_and_configs: Table<SecretOrConfig>,
     pub(crate) networks: Table<Network>,
     pub(crate) claims: Table<Claim>,
+    pub(crate) site_certificates: Table<SiteCertificate>,
     pub(crate) indexes: Indexes,
 }
 
@@ -79,6 +81,12 @@ impl Stored for Claim {
     }
 }
 
+impl Stored for SiteCertificate {
+    fn set(tables: &mut Tables, host: String, new: Option<Arc<Self>>) -> Event {
+        Event::SiteCertificate(replace(&mut tables.site_certificates, host, new))
+    }
+}
+
 impl Tables {
     pub(crate) fn cluster(&self) -> Option<&Arc<Cluster>> {
         self.clusters.values().next()
@@ -94,6 +102,7 @@ impl Tables {
             Event::SecretOrConfig(changed) => SecretOrConfig::set(self, changed.id, changed.old),
             Event::Network(changed) => Network::set(self, changed.id, changed.old),
             Event::Claim(changed) => Claim::set(self, changed.id, changed.old),
+            Event::SiteCertificate(changed) => SiteCertificate::set(self, changed.id, changed.old),
         };
     }
 }

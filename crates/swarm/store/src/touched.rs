@@ -47,7 +47,8 @@ impl Touched {
             | Event::Service(_)
             | Event::SecretOrConfig(_)
             | Event::Network(_)
-            | Event::Claim(_) => {}
+            | Event::Claim(_)
+            | Event::SiteCertificate(_) => {}
         }
     }
 

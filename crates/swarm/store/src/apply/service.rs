@@ -109,6 +109,7 @@ impl Run<'_> {
         }
         self.tables.name_is_free(spec)?;
         self.tables.secrets_and_configs_exist(spec)?;
+        self.tables.routes_are_free(id, spec)?;
         let new = Service {
             id: id.clone(),
             meta: self.new_meta(),
@@ -167,9 +168,13 @@ impl Run<'_> {
             "service mode change is not allowed",
         )?;
         // An automatic rollback has no client to refuse. Tasks of the old spec wait for any missing secret or config.
-        if cause != RevisionCause::FailedUpdate {
+        let spec = &if cause == RevisionCause::FailedUpdate {
+            self.tables.possible_rollback(old, spec)
+        } else {
             self.tables.secrets_and_configs_exist(spec)?;
-        }
+            self.tables.routes_are_free(&old.id, spec)?;
+            Arc::clone(spec)
+        };
         let mut new = Service::clone(old);
         let serving = old.serving_spec();
         let skips_canary = old.canary.is_some();
@@ -180,6 +185,10 @@ impl Run<'_> {
         new.previous_spec = Some(match counts_from {
             Some(current) => {
                 let mut previous = current.back_to(serving);
+                // Routes that never were in force may name ports on which the serving tasks do not listen.
+                if previous.routes != serving.routes {
+                    previous = previous.with_routes_of(serving);
+                }
                 // The held credentials may be for another registry. Older managers keep them, and all must agree.
                 if Feature::Users.is_in(self.format) {
                     previous.registry_auth.clone_from(&serving.registry_auth);

@@ -6,6 +6,7 @@ mod reads;
 mod removed;
 mod resources;
 mod rollouts;
+mod routes;
 mod secrets_and_configs;
 mod services;
 mod size;
