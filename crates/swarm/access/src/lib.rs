@@ -15,18 +15,21 @@ mod container;
 mod names;
 mod objects;
 mod references;
+mod routes;
 mod service;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod volumes;
 
-use model::actor::{Grant, STACK_LABEL, UserRole};
+use model::actor::{Grant, ROOT, STACK_LABEL, UserRole};
 use model::control::{ControlError, Found, Write};
+use model::routing::RoutingWrite;
 use model::{Actor, Labels, Service, ServiceId, Task, stack};
 use std::collections::BTreeSet;
 use store::Store;
 
+pub use routes::resolve_routes;
 pub use service::{back_to, same_registry};
 
 const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";
@@ -53,6 +56,15 @@ pub fn admit(view: &Store, actor: &Actor, write: Write) -> Result<Write, Control
 /// Fails with [`ControlError::PermissionDenied`].
 pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
     match (actor.grant.role, write) {
+        // No user has root's name, and no route of the API makes this write.
+        (_, Write::Routing(it))
+            if actor.name != ROOT && matches!(**it, RoutingWrite::Certificate(_)) =>
+        {
+            Err(denied(
+                actor,
+                "only the managers write certificates: use 'route renew', or cert=SECRET",
+            ))
+        }
         // Only a daemon makes this write, for a request that it has admitted.
         (_, Write::Record { .. })
         | (UserRole::Admin, _)

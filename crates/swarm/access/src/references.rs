@@ -42,14 +42,6 @@ pub(crate) fn check(
     stack: &str,
     task: &TaskSpec,
 ) -> Verdict {
-    let usable = |kind: &str, name: &str, labels: Option<&Labels>| {
-        let is_usable = labels.is_some_and(|it| grant.owns(it) || stack::is_shared_with(it, stack));
-        require(is_usable, || {
-            format!(
-                "{kind} {name} does not exist in your stacks: create it there, or ask an admin to label it {SHARED_LABEL}={stack}"
-            )
-        })
-    };
     let container = &task.container;
     let files = container
         .secrets
@@ -64,9 +56,42 @@ pub(crate) fn check(
         .iter()
         .map(|it| ("config", &it.name, &it.id));
     for (kind, name, id) in files.chain(variables).chain(configs) {
-        usable(kind, name, objects.secret_or_config_labels(id))?;
+        usable(
+            grant,
+            stack,
+            kind,
+            name,
+            objects.secret_or_config_labels(id),
+        )?;
     }
     only_if(!task.uses_host_network(), "the network host")?;
-    task.joined_networks()
-        .try_for_each(|target| usable("network", target, objects.network_labels(target)))
+    task.joined_networks().try_for_each(|target| {
+        usable(
+            grant,
+            stack,
+            "network",
+            target,
+            objects.network_labels(target),
+        )
+    })
+}
+
+/// Whether a service of `stack` may use an object with these labels.
+pub(crate) fn is_usable(grant: &Grant, stack: &str, labels: &Labels) -> bool {
+    grant.owns(labels) || stack::is_shared_with(labels, stack)
+}
+
+/// The refusal does not tell a foreign object from a missing one.
+pub(crate) fn usable(
+    grant: &Grant,
+    stack: &str,
+    kind: &str,
+    name: &str,
+    labels: Option<&Labels>,
+) -> Verdict {
+    require(labels.is_some_and(|it| is_usable(grant, stack, it)), || {
+        format!(
+            "{kind} {name} does not exist in your stacks: create it there, or ask an admin to label it {SHARED_LABEL}={stack}"
+        )
+    })
 }

@@ -1,8 +1,8 @@
 //! Services: the spec that a deployer sends, and the one that it replaces.
 
 use crate::{
-    Verdict, aliases, container, names, only_if, own_stack, owned, references, require, settings,
-    volumes,
+    Verdict, aliases, container, names, only_if, own_stack, owned, references, require, routes,
+    settings, volumes,
 };
 use model::actor::Grant;
 use model::network::{FREE_PORTS, Port};
@@ -16,6 +16,7 @@ use store::Store;
 pub(crate) fn create(view: &Store, grant: &Grant, spec: &mut Arc<ServiceSpec>) -> Verdict {
     let stack = check(view, grant, spec)?;
     names::new(view, grant, stack, &spec.name)?;
+    routes::sent(view, grant, stack, None, spec)?;
     aliases::check(view, grant, None, spec)?;
     settle(view, grant, stack, None, spec)
 }
@@ -31,6 +32,7 @@ pub(crate) fn update(
     let stays = stack == own_stack(grant, &old.spec.labels)?;
     only_if(stays, "moving a service to another stack")?;
     credentials(old, spec)?;
+    routes::sent(view, grant, stack, Some(old), spec)?;
     aliases::check(view, grant, Some(&old.spec), spec)?;
     settle(view, grant, stack, Some(&old.spec.task), spec)
 }
@@ -48,6 +50,7 @@ pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u6
     let in_target = |why| format!("in the spec to roll back to, {why}");
     let stack = check(view, grant, &target).map_err(in_target)?;
     aliases::check(view, grant, Some(&old.spec), &target).map_err(in_target)?;
+    routes::check(view, grant, stack, Some(old), &target.routes).map_err(in_target)?;
     let later = old.history.iter();
     let later = later.filter(|it| to.is_some_and(|number| it.number > number));
     for since in later.map(|it| &it.spec).chain([&old.spec]) {
@@ -70,7 +73,7 @@ pub(crate) fn existing(view: &Store, grant: &Grant, service: &Service) -> Verdic
     Ok(())
 }
 
-/// Checks a whole spec and returns its stack.
+/// Checks a spec apart from its routes, and returns its stack.
 fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a str> {
     let ServiceSpec {
         name,

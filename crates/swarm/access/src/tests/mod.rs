@@ -1,5 +1,6 @@
 //! A cluster with the stacks `shop` and `bank`, and a deployer of `shop`.
 
+mod routes;
 mod rules;
 mod ways_out;
 
@@ -43,6 +44,7 @@ fn deployer() -> Actor {
         role: UserRole::Deployer,
         stacks: ["shop".to_owned()].into(),
         ports: vec![8000..=8099],
+        hosts: Default::default(),
     };
     Actor {
         name: "ci".into(),
