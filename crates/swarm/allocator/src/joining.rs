@@ -106,7 +106,12 @@ impl<'a> Allocation<'a> {
         if let Some(reason) = self.memory.waiting.get(&task.service) {
             return Err(reason.clone());
         }
-        let networks = joined(self.view, task.endpoint.as_ref(), &task.spec)?;
+        let publishes = task.endpoint.iter().any(EndpointSpec::publishes_everywhere);
+        let networks = joined(
+            self.view,
+            publishes || self.view.is_routed(task),
+            &task.spec,
+        )?;
         let mut attachments = Vec::new();
         for network in &networks {
             match self.attach(network) {
@@ -148,7 +153,7 @@ impl<'a> Allocation<'a> {
         let mut addresses = Vec::new();
         if spec.mode.unwrap_or_default() == EndpointMode::Vip {
             let had = BTreeMap::from_iter(old.addresses.iter().rev().map(|it| (&it.network, it)));
-            for network in joined(self.view, Some(&spec), &serving.task)? {
+            for network in joined(self.view, serving.joins_ingress(), &serving.task)? {
                 let kept = had.get(&network.id).copied();
                 addresses.push(match kept {
                     Some(kept) => kept.clone(),
@@ -213,13 +218,9 @@ fn identity(port: &Port) -> (&str, Protocol, u16, PublishMode) {
 }
 
 /// The networks that tasks join, in order, starting with the ingress network.
-fn joined(
-    view: &Store,
-    endpoint: Option<&EndpointSpec>,
-    task: &TaskSpec,
-) -> Result<Vec<Arc<Network>>, Reason> {
+fn joined(view: &Store, with_ingress: bool, task: &TaskSpec) -> Result<Vec<Arc<Network>>, Reason> {
     let mut networks = Vec::new();
-    if endpoint.is_some_and(EndpointSpec::publishes_everywhere) {
+    if with_ingress {
         let ingress = view.networks().find(|network| network.spec.ingress);
         let ingress =
             ingress.ok_or("service needs ingress network, but no ingress network is present")?;

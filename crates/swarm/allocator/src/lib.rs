@@ -70,11 +70,7 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
         }
     };
     let mut specs = services.iter().flat_map(|service| service.specs_in_use());
-    let publishes = specs.any(|spec| {
-        spec.endpoint
-            .as_ref()
-            .is_some_and(|it| it.publishes_everywhere())
-    });
+    let needs_ingress = specs.any(|spec| spec.joins_ingress());
     for service in services {
         if decision.changes.len() >= ctx.limits.changes_per_decision {
             decision.postponed.push(service.id.clone());
@@ -93,9 +89,9 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
         }
     }
     for network in view.networks().filter(|network| network.spec.ingress) {
-        // Hosts join with the first published port, so that a swarm without one needs no VXLAN.
+        // Hosts join with the first published port or route, so that a swarm without them needs no VXLAN.
         let is_due = match network.hosts.is_empty() {
-            true => publishes,
+            true => needs_ingress,
             false => dirty.everything || !dirty.nodes.is_empty(),
         };
         if is_due && let Some(hosts) = allocation.hosts(network) {

@@ -55,7 +55,7 @@ pub(crate) fn admit<'a>(
     seen.update_status = Some(status);
     match &hold.meanwhile {
         Some((spec, version)) => {
-            seen.spec = Arc::new(service.spec.back_to(spec));
+            seen.spec = Arc::new(service.spec.back_to(spec).with_routes_of(spec));
             seen.spec_version = *version;
         }
         // A job still has to stop its earlier runs.

@@ -1,7 +1,7 @@
 //! Which services need reconciling, and when a task is out of date.
 
 use crate::drain;
-use model::{Node, Service, ServiceId, Task, TaskSpec, constraint};
+use model::{Feature, Node, Service, ServiceId, Task, TaskSpec, TaskState, constraint};
 use std::collections::BTreeSet;
 use store::{Dirty, Store};
 
@@ -54,9 +54,10 @@ pub fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
 ///
 /// Equal spec versions mean equal specs. If only the placement changed, a task stays if its node satisfies the new
 /// constraints; a task that is not assigned yet is replaced, because it would be placed by the old ones. Any other
-/// change to the template or the endpoint counts.
+/// change to the template or the endpoint counts, and so do routes that cannot reach the task.
 pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     match difference(service, task) {
+        _ if misses_routes(service, task, node) => true,
         Difference::None => false,
         Difference::Placement => {
             let node = node.filter(|_| task.placed_on().is_some());
@@ -64,6 +65,16 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
         }
         Difference::Whole => true,
     }
+}
+
+/// Whether a task is older than its service's routes, and routers cannot reach it: it is not on the ingress network, or
+/// its node does not admit them. A new task is still to get its addresses.
+pub(crate) fn misses_routes(service: &Service, task: &Task, node: Option<&Node>) -> bool {
+    let is_attached = || task.attachments.len() > task.spec.joined_networks().count();
+    task.spec_version != service.spec_version
+        && task.status.state != TaskState::New
+        && service.spec.is_routed()
+        && (!is_attached() || node.is_some_and(|it| !it.features().has(Feature::Routes)))
 }
 
 /// How a task's template differs from its service's. The result is the same for all tasks of one spec version.

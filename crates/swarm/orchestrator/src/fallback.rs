@@ -9,8 +9,7 @@ use std::sync::Arc;
 /// from the newest older revision that has a different one. A revision that was not promoted stands for the stable one
 /// before it, so there is no target if the failed update has returned to that.
 pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
-    let differs =
-        |old: &ServiceSpec| old.task != service.spec.task || old.endpoint != service.spec.endpoint;
+    let differs = |old: &ServiceSpec| service.spec.replaces_tasks_of(old);
     let previous = service.previous_spec.as_ref();
     if let Some(previous) = previous.filter(|old| differs(old)) {
         return Some(previous.clone());
@@ -20,9 +19,14 @@ pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
     let older = older
         .find(|r| !r.is_unpromoted)
         .filter(|r| differs(&r.spec))?;
+    let mut spec = service.spec.back_to(&older.spec);
+    if !service.spec.replaces_tasks_of(&spec) {
+        // The update that failed added the first route.
+        spec = spec.with_routes_of(&older.spec);
+    }
     Some(Arc::new(ServiceSpec {
         // The current credentials may be for another registry.
         registry_auth: older.spec.registry_auth.clone(),
-        ..service.spec.back_to(&older.spec)
+        ..spec
     }))
 }

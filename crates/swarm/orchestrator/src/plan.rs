@@ -1,6 +1,6 @@
 //! A service as it will be once the changes decided so far are applied. The rules read and write this view.
 
-use crate::dirty::{Difference, difference};
+use crate::dirty::{Difference, difference, misses_routes};
 use crate::drain::Moves;
 use crate::enforcer::{self, CapacityCache};
 use crate::silence::{self, WaitEnd};
@@ -8,7 +8,7 @@ use crate::suits::NodeRequirements;
 use crate::{Context, Decision};
 use model::canary::Canary;
 use model::node::Away;
-use model::service::{EndpointSpec, UpdateStatus};
+use model::service::UpdateStatus;
 use model::task::PENDING_MESSAGE;
 use model::{
     Availability, Change, DesiredState, NewTask, Node, NodeState, Service, SlotKey, Task, TaskId,
@@ -161,6 +161,10 @@ impl<'a> ServicePlan<'a> {
                     .entry(task.spec_version)
                     .or_insert_with(|| difference(service, task));
                 let node = task.placed_on().and_then(|id| view.node(id));
+                let difference = match misses_routes(service, task, node.map(AsRef::as_ref)) {
+                    true => Difference::Whole,
+                    false => *difference,
+                };
                 let down = node.filter(|n| n.status.state == NodeState::Down && task.may_run());
                 if let Some(WaitEnd::Time(end)) = down.and_then(|n| silence::wait(service, n, now))
                 {
@@ -181,7 +185,7 @@ impl<'a> ServicePlan<'a> {
                         Difference::Placement => !node.is_some_and(|node| needs.allow(node)),
                         Difference::Whole => true,
                     },
-                    current: *difference == Difference::None,
+                    current: difference == Difference::None,
                     counted: task.failure_counted,
                     is_stop_delayed: false,
                     placement: placement_of(now, view, service, task),
@@ -356,11 +360,7 @@ impl<'a> ServicePlan<'a> {
         }
         let stable = self.stable_in(slot);
         let spec = stable.map_or(&self.service.spec, |canary| &canary.stable);
-        let publishes = spec
-            .endpoint
-            .as_ref()
-            .is_some_and(EndpointSpec::publishes_everywhere);
-        if !publishes && spec.task.joined_networks().next().is_none() {
+        if !spec.joins_ingress() && spec.task.joined_networks().next().is_none() {
             // The task needs no allocation, so the scheduler need not wait for another write.
             self.decision.changes.push(Change::SetTaskStatus {
                 id: id.clone(),

@@ -7,9 +7,9 @@ use model::feature::NeededBy;
 use model::node::{Availability, NodeState};
 use model::service::EndpointSpec;
 use model::task::{GenericResource, Platform, Resources, TaskSpec};
-use model::{Feature, Features, Node};
+use model::{Feature, Features, Node, ServiceSpec, Task, route};
 use std::sync::Arc;
-use store::GenericUse;
+use store::{GenericUse, Store};
 
 /// The filters, in Docker's order of evaluation. `Version`, `Policy` and `Disk` are specific to Starling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,11 +67,13 @@ pub(crate) struct PlacementRules {
     pub(crate) spread_keys: Vec<LabelKey>,
     /// The labels that the constraints refer to.
     labels: Vec<LabelKey>,
+    /// What the version of a node must have for the service's own settings, beside those of its template.
+    features: Features,
 }
 
 impl PlacementRules {
     /// Two specs may share a `number` only if they agree in everything that it identifies.
-    pub(crate) fn new(spec: &TaskSpec, number: u64) -> PlacementRules {
+    pub(crate) fn new(spec: &TaskSpec, features: Features, number: u64) -> PlacementRules {
         let placement = spec.placement.as_ref();
         let constraints = placement.map_or(&[][..], |p| &p.constraints);
         let constraints = constraint::parse_all(constraints).ok().map(|all| {
@@ -86,6 +88,7 @@ impl PlacementRules {
         let shared = constraints.iter().flat_map(|c| &c.shared);
         PlacementRules {
             number,
+            features,
             labels: shared
                 .filter_map(|c| LabelKey::from_constraint(c.key()))
                 .collect(),
@@ -126,8 +129,17 @@ pub(crate) struct NodeWithUsage<'a> {
 
 impl<'a> Demand<'a> {
     /// Builds a demand without using any cache.
+    #[cfg(test)]
     pub(crate) fn new(spec: &'a TaskSpec, endpoint: Option<&EndpointSpec>) -> Demand<'a> {
-        Demand::with(spec, endpoint, Arc::new(PlacementRules::new(spec, 0)))
+        let rules = PlacementRules::new(spec, Features::default(), 0);
+        Demand::with(spec, endpoint, Arc::new(rules))
+    }
+
+    /// The demand of a service's next task, without using any cache.
+    pub(crate) fn of(spec: &'a ServiceSpec) -> Demand<'a> {
+        let features = service_features(spec.is_routed(), &spec.labels, &spec.task);
+        let rules = Arc::new(PlacementRules::new(&spec.task, features, 0));
+        Demand::with(&spec.task, spec.endpoint.as_ref(), rules)
     }
 
     /// The number of its placement rules.
@@ -147,10 +159,10 @@ impl<'a> Demand<'a> {
         Demand {
             asked: spec.reservations(),
             generic: spec.generic_reservations(),
+            features: Features(needed_features(spec, endpoint).0 | rules.features.0),
             rules,
             platforms: spec.platforms(),
             needs_privileges: needs_privileges(spec),
-            features: needed_features(spec, endpoint),
             ports,
             max_replicas: placement.map_or(0, |p| p.max_replicas),
         }
@@ -391,6 +403,18 @@ pub(crate) fn needed_features(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) 
     let publishes = endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty());
     let used = spec.features().with(Feature::PublishedPorts, publishes);
     used.needed_by(NeededBy::OwnNode).collect()
+}
+
+/// The features that a task needs on its own node because of its service.
+pub(crate) fn features_of_service(view: &Store, task: &Task) -> Features {
+    service_features(view.is_routed(task), &task.service_labels, &task.spec)
+}
+
+fn service_features(is_routed: bool, labels: &model::Labels, spec: &TaskSpec) -> Features {
+    let stays = route::stays_when_unhealthy(labels, &spec.container.labels);
+    Features::default()
+        .with(Feature::Routes, is_routed)
+        .with(Feature::Unready, stays)
 }
 
 fn is_nothing(asked: &GenericResource) -> bool {

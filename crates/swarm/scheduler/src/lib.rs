@@ -37,7 +37,7 @@ use index::Index;
 use labels::push_part;
 use model::service::EndpointSpec;
 use model::task::{GenericValue, TaskSpec};
-use model::{Change, ServiceId, Task, Timestamp};
+use model::{Change, Features, ServiceId, Task, Timestamp};
 use place::{Group, Memory, Placer};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -188,7 +188,10 @@ impl Scheduler {
             }
             all_tasks.extend(tasks.take(room));
             if let Some(first) = all_tasks.get(begin) {
-                let rules = self.rules.of(&first.spec, first.endpoint.as_ref());
+                let features = filter::features_of_service(view, first);
+                let rules = self
+                    .rules
+                    .of(&first.spec, first.endpoint.as_ref(), features);
                 groups.push((service, spec_version, rules, begin..all_tasks.len()));
             }
         }
@@ -197,9 +200,14 @@ impl Scheduler {
 }
 
 impl RulesCache {
-    fn of(&mut self, spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> Arc<PlacementRules> {
+    fn of(
+        &mut self,
+        spec: &TaskSpec,
+        endpoint: Option<&EndpointSpec>,
+        features: Features,
+    ) -> Arc<PlacementRules> {
         self.key.clear();
-        write_key(spec, endpoint, &mut self.key);
+        write_key(spec, endpoint, features, &mut self.key);
         if let Some(rules) = self.all.get(&self.key) {
             return rules.clone();
         }
@@ -207,14 +215,19 @@ impl RulesCache {
             self.all.clear();
         }
         self.numbers += 1;
-        let rules = Arc::new(PlacementRules::new(spec, self.numbers));
+        let rules = Arc::new(PlacementRules::new(spec, features, self.numbers));
         self.all.insert(self.key.clone(), rules.clone());
         rules
     }
 }
 
 /// Writes a key for everything that determines which node classes are suitable, and how tasks are spread over them.
-fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String) {
+fn write_key(
+    spec: &TaskSpec,
+    endpoint: Option<&EndpointSpec>,
+    features: Features,
+    key: &mut String,
+) {
     let mut add = |mark: char, parts: &[&str]| {
         key.push(mark);
         parts.iter().for_each(|part| push_part(key, part));
@@ -237,7 +250,10 @@ fn write_key(spec: &TaskSpec, endpoint: Option<&EndpointSpec>, key: &mut String)
     if filter::needs_privileges(spec) {
         add('a', &[]);
     }
-    for feature in filter::needed_features(spec, endpoint).iter() {
+    for feature in filter::needed_features(spec, endpoint)
+        .iter()
+        .chain(features.iter())
+    {
         add('f', &[feature.name()]);
     }
 }

@@ -72,7 +72,7 @@ fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
                 spec,
                 volumes: volumes.map(|volume| volume.name).collect(),
                 is_placed,
-                demand: Demand::new(&spec.task, spec.endpoint.as_ref()),
+                demand: Demand::of(spec),
             });
         }
     }

@@ -71,7 +71,7 @@ fn rebalance_one<'a>(
     if !movable || is_even(view, service, &labels) {
         return;
     }
-    let demand = Demand::new(&service.spec.task, service.spec.endpoint.as_ref());
+    let demand = Demand::of(&service.spec);
     let mut hosts = hosts(view, service, &demand, &labels, now, coming);
     while moves.len() < limit {
         let all: Vec<usize> = (0..hosts.len()).collect();
