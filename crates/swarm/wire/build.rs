@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
 /// may have ten thousand small ones.
-const BOXED_CHANGES: [&str; 12] = [
+const BOXED_CHANGES: [&str; 13] = [
     "create_cluster",
     "update_cluster",
     "backup",
@@ -21,6 +21,7 @@ const BOXED_CHANGES: [&str; 12] = [
     "create_network",
     "create_claim",
     "volume_move",
+    "routing",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -48,6 +49,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         // Otherwise every change and request is 2 KiB, which is copied at each move.
         .boxed(".starling.objects.ServiceSpec.task")
+        .boxed(".starling.control.WriteRequest.write.routing")
         // Secrets are never printed. `src/redacted.rs` implements `Debug` for these.
         .skip_debug([
             ".starling.ca.IssueRequest",
@@ -59,6 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.log.JoinSecrets",
             ".starling.objects.S3Access",
             ".starling.objects.RootCa",
+            ".starling.objects.PrivateKey",
             ".starling.log.UpdateCluster",
             // Parts of the store, with all of its secrets.
             ".starling.raft.Entry",
@@ -87,17 +90,20 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 5] = [
+const FILES: [&str; 7] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
     "job_runs.proto",
     "move_state.proto",
+    "routes.proto",
+    "route_changes.proto",
 ];
 /// The messages at which a search for new fields starts.
-const ROOTS: [(&str, &str); 6] = [
+const ROOTS: [(&str, &str); 7] = [
     ("PROPOSAL", "log.Proposal"),
     ("CLUSTER_SPEC", "objects.ClusterSpec"),
+    ("GRANT", "objects.Grant"),
     ("NETWORK_SPEC", "objects.NetworkSpec"),
     ("NODE_SPEC", "objects.NodeSpec"),
     ("SECRET_OR_CONFIG_SPEC", "objects.SecretOrConfigSpec"),

@@ -5,7 +5,7 @@ mod query;
 
 use crate::DecodeError;
 use crate::convert::Wire;
-use crate::convert::rules::{Required, Rule};
+use crate::convert::rules::{Boxed, Required, Rule};
 use crate::error::need;
 use crate::pb::control::{self as pb, write_request};
 use model::control::{ControlError, Outage, Write, WriteRequest, Written};
@@ -80,6 +80,7 @@ oneof! {
         RemoveToken.name = RemoveToken,
         ReleaseClaim.0 = ReleaseClaim,
         CancelMove.0 = CancelMove,
+        Routing.0 = Routing: Boxed,
     }
 }
 

@@ -101,7 +101,7 @@ fn read_key(key: pb::FactKey) -> Option<FactKey> {
 }
 
 messages! {
-    ServiceFact = pb::ServiceFact { service, network, names, addresses: ADDRESS, mode, ports }
+    ServiceFact = pb::ServiceFact { service, network, names, addresses: ADDRESS, mode, ports, routed_ports }
     MemberFact = pb::MemberFact {
         task, network, service, names, addresses: ADDRESS, node, host: ADDRESS, sends_from_host, serves, tunnel_key,
     }
@@ -140,6 +140,7 @@ mod tests {
             mode: Default::default(),
             addresses: vec!["10.0.1.2".parse().unwrap(), "fd00::2".parse().unwrap()],
             ports: vec![port],
+            routed_ports: vec![8000],
         };
         let member = MemberFact {
             task: "t".into(),

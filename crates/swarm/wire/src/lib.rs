@@ -18,6 +18,7 @@ pub mod log;
 pub mod logs;
 mod moves;
 mod redacted;
+pub mod routing;
 mod template;
 
 pub use error::DecodeError;
@@ -70,6 +71,10 @@ pub mod pb {
     /// Bulk transfers between nodes (`peers.proto`).
     pub mod peers {
         tonic::include_proto!("starling.peers");
+    }
+    /// Routes and floating addresses outside the log (`routing.proto`).
+    pub mod routing {
+        tonic::include_proto!("starling.routing");
     }
     /// Tunnels to a node's API (`tunnel.proto`).
     pub mod tunnel {

@@ -92,6 +92,12 @@ impl Debug for objects::UnlockKey {
     }
 }
 
+impl Debug for objects::PrivateKey {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.write_str("PrivateKey(…)")
+    }
+}
+
 impl Debug for objects::S3Access {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("S3Access").finish_non_exhaustive()

@@ -26,6 +26,7 @@ impl From<&Query> for pb::QueryRequest {
             }
             Query::Networks(selector) => Kind::Networks(selector.into()),
             Query::Claims => Kind::Claims(pb::All {}),
+            Query::Routes => Kind::Routes(pb::All {}),
             Query::Images(id) => Kind::Images(pb::ImageQuery { id: id.clone() }),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
             Query::Plan(actor, write) => Kind::Plan(pb::WriteRequest {
@@ -63,6 +64,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             ),
             Kind::Networks(selector) => Query::Networks(selector.try_into()?),
             Kind::Claims(pb::All {}) => Query::Claims,
+            Kind::Routes(pb::All {}) => Query::Routes,
             Kind::Images(query) => Query::Images(query.id),
             Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
             Kind::Plan(request) => {

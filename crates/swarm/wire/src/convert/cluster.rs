@@ -14,7 +14,7 @@ messages! {
         meta: Required("the metadata of the cluster"),
         spec: Required("the spec of the cluster"),
         ca: Required("the CA of the cluster"),
-        users: OmitDefault, trust: OmitDefault, backups: OmitDefault,
+        users: OmitDefault, trust: OmitDefault, backups: OmitDefault, routing: OmitDefault,
         worker_token, manager_token, tokens,
     }
     LabelledToken = pb::LabelledToken { name, role, labels, secret }
@@ -46,6 +46,7 @@ impl Wire<pb::ClusterSpec> for ClusterSpec {
             subnet_size: self.networks.subnet_size.into(),
             data_port: self.networks.data_port.into(),
             volume_claims: self.volume_claims,
+            routing: OmitDefault.write(&self.routing),
         }
     }
     fn from_wire(spec: pb::ClusterSpec) -> Result<Self, DecodeError> {
@@ -60,6 +61,7 @@ impl Wire<pb::ClusterSpec> for ClusterSpec {
         Ok(ClusterSpec {
             networks,
             volume_claims: spec.volume_claims,
+            routing: OmitDefault.read(spec.routing)?,
             name: spec.name,
             labels: spec.labels,
             unlock_key: Wire::from_wire(spec.autolock)?,

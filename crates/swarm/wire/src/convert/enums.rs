@@ -84,5 +84,8 @@ enumerations! {
     "the outcome of a connection": model::doctor::Reached, crate::pb::dispatcher::Reached {
         Answered = Answered, Refused = Refused, Silent = Silent,
     }
+    "the source of a certificate": model::site_certificate::CertificateSource, crate::pb::routing::CertificateSource {
+        Internal = Internal, Acme = Acme, Secret = Secret,
+    }
     "the stream of a log line": model::logs::LogStream, pb::LogStream { Stdout = Stdout, Stderr = Stderr }
 }

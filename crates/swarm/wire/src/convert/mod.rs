@@ -11,6 +11,7 @@ mod enums;
 mod features;
 pub(crate) mod network;
 mod node;
+pub(crate) mod route;
 pub(crate) mod rules;
 mod schedule;
 mod secret_or_config;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) const ADDRESS: Text = Text("an address");
-pub(super) const SUBNET: Text = Text("a subnet");
+pub(crate) const SUBNET: Text = Text("a subnet");
 
 messages! {
     Network = pb::Network {

@@ -24,7 +24,7 @@ messages! {
         condition, delay, max_attempts, window: Required("the window of a restart policy"),
     }
     Placement = pb::Placement { constraints, preferences, max_replicas, platforms }
-    TaskStatus = pb::TaskStatus { state, timestamp, applied_at, message, error, container }
+    TaskStatus = pb::TaskStatus { state, timestamp, applied_at, message, error, container, unready }
     ContainerStatus = pb::ContainerStatus { id, pid, exit_code }
 }
 

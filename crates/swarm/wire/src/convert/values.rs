@@ -5,6 +5,7 @@ use crate::DecodeError;
 use crate::pb::objects as pb;
 use model::cluster::{JoinSecret, UnlockKey};
 use model::service::RegistryAuth;
+use model::site_certificate::PrivateKey;
 use model::{
     ClusterId, Labels, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId, Timestamp,
 };
@@ -42,7 +43,7 @@ infallible! {
     Labels = Labels: |it| it.clone(), |it| it;
     Timestamp = i64: |at| at.0, |nanos| Self(nanos);
     Vec<u8> = Bytes: |data| Bytes::copy_from_slice(data), |bytes| bytes.into();
-    JoinSecret, UnlockKey, RegistryAuth = String: |secret| secret.0.clone(), |text| Self(text);
+    JoinSecret, UnlockKey, RegistryAuth, PrivateKey = String: |secret| secret.0.clone(), |text| Self(text);
     ClusterId, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId = String:
         |id| id.as_str().into(), |text| text.into();
 }

@@ -179,6 +179,24 @@ mod tests {
     }
 
     #[test]
+    fn routed_ports_change_only_the_digests_of_facts_that_have_them() {
+        let service = |routed_ports| {
+            Fact::Service(Arc::new(model::network::ServiceFact {
+                service: "s".into(),
+                network: "n".into(),
+                names: Vec::new(),
+                mode: Default::default(),
+                addresses: Vec::new(),
+                ports: Vec::new(),
+                routed_ports,
+            }))
+        };
+        let released = *b"\x12\x08\x0a\x01s\x12\x01n\x20\x01";
+        assert_eq!(digest(&service(vec![])), hash(released));
+        assert_ne!(digest(&service(vec![80])), hash(released));
+    }
+
+    #[test]
     fn buckets_are_the_same_in_every_version() {
         let key = FactKey::Member("net".into(), "task1".into());
         assert_eq!(bucket(&key, 1000), 37);

@@ -9,6 +9,7 @@
 //!
 //! `scripts/release` records [`FIELDS`] as the file of format [`NEWEST`].
 
+use crate::pb::control::user_write::Action;
 use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;
 use model::control::Write;
@@ -77,7 +78,7 @@ pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
         })
     };
     let used = match write {
-        Write::CreateService(spec) | Write::UpdateService { spec, .. } => spec.task.features(),
+        Write::CreateService(spec) | Write::UpdateService { spec, .. } => spec.features(),
         _ => model::Features::default(),
     };
     let of_kind = write.describe().feature.and_then(lacking);
@@ -96,6 +97,11 @@ fn news_of_spec(write: &Write, format: u32) -> Option<News> {
         Request::CreateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
         Request::UpdateSecretOrConfig(it) => (SECRET_OR_CONFIG_SPEC, it.spec?.encode_to_vec()),
         Request::CreateNetwork(spec) => (NETWORK_SPEC, spec.encode_to_vec()),
+        Request::User(it) => match it.action? {
+            Action::Create(it) => (GRANT, it.grant?.encode_to_vec()),
+            Action::Update(it) => (GRANT, it.grant?.encode_to_vec()),
+            Action::Renew(_) | Action::Remove(_) => return None,
+        },
         _ => return None,
     };
     find_news(message, &bytes, format.max(OLDEST))

@@ -4,4 +4,5 @@ mod any;
 mod features;
 mod messages;
 mod round_trip;
+mod routing;
 mod secrets;

@@ -41,6 +41,7 @@ fn change() -> BoxedStrategy<Change> {
             .prop_map(|(if_version, users)| Change::SetUsers { if_version, users }),
         (id(), of(replace_reason())).prop_map(|(id, reason)| Change::SetReplace { id, reason }),
         trust_change(),
+        routes::change().prop_map(|it| Change::Routing(it.into())),
         backups::backup_change().prop_map(Change::Backup),
         backups::recovery_change().prop_map(Change::Recovery),
         (id(), role()).prop_map(|(id, role)| Change::SetNodeRole { id, role }),
@@ -213,12 +214,14 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
             0..=formats::NEWEST,
             vec(network().prop_map(Arc::new), 0..3),
             vec(claim().prop_map(Arc::new), 0..3),
+            vec(routes::certificate().prop_map(Arc::new), 0..3),
         ),
     )
         .prop_map(
             |(index, cluster, services, tasks, nodes, secrets_and_configs, requests, rest)| {
-                let (failures, removed, time, format, networks, claims) = rest;
+                let (failures, removed, time, format, networks, claims, site_certificates) = rest;
                 Snapshot {
+                    site_certificates,
                     index,
                     cluster,
                     services,
@@ -307,6 +310,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             avoid
         }),
         text().prop_map(Write::CancelMove),
+        routes::write().prop_map(|it| Write::Routing(it.into())),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
         (id(), any::<u64>(), service_spec()).prop_map(|(id, version, spec)| {
             Write::UpdateService {
@@ -373,6 +377,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         Just(Query::Diagnosis),
         prop_oneof![
             Just(Query::Claims),
+            Just(Query::Routes),
             Just(Query::HeldBack),
             vec(id(), 0..3).prop_map(Query::Replicas),
             of(text()).prop_map(Query::Images)
@@ -487,6 +492,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
             vec(audit_record(), 0..3),
             vec(held_image(), 0..3),
             vec((id::<model::ServiceId>(), replicas), 0..3),
+            vec(routes::status(), 0..3),
         ),
         vec(claim().prop_map(Arc::new), 0..3),
     )
@@ -503,6 +509,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     plan: plan.0,
                     audit: plan.1,
                     images: plan.2,
+                    routes: plan.4,
                     replicas: plan.3.into_iter().collect(),
                     diagnosis: None,
                 }

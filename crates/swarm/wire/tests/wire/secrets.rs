@@ -1,13 +1,13 @@
 //! No message prints a secret that it carries.
 
 use std::fmt::Debug;
-use wire::pb::{ca, control, dispatcher, log, objects, tunnel};
+use wire::pb::{ca, control, dispatcher, log, objects, routing, tunnel};
 use wire::raft;
 
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 15] = [
+const CARRIERS: [(&str, &str); 16] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -20,6 +20,7 @@ const CARRIERS: [(&str, &str); 15] = [
     ("objects", "SecretOrConfigSpec.data"),
     ("objects", "S3Access.secret_key"),
     ("objects", "RootCa.key_pem"),
+    ("objects", "PrivateKey.key_pem"),
     ("raft", "Entry.data"),
     ("raft", "SnapshotRequest.chunk"),
     ("tunnel", "Chunk.data"),
@@ -36,6 +37,7 @@ const OPEN: &[(&str, &str)] = &[
     ("objects", "Seccomp.custom"),
     ("objects", "UserCertificate.fingerprint"),
     ("raft", "SealedBlocks.nonce_prefix"),
+    ("routing", "RoutingKey.secret"),
 ];
 
 fn keeps<T: Debug>(message: &T) {
@@ -177,6 +179,34 @@ fn log_entries_and_raft_messages_hide_secrets() {
     });
     keeps(&raft::SnapshotRequest {
         part: Some(raft::snapshot_request::Part::Chunk(text().into())),
+    });
+}
+
+#[test]
+fn certificates_and_updates_of_routes_hide_keys() {
+    let key = || Some(objects::PrivateKey { key_pem: text() });
+    keeps(&objects::RoutingState {
+        account: Some(objects::AcmeAccount {
+            key: key(),
+            ..Default::default()
+        }),
+        ca: cluster().ca,
+        ..Default::default()
+    });
+    keeps(&objects::SiteCertificate {
+        issued: Some(objects::IssuedCertificate {
+            key: key(),
+            ..Default::default()
+        }),
+        order: Some(objects::CertificateOrder {
+            key: key(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    });
+    keeps(&routing::ServedCertificate {
+        key: key(),
+        ..Default::default()
     });
 }
 

@@ -6,6 +6,7 @@ pub mod backups;
 mod container;
 mod moves;
 mod networks;
+pub mod routes;
 mod schedules;
 mod settings;
 mod trust;
@@ -272,6 +273,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         vec(dependency(), 0..2),
         of(duration()),
         of(job_schedule()),
+        vec(routes::route(), 0..2),
     );
     (first, second, settings::only_settings())
         .prop_map(|(a, b, settings)| ServiceSpec {
@@ -287,6 +289,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
             depends_on: b.2,
             stop_delay: b.3,
             schedule: b.4,
+            routes: b.5,
             ..settings
         })
         .boxed()
@@ -430,9 +433,11 @@ pub fn task_status() -> BoxedStrategy<TaskStatus> {
         text(),
         text(),
         of(container),
+        any::<bool>(),
     )
         .prop_map(
-            |(state, timestamp, applied_at, message, error, container)| TaskStatus {
+            |(state, timestamp, applied_at, message, error, container, unready)| TaskStatus {
+                unready,
                 state,
                 timestamp,
                 applied_at,
@@ -666,11 +671,16 @@ pub fn cluster_spec() -> BoxedStrategy<ClusterSpec> {
                     node_cert_expiry,
                     networks: NetworkDefaults::default(),
                     volume_claims: history % 2 == 0,
+                    routing: Default::default(),
                 }
             },
         )
-        .prop_flat_map(|spec| (Just(spec), network_defaults()))
-        .prop_map(|(spec, networks)| ClusterSpec { networks, ..spec })
+        .prop_flat_map(|spec| (Just(spec), network_defaults(), routes::settings()))
+        .prop_map(|(spec, networks, routing)| ClusterSpec {
+            networks,
+            routing,
+            ..spec
+        })
         .boxed()
 }
 fn network_defaults() -> impl Strategy<Value = NetworkDefaults> {
@@ -699,14 +709,19 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
                 ca,
                 trust,
                 users: Default::default(),
+                routing: Default::default(),
                 backups,
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,
             },
         )
-        .prop_flat_map(|cluster| (Just(cluster), users()))
-        .prop_map(|(cluster, users)| Cluster { users, ..cluster })
+        .prop_flat_map(|cluster| (Just(cluster), users(), routes::state()))
+        .prop_map(|(cluster, users, routing)| Cluster {
+            users,
+            routing,
+            ..cluster
+        })
         .boxed()
 }
 fn any_ca() -> impl Strategy<Value = (RootCa, model::trust::Trust)> {

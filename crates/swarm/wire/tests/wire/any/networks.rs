@@ -33,7 +33,7 @@ pub fn ports() -> impl Strategy<Value = Vec<Port>> {
     );
     vec(port, 0..3)
 }
-fn address() -> impl Strategy<Value = IpAddr> {
+pub(super) fn address() -> impl Strategy<Value = IpAddr> {
     prop_oneof![
         any::<[u8; 4]>().prop_map(IpAddr::from),
         any::<[u8; 16]>().prop_map(IpAddr::from)

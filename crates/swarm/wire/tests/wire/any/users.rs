@@ -11,8 +11,10 @@ fn grant() -> impl Strategy<Value = Grant> {
         0..UserRole::ALL.len(),
         texts(),
         vec(any::<(u16, u16)>(), 0..3),
+        texts(),
     );
-    parts.prop_map(|(role, stacks, ports)| Grant {
+    parts.prop_map(|(role, stacks, ports, hosts)| Grant {
+        hosts: hosts.into_iter().collect(),
         role: UserRole::ALL[role],
         stacks: stacks.into_iter().collect(),
         ports: ports.iter().map(|(first, last)| *first..=*last).collect(),

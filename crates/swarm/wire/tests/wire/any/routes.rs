@@ -1,0 +1,287 @@
+//! Routes, their certificates and floating addresses.
+
+use super::networks::address;
+use super::{id, labels, meta, root_ca, secret_or_config, subnet, text, texts, time};
+use model::address::{AddressSpec, FloatingAddress, HeldAddress};
+use model::route::{Route, RouteSecret};
+use model::routing::*;
+use model::site_certificate::*;
+use proptest::collection::vec;
+use proptest::option::of;
+use proptest::prelude::*;
+use std::sync::Arc;
+
+/// A strategy for a struct from one for each field.
+macro_rules! fields {
+    ($name:ident { $($field:ident: $values:expr),+ $(,)? }) => {
+        ($($values,)+).prop_map(|($($field,)+)| $name { $($field),+ }).boxed()
+    };
+}
+
+pub fn route() -> BoxedStrategy<Route> {
+    let secret = || {
+        of(fields!(RouteSecret {
+            name: text(),
+            id: of(id())
+        }))
+    };
+    let target = (text(), text(), text(), any::<u16>(), of(text()));
+    let options = (
+        vec(subnet(), 0..3),
+        secret(),
+        secret(),
+        labels(),
+        of(any::<u32>()),
+    );
+    (target, options, any::<[bool; 8]>())
+        .prop_map(|(target, options, flags)| {
+            let (name, host, path, port, redirect) = target;
+            let (allow, auth, cert, headers, canary) = options;
+            let [https, h2c, strip, sticky, hsts, compress, log, internal] = flags;
+            Route {
+                name,
+                https,
+                host,
+                path,
+                port,
+                h2c,
+                redirect,
+                strip,
+                sticky,
+                hsts,
+                compress,
+                log,
+                allow,
+                auth,
+                cert,
+                internal,
+                headers,
+                canary,
+            }
+        })
+        .boxed()
+}
+
+pub fn settings() -> BoxedStrategy<RoutingSettings> {
+    let set = fields!(RoutingSettings {
+        acme_email: text(),
+        acme_directory: text(),
+        acme_ca: text(),
+        trusted_proxies: vec(subnet(), 0..3),
+        router_constraints: texts()
+    });
+    of(set).prop_map(Option::unwrap_or_default).boxed()
+}
+
+fn key() -> impl Strategy<Value = PrivateKey> {
+    text().prop_map(PrivateKey)
+}
+
+fn account() -> BoxedStrategy<AcmeAccount> {
+    fields!(AcmeAccount {
+        directory: text(),
+        email: text(),
+        url: text(),
+        key: key(),
+        thumbprint: text()
+    })
+}
+
+fn address_spec() -> BoxedStrategy<AddressSpec> {
+    fields!(AddressSpec {
+        address: subnet(),
+        interface: text(),
+        constraints: texts(),
+        on_move: text()
+    })
+}
+
+fn floating() -> BoxedStrategy<FloatingAddress> {
+    fields!(FloatingAddress {
+        spec: address_spec(),
+        holder: of(id()),
+        generation: any::<u64>(),
+        moved_at: time(),
+        reason: text()
+    })
+}
+
+pub fn state() -> BoxedStrategy<RoutingState> {
+    fields!(RoutingState {
+        account: of(account()),
+        ca: of(root_ca()),
+        addresses: vec(floating(), 0..3),
+        suspended: any::<bool>()
+    })
+}
+
+pub fn certificate() -> BoxedStrategy<SiteCertificate> {
+    let issued = fields!(Issued {
+        chain_pem: text(),
+        key: key(),
+        not_before: time(),
+        not_after: time(),
+        directory: text()
+    });
+    let order = fields!(Order {
+        directory: text(),
+        url: text(),
+        key: key(),
+        begun_at: time()
+    });
+    let failure = fields!(OrderFailure {
+        count: any::<u32>(),
+        at: time(),
+        retry_at: time(),
+        directory: text(),
+        reason: text()
+    });
+    fields!(SiteCertificate {
+        host: text(),
+        meta: meta(),
+        issued: of(issued),
+        order: of(order),
+        failure: of(failure),
+        history: vec(time(), 0..3),
+        renew: any::<bool>()
+    })
+}
+
+fn certificate_change() -> BoxedStrategy<CertificateChange> {
+    use CertificateChange::{CreateCa, Put, Remove, SetAccount};
+    prop_oneof![
+        account().prop_map(SetAccount),
+        root_ca().prop_map(CreateCa),
+        fields!(Put {
+            expected: any::<u64>(),
+            certificate: certificate().prop_map(Box::new)
+        }),
+        fields!(Remove {
+            expected: any::<u64>(),
+            host: text()
+        }),
+    ]
+    .boxed()
+}
+
+pub fn change() -> BoxedStrategy<RoutingChange> {
+    use RoutingChange::{Certificate, PutAddress, RemoveAddress, Resume};
+    prop_oneof![
+        fields!(PutAddress {
+            expected: of(any::<u64>()),
+            address: floating()
+        }),
+        address().prop_map(RemoveAddress),
+        Just(Resume),
+        certificate_change().prop_map(Certificate),
+    ]
+    .boxed()
+}
+
+pub fn write() -> BoxedStrategy<RoutingWrite> {
+    use RoutingWrite::{AddAddress, Certificate, MoveAddress, RemoveAddress, Renew, Resume};
+    prop_oneof![
+        address_spec().prop_map(AddAddress),
+        address().prop_map(RemoveAddress),
+        fields!(MoveAddress {
+            address: address(),
+            to: of(id())
+        }),
+        text().prop_map(Renew),
+        Just(Resume),
+        certificate_change().prop_map(Certificate),
+    ]
+    .boxed()
+}
+
+pub fn status() -> BoxedStrategy<RouteStatus> {
+    use CertificateSource::{Acme, Internal, Secret};
+    let source = proptest::sample::select(vec![Internal, Acme, Secret]);
+    let certificate = fields!(CertificateStatus {
+        source: source,
+        not_after: of(time()),
+        problem: text(),
+        retry_at: of(time())
+    });
+    fields!(RouteStatus {
+        service: id(),
+        service_name: text(),
+        stack: text(),
+        route: route(),
+        ready: any::<u64>(),
+        certificate: of(certificate)
+    })
+}
+
+fn item() -> BoxedStrategy<RoutingItem> {
+    let router = fields!(RouterSettings {
+        trusted_proxies: vec(subnet(), 0..3),
+        acme_thumbprint: text()
+    });
+    let service = fields!(RoutedService {
+        id: id(),
+        name: text(),
+        routes: vec(route(), 0..3),
+        canaries: vec(id(), 0..3)
+    });
+    let served = fields!(ServedCertificate {
+        host: text(),
+        chain_pem: text(),
+        key: key()
+    });
+    let held = fields!(HeldAddress {
+        address: subnet(),
+        interface: text(),
+        generation: any::<u64>()
+    });
+    prop_oneof![
+        router.prop_map(Arc::new).prop_map(RoutingItem::Router),
+        service.prop_map(Arc::new).prop_map(RoutingItem::Service),
+        served.prop_map(Arc::new).prop_map(RoutingItem::Certificate),
+        secret_or_config()
+            .prop_map(Arc::new)
+            .prop_map(RoutingItem::Secret),
+        held.prop_map(RoutingItem::Address),
+    ]
+    .boxed()
+}
+
+pub fn router_update() -> BoxedStrategy<RouterUpdate> {
+    let routing = fields!(RoutingUpdate {
+        index: any::<u64>(),
+        complete: any::<bool>(),
+        put: vec(item(), 0..4),
+        removed: vec(item().prop_map(|it| it.key()), 0..4)
+    });
+    let backends = fields!(Backends {
+        service: id(),
+        tasks: vec((id(), address()), 0..3)
+    });
+    let egress = fields!(Egress {
+        device: text(),
+        source: of(address())
+    });
+    fields!(RouterUpdate {
+        routing: routing,
+        backends: vec(backends, 0..3),
+        egress: egress
+    })
+}
+
+pub fn router_status() -> BoxedStrategy<RouterStatus> {
+    fields!(RouterStatus {
+        index: any::<u64>(),
+        failing: any::<bool>(),
+        refused: vec(address(), 0..3)
+    })
+}
+
+pub fn counters() -> BoxedStrategy<RouteCounters> {
+    fields!(RouteCounters {
+        service: text(),
+        route: text(),
+        responses: any::<[u64; 5]>(),
+        latency: any::<[u64; LATENCY_BOUNDS_MS.len() + 1]>(),
+        latency_micros: any::<u64>()
+    })
+}
