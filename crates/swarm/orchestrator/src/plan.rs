@@ -414,6 +414,7 @@ pub(crate) fn closing_status(
         message: message.into(),
         error: error.into(),
         container: task.status.container.clone(),
+        unready: false,
     };
     Change::SetTaskStatus {
         id: task.id.clone(),
