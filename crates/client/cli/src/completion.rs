@@ -99,6 +99,9 @@ const NETWORKS: Names = ("/networks", "/Name");
 const VOLUMES: Names = ("/volumes", "/Name");
 const IMAGES: Names = ("/images/json", "/RepoTags");
 const CONTAINERS: Names = ("/containers/json?all=1", "/Names");
+const HOSTS: Names = ("/routes", "/Host");
+const ROUTES: Names = ("/routes", "/URL");
+const ADDRESSES: Names = ("/addresses", "/Spec/Address");
 
 /// Returns the source of names for an argument, based on its value name in the help.
 fn names_of(group: &str, value: &str) -> Option<Names> {
@@ -111,6 +114,10 @@ fn names_of(group: &str, value: &str) -> Option<Names> {
         (_, "VOLUME") => Some(VOLUMES),
         (_, "IMAGE" | "SOURCE[:TAG]") => Some(IMAGES),
         (_, "CONTAINER") => Some(CONTAINERS),
+        ("route", "HOST") => Some(HOSTS),
+        ("service", "URL|NAME") => Some(ROUTES),
+        ("address", "ADDRESS") => Some(ADDRESSES),
+        ("address", "JOB") => Some(SERVICES),
         _ => None,
     }
 }

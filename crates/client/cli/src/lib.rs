@@ -16,8 +16,8 @@ use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parse
 use client::{Client, Environment, Error, Host, Result};
 use commands::parse::{self, read_as_docker};
 use commands::{
-    build, container, context, image, login, network, node, secret_or_config, service, swarm,
-    system, user, volume,
+    address, build, container, context, image, login, network, node, route, secret_or_config,
+    service, swarm, system, user, volume,
 };
 use console::session::Session;
 use console::{Console, FAILURE, program};
@@ -43,6 +43,8 @@ Swarm:
   node        Manage swarm nodes
   service     Manage swarm services
   stack       Manage swarm stacks
+  route       List HTTP routes, and manage their certificates
+  address     Manage floating addresses
   secret      Manage swarm secrets
   config      Manage swarm configs
   user        Manage users and their roles
@@ -132,6 +134,20 @@ pub enum TopCommand {
         /// The subcommand
         #[command(subcommand)]
         command: stack::StackCommand,
+    },
+    /// List HTTP routes, and manage their certificates
+    #[command(after_help = route::HELP)]
+    Route {
+        /// The subcommand
+        #[command(subcommand)]
+        command: route::RouteCommand,
+    },
+    /// Manage floating addresses
+    #[command(after_help = address::HELP)]
+    Address {
+        /// The subcommand
+        #[command(subcommand)]
+        command: address::AddressCommand,
     },
     /// Manage swarm secrets
     Secret {
@@ -448,6 +464,8 @@ async fn execute(
         TopCommand::Stack { command } => stack::run(session, command).await,
         TopCommand::Secret { command } => secret_or_config::secret(session, command).await,
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
+        TopCommand::Route { command } => route::run(session, command).await,
+        TopCommand::Address { command } => address::run(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Ui(args) => ui::run(session, args).await,
         TopCommand::Machine(args) => machine::run(session, choice, args).await,

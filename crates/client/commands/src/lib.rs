@@ -2,6 +2,7 @@
 //! nodes and services, and the rest. Compose and stacks are built on them.
 #![forbid(unsafe_code)]
 
+pub mod address;
 pub mod build;
 pub mod container;
 pub mod context;
@@ -13,6 +14,7 @@ pub mod parse;
 pub mod plan;
 pub mod prune;
 pub mod resolver;
+pub mod route;
 pub mod secret_or_config;
 pub mod service;
 pub mod swarm;

@@ -1,6 +1,7 @@
 //! Dry runs. The daemon runs its control loops on a copy of the state, and the client prints the result.
 
 use crate::resolver::Resolver;
+use api_types::routing::route_name;
 use api_types::starling::{Difference, DryRunPlan, PlannedReplacement, PlannedTask};
 use bytes::Bytes;
 use clap::Args;
@@ -92,8 +93,13 @@ async fn text(session: &Session, plan: &DryRunPlan, of: &str, apply: &str) -> Re
 
 /// Formats a difference on one line.
 pub fn changed(difference: &Difference) -> String {
-    let short = |value: &Value| console::table::ellipsis(&value.to_string(), VALUE_WIDTH);
     let Difference { path, old, new } = difference;
+    // The options at the end of a route decide who may use it.
+    let is_route = path.strip_prefix("Labels.").and_then(route_name).is_some();
+    let short = |value: &Value| match is_route {
+        true => value.to_string(),
+        false => console::table::ellipsis(&value.to_string(), VALUE_WIDTH),
+    };
     match (old.is_null(), new.is_null()) {
         (true, _) => format!("+ {path}: {}", short(new)),
         (_, true) => format!("- {path}: {}", short(old)),

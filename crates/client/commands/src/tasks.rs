@@ -154,7 +154,8 @@ fn current_state(line: &Line, now: Timestamp) -> String {
         return "Unknown (node down)".to_owned();
     }
     let age = human_duration(now.since(status.timestamp)).to_lowercase();
-    format!("{} {age} ago", capitalized(&status.state))
+    let unready = if status.unready { " (unready)" } else { "" };
+    format!("{} {age} ago{unready}", capitalized(&status.state))
 }
 
 fn task_row(line: &Line, again: bool, no_trunc: bool, now: Timestamp) -> Row {

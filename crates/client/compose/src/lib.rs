@@ -14,6 +14,7 @@ mod options;
 mod paths;
 mod problem;
 mod query;
+pub mod routes;
 mod schema;
 pub mod stack;
 mod yaml;

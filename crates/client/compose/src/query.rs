@@ -91,12 +91,14 @@ impl Project {
             .retain(|key, _| all().flat_map(|it| &it.volumes).any(|it| it.source == *key));
         self.configs
             .retain(|key, _| all().flat_map(|it| &it.configs).any(|it| it.source == *key));
-        self.secrets.retain(|key, _| {
+        self.secrets.retain(|key, secret| {
+            let mut of_routes = all().flat_map(|it| crate::routes::secrets(&it.deploy.labels));
             let of_builds = all().flat_map(|it| &it.build).flat_map(|it| &it.secrets);
             all()
                 .flat_map(|it| &it.secrets)
                 .chain(of_builds)
                 .any(|it| it.source == *key)
+                || of_routes.any(|name| name == key || name == secret.name)
         });
     }
 

@@ -7,6 +7,8 @@ use crate::{StringMap, Timestamp};
 pub const ROUTE_LABEL: &str = "starling.route";
 /// The label that says what a failed health check does to a running task: `restart` or `unready`.
 pub const UNHEALTHY_LABEL: &str = "starling.unhealthy";
+/// The most lines that `GET /routes/logs` returns. Every node may send that many.
+pub const MAX_LOG_LINES: u64 = 1000;
 
 /// The name of the route that a label with this key sets; empty for [`ROUTE_LABEL`] itself.
 pub fn route_name(key: &str) -> Option<&str> {

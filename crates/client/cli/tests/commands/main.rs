@@ -12,6 +12,7 @@ mod machines;
 mod moves;
 mod nodes;
 mod registry;
+mod routes;
 mod service_updates;
 mod services;
 mod slots;

@@ -13,6 +13,7 @@ pub mod progress;
 mod promote;
 mod reach;
 mod revisions;
+mod routes;
 mod running;
 mod schedule;
 pub mod spec;

@@ -1,8 +1,10 @@
 //! The flags of `service create` and `service update` that Docker does not have, and what they do to a spec.
 
 use super::devices;
+use super::routes::{self, RouteFlag};
 use crate::parse::flag;
 use crate::plan::PlanFlags;
+use api_types::routing::UNHEALTHY_LABEL;
 use api_types::service::ServiceSpec;
 use api_types::starling::{
     Change, Device, MONITOR_SOCKET_LABEL, STOP_DELAY_LABEL, SecretEnv, ServiceDependency,
@@ -38,6 +40,9 @@ pub(super) struct OwnFlags {
     /// Time that a replaced task stays reachable at its own address, for proxies that poll for tasks (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub stop_delay: Option<i64>,
+    /// What a failed health check does: 'restart' replaces the task, and 'unready' sends it no requests until it passes (default restart)
+    #[arg(long, value_name = "ACTION", value_parser = ["restart", "unready"])]
+    pub unhealthy: Option<String>,
     /// Time to wait for a host that is down before replacing its tasks, or 'forever' (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = compose::stack::host_wait)]
     pub host_wait: Option<i64>,
@@ -57,6 +62,10 @@ pub(super) struct OwnFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Beyond Docker")]
 pub(super) struct OwnCreateFlags {
+    /// Send the HTTP requests for a URL to the service, e.g. https://shop.example.com,port=8000; more options: name=,
+    /// protocol=h2c, redirect=, strip, sticky, hsts, compress, log, allow=, auth=, cert=, issuer=internal, header=, canary=
+    #[arg(long, value_name = "ROUTE", value_parser = routes::parse)]
+    pub route: Vec<RouteFlag>,
     /// Reserve a CDI device (VENDOR/CLASS=NAME), or add a host device (HOST[:CONTAINER[:rwm]]), which each host's daemon must allow
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     pub device: Vec<Device>,
@@ -72,6 +81,12 @@ pub(super) struct OwnUpdateFlags {
     /// Update only if the service is still at this version, as shown by a dry run or 'service inspect'
     #[arg(long, value_name = "N")]
     pub if_version: Option<u64>,
+    /// Add a route as with --route of 'service create', or replace the one with its URL or name
+    #[arg(long, value_name = "ROUTE", value_parser = routes::parse)]
+    pub route_add: Vec<RouteFlag>,
+    /// Remove a route by its URL or name
+    #[arg(long, value_name = "URL|NAME")]
+    pub route_rm: Vec<String>,
     /// Add a CDI device (VENDOR/CLASS=NAME), or add or update a host device (HOST[:CONTAINER[:rwm]])
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     pub device_add: Vec<Device>,
@@ -150,6 +165,20 @@ fn dependency(text: &str) -> ServiceDependency {
 }
 
 impl OwnFlags {
+    /// Fails if the daemon would ignore `--unhealthy`, or the `routes` that are given with `flag`.
+    pub(super) async fn require(
+        &self,
+        session: &Session,
+        flag: &str,
+        routes: &[RouteFlag],
+    ) -> Result<()> {
+        match (routes, &self.unhealthy) {
+            ([], None) => Ok(()),
+            ([], Some(_)) => crate::route::require(session, "--unhealthy").await,
+            _ => crate::route::require(session, flag).await,
+        }
+    }
+
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         devices::set_gpus(spec, &self.gpus);
         if let Some(privileged) = self.privileged {
@@ -181,6 +210,15 @@ impl OwnFlags {
                 nanos => labels.insert(STOP_DELAY_LABEL.into(), format_duration(nanos)),
             };
         }
+        if let Some(action) = &self.unhealthy {
+            // Running tasks keep the service's labels. A change of the containers' labels replaces them.
+            spec.labels.remove(UNHEALTHY_LABEL);
+            let labels = &mut super::spec::container(spec).labels;
+            match action.as_str() {
+                "restart" => labels.remove(UNHEALTHY_LABEL),
+                action => labels.insert(UNHEALTHY_LABEL.into(), action.into()),
+            };
+        }
         if let Some(wait) = self.host_wait {
             ours(spec).host_wait = Change::Set(wait);
         }
@@ -195,7 +233,7 @@ impl OwnFlags {
 }
 
 impl OwnCreateFlags {
-    pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
         let paths = devices::add_named(spec, &self.device);
         if !paths.is_empty() {
             ours(spec).devices = Change::Set(paths);
@@ -203,6 +241,7 @@ impl OwnCreateFlags {
         if !self.secret_env.is_empty() {
             ours(spec).secret_env = Change::Set(self.secret_env.clone());
         }
+        routes::add(&mut spec.labels, &self.route, "--route")
     }
 }
 
@@ -234,6 +273,8 @@ fn changed<T: Clone>(
 
 impl OwnUpdateFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
+        routes::remove(&mut spec.labels, &self.route_rm)?;
+        routes::add(&mut spec.labels, &self.route_add, "--route-add")?;
         let removed = devices::remove_named(spec, &self.device_rm)?;
         let added = devices::add_named(spec, &self.device_add);
         if !added.is_empty() || !removed.is_empty() {

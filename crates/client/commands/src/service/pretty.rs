@@ -1,5 +1,6 @@
 //! The human-readable format of a service, with Docker's headings and Starling's extensions.
 
+use api_types::routing::{UNHEALTHY_LABEL, route_name};
 use api_types::service::{Service, UpdateConfig};
 use api_types::starling::WAIT_FOREVER;
 use api_types::task::{ContainerSpec, Resources};
@@ -307,6 +308,19 @@ fn health(sheet: &mut Sheet, container: &ContainerSpec) {
 fn ours(sheet: &mut Sheet, service: &Service, now: Timestamp) {
     let mut own = Sheet::default();
     super::schedule::describe(&mut own, service, now);
+    for (label, text) in compose::routes::of(&service.spec.labels) {
+        match route_name(label).unwrap_or_default() {
+            "" => own.line(format!(" Route:\t\t{text}")),
+            name => own.line(format!(" Route {name}:\t{text}")),
+        }
+    }
+    let containers = service.spec.task_template.container_spec.iter();
+    let mut labels = containers
+        .map(|it| &it.labels)
+        .chain([&service.spec.labels]);
+    if let Some(action) = labels.find_map(|it| it.get(UNHEALTHY_LABEL)) {
+        own.line(format!(" Unhealthy:\t{action}"));
+    }
     if let Some(spec) = &service.spec.starling {
         if let Some(deadline) = spec.progress_deadline.value() {
             own.line(format!(

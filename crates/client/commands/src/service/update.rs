@@ -166,6 +166,9 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
         return rollback(session, &only_rollback(args)?).await;
     }
     args.shared.resources.check(&session.client).await?;
+    let own = &args.shared.own;
+    own.require(session, "--route-add", &args.own.route_add)
+        .await?;
     let mut service = read(session, &args.service).await?;
     if let Some(wanted) = args.own.if_version
         && wanted != service.version.index

@@ -4,6 +4,7 @@ mod address;
 mod backup;
 mod ca;
 mod doctor;
+mod routing;
 mod token;
 mod unlock;
 
@@ -178,10 +179,13 @@ pub struct SpecFlags {
     /// Keep tasks on the hosts that have their volumes (default true in new swarms); false releases all claims
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub volume_claims: Option<bool>,
+    #[command(flatten)]
+    routing: routing::RoutingFlags,
 }
 
 impl SpecFlags {
     fn apply(&self, spec: &mut Spec) {
+        self.routing.apply(spec);
         spec.orchestration.task_history_retention_limit = self
             .task_history_limit
             .or(spec.orchestration.task_history_retention_limit);
@@ -380,6 +384,7 @@ impl InitArgs {
 const HINT: &str = "specify one with --advertise-addr";
 
 async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
+    args.spec.routing.require(session).await?;
     // If this host is not in a swarm, there is nothing to recover and a new swarm is created.
     let rescue = args.force_new_cluster && {
         let info: Info = session.client.get("/info", &[]).await?;
@@ -533,6 +538,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
             "nothing to change: give at least one flag, see 'starling swarm update --help'",
         ));
     }
+    args.spec.routing.require(session).await?;
     let mut swarm: Swarm = session.client.get("/swarm", &[]).await?;
     let was_locked = swarm.spec.encryption_config.auto_lock_managers;
     args.spec.apply(&mut swarm.spec);

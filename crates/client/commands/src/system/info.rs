@@ -207,6 +207,26 @@ fn cluster_lines(page: &mut Page, cluster: &ClusterInfo) {
         "Root Rotation In Progress",
         cluster.root_rotation_in_progress,
     );
+    let ours = spec.starling.clone().unwrap_or_default();
+    for (heading, value) in [
+        ("ACME Email", ours.acme_email.value()),
+        ("ACME Directory", ours.acme_directory.value()),
+    ] {
+        page.unless_empty(2, heading, value.map_or("", String::as_str));
+    }
+    if let Some(pem) = ours.acme_ca.value() {
+        page.line(
+            2,
+            "ACME CA Certificates",
+            pem.matches("-----BEGIN ").count(),
+        );
+    }
+    for (heading, values) in [
+        ("Trusted Proxies", ours.trusted_proxies.value()),
+        ("Router Constraints", ours.router_constraints.value()),
+    ] {
+        page.list(2, heading, values.map_or(&[][..], Vec::as_slice));
+    }
 }
 
 fn host(page: &mut Page, info: &Info) {

@@ -31,9 +31,10 @@ const LAYOUT: Layout = Layout {
         ("Role", "ROLE"),
         ("Stacks", "STACKS"),
         ("Ports", "PORTS"),
+        ("Hosts", "HOSTS"),
         ("Expires", "EXPIRES"),
     ],
-    table: r"{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Ports}}\t{{.Expires}}",
+    table: r"{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Ports}}\t{{.Hosts}}\t{{.Expires}}",
 };
 
 /// The subcommands for users.
@@ -89,6 +90,9 @@ pub struct CreateArgs {
     /// A port or range (FIRST-LAST) that the deployer may publish
     #[arg(long, value_name = "PORTS", value_delimiter = ',')]
     port: Vec<String>,
+    /// A host name that the deployer may route; *.example.com covers every name below it
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    host: Vec<String>,
     #[command(flatten)]
     certificate: CertificateFlags,
 }
@@ -99,7 +103,7 @@ pub struct UpdateArgs {
     /// Name of the user
     #[arg(value_name = "NAME")]
     name: String,
-    /// Role of the user; all but deployer remove its stacks and ports
+    /// Role of the user; all but deployer remove its stacks, ports and host names
     #[arg(long, value_name = "ROLE", value_parser = ROLES)]
     role: Option<String>,
     /// Add a stack
@@ -114,6 +118,17 @@ pub struct UpdateArgs {
     /// Remove a port or range, written as 'user ls' shows it
     #[arg(long, value_name = "PORTS", value_delimiter = ',')]
     port_rm: Vec<String>,
+    /// Add a host name that the deployer may route; *.example.com covers every name below it
+    #[arg(
+        long,
+        visible_alias = "host",
+        value_name = "NAME",
+        value_delimiter = ','
+    )]
+    host_add: Vec<String>,
+    /// Remove a host name, written as 'user ls' shows it
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    host_rm: Vec<String>,
 }
 
 /// Runs the subcommand.
@@ -121,6 +136,9 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
     Box::pin(async move {
         match command {
             UserCommand::Create(args) => {
+                if !args.host.is_empty() {
+                    crate::route::require(session, "--host").await?;
+                }
                 let pending = Pending::prepare(session, &args.certificate)?;
                 let request = UserCreateRequest {
                     name: args.name.clone(),
@@ -128,6 +146,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                         role: args.role.clone(),
                         stacks: args.stack.clone(),
                         ports: args.port.clone(),
+                        hosts: args.host.clone(),
                     },
                     certificate: pending.request.clone(),
                 };
@@ -186,6 +205,7 @@ fn user_row(user: &User) -> Row {
         ("Role", user.spec.role.clone().into()),
         ("Stacks", user.spec.stacks.join(",").into()),
         ("Ports", user.spec.ports.join(",").into()),
+        ("Hosts", user.spec.hosts.join(",").into()),
         ("Expires", expires.into()),
     ])
 }
@@ -196,11 +216,16 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
         &args.stack_rm,
         &args.port_add,
         &args.port_rm,
+        &args.host_add,
+        &args.host_rm,
     ];
     if args.role.is_none() && lists.iter().all(|list| list.is_empty()) {
         return Err(Error::usage(
             "nothing to change: give at least one flag, see 'starling user update --help'",
         ));
+    }
+    if !args.host_add.is_empty() {
+        crate::route::require(session, "--host-add").await?;
     }
     let user: User = session
         .client
@@ -211,6 +236,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     for (list, removed, what) in [
         (&mut spec.stacks, &args.stack_rm, "stack"),
         (&mut spec.ports, &args.port_rm, "port range"),
+        (&mut spec.hosts, &args.host_rm, "host name"),
     ] {
         if let Some(missing) = removed.iter().find(|item| !list.contains(item)) {
             return Err(Error::Failed(format!(
@@ -228,6 +254,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     }
     spec.stacks.extend_from_slice(&args.stack_add);
     spec.ports.extend_from_slice(&args.port_add);
+    spec.hosts.extend_from_slice(&args.host_add);
     let (path, version) = (
         object("/users", &args.name, "/update")?,
         user.version.index.to_string(),

@@ -24,7 +24,11 @@ pub(super) fn apply(
         placement,
         endpoint_mode,
     } = &service.deploy;
-    remarks.ignore("deploy.labels", labels, ONLY_STACKS);
+    let why = match crate::routes::of(labels).next() {
+        Some(_) => "routes need a stack: run `stack deploy` in a swarm, or publish a port",
+        None => ONLY_STACKS,
+    };
+    remarks.ignore("deploy.labels", labels, why);
     remarks.ignore("deploy.rollback_config", rollback_config, ONLY_STACKS);
     remarks.ignore("deploy.placement", placement, ONLY_STACKS);
     remarks.ignore(

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::routing::route_name;
 use api_types::service::{PortConfig, Service, ServiceSpec};
 use api_types::starling::{Change, Difference, StarlingServiceSpec};
 use api_types::swarm::Platform;
 
 use super::{Kind, PLATFORM, Stack, compare};
-use crate::{Error, Texts, Warning};
+use crate::{Error, Texts, Warning, routes};
 
 /// The current state of a stack in the cluster and the registries.
 #[derive(Debug, Default)]
@@ -94,13 +95,14 @@ pub struct DeployPlan {
 /// Plans a deploy.
 pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Error> {
     let mut plan = DeployPlan::default();
-    let mut holders = BTreeMap::new();
+    let (mut holders, mut routed) = (BTreeMap::new(), BTreeMap::new());
     for Service { spec, .. } in &found.services {
         let is_orphan = !stack.disabled.contains(&spec.name)
             && !stack.services.iter().any(|it| it.name == spec.name);
         plan.orphans.extend(is_orphan.then(|| spec.name.clone()));
         if !(is_orphan && prunes) {
             holders.extend(ingress(spec).map(|port| (port, &spec.name)));
+            routed.extend(route_keys(spec).map(|key| (key, &spec.name)));
         }
     }
     plan.orphans.sort();
@@ -115,6 +117,14 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
                 };
                 return Err(Error::new(format!(
                     "service {name}: port {number}/{protocol} is published {why}"
+                )));
+            }
+        }
+        routed.retain(|_, holder| *holder != name);
+        for key in route_keys(wanted) {
+            if let Some(holder) = routed.insert(key.clone(), name).filter(|it| *it != name) {
+                return Err(Error::new(format!(
+                    "service {name}: {key} is routed to {holder}: remove the route from that service first"
                 )));
             }
         }
@@ -193,8 +203,17 @@ fn ingress(spec: &ServiceSpec) -> impl Iterator<Item = (u32, &str)> {
         .map(|it| (it.published_port, it.protocol.as_str()))
 }
 
+/// The hosts and paths that only one service can have.
+fn route_keys(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    routes::of(&spec.labels).map(|it| routes::key(it.1))
+}
+
 /// Replaces names with IDs, and pins the image.
 fn resolved(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
+    routes::rename_secrets(&mut spec.labels, |name| {
+        let version = found.secrets_and_configs.get(&(Kind::Secret, name.into()));
+        Some(version.map_or(name, |it| &it.0).to_owned())
+    });
     let task = &mut spec.task_template;
     for network in &mut task.networks {
         if let Some(id) = found.networks.get(&network.target) {
@@ -305,6 +324,7 @@ fn trial(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
         .services
         .iter()
         .filter(|it| it.spec.name != whole.name);
+    let freed_routes: BTreeSet<_> = others.clone().flat_map(|it| route_keys(&it.spec)).collect();
     let freed: BTreeSet<_> = others.flat_map(|it| ingress(&it.spec)).collect();
     if let Some(endpoint) = &mut spec.endpoint_spec {
         endpoint
@@ -321,6 +341,21 @@ fn trial(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
     if spec != whole && spec.schedule().is_none() {
         spec.task_template.force_update = whole.task_template.force_update.wrapping_add(1);
     }
+    let is_new = |name: &str| {
+        let mut versions = found.secrets_and_configs.iter();
+        versions.any(|((kind, _), it)| *kind == Kind::Secret && it.0 == name && it.1.is_empty())
+    };
+    spec.labels.retain(|label, text| {
+        // Without its `cert`, a route would disagree with those of other services for its host.
+        let fields = routes::fields(text).into_iter();
+        let has_new_cert = fields
+            .filter_map(|it| routes::option(it, "cert"))
+            .any(is_new);
+        route_name(label).is_none() || !(has_new_cert || freed_routes.contains(&routes::key(text)))
+    });
+    routes::rename_secrets(&mut spec.labels, |name| {
+        (!is_new(name)).then(|| name.to_owned())
+    });
     spec.starling.get_or_insert_default().depends_on = Change::Clear;
     spec
 }

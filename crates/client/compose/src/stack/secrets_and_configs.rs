@@ -187,8 +187,14 @@ fn is_deployed(
     secret_or_config: &SecretOrConfig,
 ) -> bool {
     let names_it = |uses: &[FileUse]| uses.iter().any(|it| it.source == key);
-    let is_used_by =
-        |services: &BTreeMap<String, Service>| services.values().any(|it| names_it(kind.uses(it)));
+    let routes_use_it = |service: &Service| {
+        let mut names = crate::routes::secrets(&service.deploy.labels);
+        kind == Kind::Secret && names.any(|it| of_route(project, it) == secret_or_config.name)
+    };
+    let is_used_by = |services: &BTreeMap<String, Service>| {
+        let mut services = services.values();
+        services.any(|it| names_it(kind.uses(it)) || routes_use_it(it))
+    };
     let mut builds = project
         .services
         .values()
@@ -197,6 +203,11 @@ fn is_deployed(
     let is_for_builds = kind == Kind::Secret && builds.any(|it| names_it(&it.secrets));
     is_used_by(&project.services)
         || !(secret_or_config.external || is_for_builds || is_used_by(&project.disabled))
+}
+
+/// The name in the cluster of the secret that a route names, by its key in the file or by that name.
+pub(super) fn of_route<'a>(project: &'a Project, name: &'a str) -> &'a str {
+    project.secrets.get(name).map_or(name, |it| &it.name)
 }
 
 fn reference(

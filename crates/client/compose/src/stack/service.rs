@@ -91,6 +91,9 @@ pub(super) fn convert(
     let mut spec = deploy::convert(project, name, service, remarks)?;
     spec.name = full_name(project, name);
     spec.labels.insert(IMAGE.to_owned(), image.clone());
+    crate::routes::rename_secrets(&mut spec.labels, |name| {
+        Some(secrets_and_configs::of_route(project, name).to_owned())
+    });
     spec.endpoint_spec.get_or_insert_default().ports = networks::ports(ports, remarks)?;
     let task = &mut spec.task_template;
     task.networks = networks::attachments(project, name, service, remarks);

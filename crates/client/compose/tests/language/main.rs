@@ -6,6 +6,7 @@ mod fuzz;
 mod keys;
 mod own_keys;
 mod properties;
+mod routes;
 mod scenarios;
 mod schedules;
 

@@ -1,6 +1,7 @@
 //! `stack deploy`. Everything is read and dry-run before the first write, and only differences are written.
 
 use api_types::network::CreateResponse;
+use api_types::routing::{UNHEALTHY_LABEL, route_name};
 use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
 use api_types::swarm_images::RESOLVE_IMAGE;
 use compose::stack::{self, IMAGE, Stack};
@@ -33,6 +34,9 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         warnings.retain(|it| !keys.contains(&it.about));
     }
     project::warn(session, &warnings);
+    if let Some(label) = stack.services.iter().find_map(routing_label) {
+        commands::route::require(session, &format!("the label {label}")).await?;
+    }
     if args.build {
         // A build on a worker would be wasted.
         super::parts::<Service>(session, "/services", &stack.name).await?;
@@ -70,6 +74,16 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         progress::wait_for_all(session, services.collect(), args.quiet).await?;
     }
     survey.secrets_and_configs.sweep(session, &stack.name).await
+}
+
+/// A label of the service that a daemon without routes would store and ignore.
+fn routing_label(spec: &ServiceSpec) -> Option<&String> {
+    let containers = spec.task_template.container_spec.iter();
+    let mut keys = spec
+        .labels
+        .keys()
+        .chain(containers.flat_map(|it| it.labels.keys()));
+    keys.find(|key| route_name(key).is_some() || *key == UNHEALTHY_LABEL)
 }
 
 /// Fails if the file has not corrected a service that starts no task.

@@ -203,6 +203,10 @@ impl SecretsAndConfigs {
             .iter()
             .filter(|it| !ended(&it.status.state))
             .map(|it| &it.spec);
+        let routed = specs
+            .clone()
+            .flat_map(|it| compose::routes::secrets(&it.labels));
+        let routed = BTreeSet::from_iter(routed);
         let mut needed = BTreeSet::new();
         for container in specs
             .map(|it| &it.task_template)
@@ -216,6 +220,7 @@ impl SecretsAndConfigs {
             .superseded
             .iter()
             .filter(|it| !needed.contains(&it.1.id))
+            .filter(|it| it.0 != Kind::Secret || !routed.contains(it.1.spec.name.as_str()))
         {
             match session
                 .client

@@ -1,0 +1,182 @@
+//! `route`: the routes of services, their certificates and their access log.
+
+use api_types::routing::{AccessLog, Route, RouteCa};
+use api_types::user::Caller;
+use clap::Subcommand;
+use client::{BoxedFuture, Error, Result};
+use console::listing::{Format, Layout, Row, row};
+use console::session::{Session, object};
+use notation::reason::Code;
+
+/// The text after the help of `route`.
+pub const HELP: &str = "\
+A route sends the HTTP requests for a host name and path to a service. Every node serves it on ports 80 and 443.
+
+Examples:
+  starling service create --name shop --route https://shop.example.com,port=8000 shop:1
+  starling swarm update --acme-email admin@example.com
+  starling route ls";
+
+const LOGS_HELP: &str = "\
+Only routes with the option 'log' are recorded. Each line begins with the node that served the request.
+
+Example:
+  starling route logs --tail 20 shop.example.com";
+
+const LAYOUT: Layout = Layout {
+    headings: &[
+        ("ID", "ROUTE"),
+        ("Route", "ROUTE"),
+        ("Service", "SERVICE"),
+        ("Stack", "STACK"),
+        ("Ready", "READY"),
+        ("Certificate", "CERTIFICATE"),
+        ("Expires", "EXPIRES"),
+        ("Error", "ERROR"),
+        ("Retry", "RETRY"),
+    ],
+    table: r"{{.Route}}\t{{.Service}}\t{{.Ready}}\t{{.Certificate}}\t{{.Expires}}\t{{.Error}}",
+};
+
+/// The subcommands for routes.
+#[derive(Debug, Clone, Subcommand)]
+pub enum RouteCommand {
+    /// List routes, with their ready tasks and their certificates
+    #[command(visible_alias = "list")]
+    Ls(Format),
+    /// Print the certificate of the CA that signs for names without a public certificate
+    #[command(
+        after_help = "Example:\n  starling route ca > ca.pem\n  curl --cacert ca.pem https://shop.internal"
+    )]
+    Ca,
+    /// Request a new certificate for a host name now
+    #[command(after_help = "Example:\n  starling route renew shop.example.com")]
+    Renew {
+        /// The host name of an https route
+        #[arg(value_name = "HOST")]
+        host: String,
+    },
+    /// Show the last requests in the access logs of all nodes
+    #[command(after_help = LOGS_HELP)]
+    Logs {
+        /// Show only the routes with this host name
+        #[arg(value_name = "HOST")]
+        host: Option<String>,
+        /// Number of lines to show, at most 1000 (default 100)
+        #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=api_types::routing::MAX_LOG_LINES))]
+        tail: Option<u64>,
+    },
+    /// Let a clone of a swarm order certificates and announce its floating addresses
+    #[command(
+        after_help = "Run this only when the original swarm is gone, or has other names and addresses."
+    )]
+    Resume,
+}
+
+/// Runs the subcommand.
+pub fn run<'a>(session: &'a mut Session, command: &'a RouteCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let done = execute(session, command).await;
+        unless_too_old(session, "'starling route'", done).await
+    })
+}
+
+async fn execute(session: &mut Session, command: &RouteCommand) -> Result<()> {
+    match command {
+        RouteCommand::Ls(format) => {
+            let routes: Vec<Route> = session.client.get("/routes", &[]).await?;
+            format.write(session, &LAYOUT, routes.iter().map(route_row).collect())
+        }
+        RouteCommand::Ca => {
+            let ca: RouteCa = session.client.get("/routes/ca", &[]).await?;
+            session.console.line(ca.certificate.trim_end())
+        }
+        RouteCommand::Renew { host } => {
+            let path = object("/routes", host, "/renew")?;
+            session.client.post(&path, &[], None::<&()>).await?;
+            session.console.line(host)
+        }
+        RouteCommand::Logs { host, tail } => {
+            let tail = tail.map(|it| it.to_string());
+            let query = [("host", host.as_deref()), ("tail", tail.as_deref())];
+            let query = Vec::from_iter(query.into_iter().filter_map(|(key, it)| Some((key, it?))));
+            let log: AccessLog = session.client.get("/routes/logs", &query).await?;
+            for it in log.lines {
+                let line = format!("{} {}", it.hostname, it.line);
+                session.console.line(notation::text::printable(&line))?;
+            }
+            for node in log.unanswered {
+                session.console.line_err(format!(
+                    "WARNING: the requests of {} are missing: {}",
+                    node.hostname, node.reason
+                ));
+            }
+            Ok(())
+        }
+        RouteCommand::Resume => {
+            let resumed = session.client.post("/routes/resume", &[], None::<&()>);
+            resumed.await?;
+            let text = "This swarm orders certificates and announces its floating addresses.";
+            session.console.line(text)
+        }
+    }
+}
+
+fn route_row(route: &Route) -> Row {
+    let time = |at: Option<api_types::Timestamp>| {
+        at.map(|at| notation::time::format(at.unix_seconds(), 0))
+            .unwrap_or_default()
+    };
+    let certificate = route.certificate.clone().unwrap_or_default();
+    let ready = match route.options.redirect.is_empty() {
+        true => route.ready.to_string(),
+        false => "redirect".to_owned(),
+    };
+    row([
+        ("ID", route.url.clone().into()),
+        ("Route", route.url.clone().into()),
+        ("Service", route.service_name.clone().into()),
+        ("Stack", route.stack.clone().into()),
+        ("Ready", ready.into()),
+        ("Certificate", certificate.source.into()),
+        ("Expires", time(certificate.expires_at).into()),
+        ("Error", certificate.problem.into()),
+        ("Retry", time(certificate.retry_at).into()),
+    ])
+}
+
+/// Fails if the daemon predates routes, because it would ignore the label or field that `what` sets.
+pub fn require<'a>(session: &'a Session, what: &'a str) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let is_too_old = match session.client.get_bytes("/routes", &[]).await {
+            Err(Error::Api {
+                status: 404, code, ..
+            }) => code != Some(Code::NotFound),
+            // Only admins are told that a path is unknown, and only monitors are refused this one.
+            Err(Error::Api { status: 403, .. }) => {
+                let caller: Caller = session.client.get("/whoami", &[]).await?;
+                caller.spec.role != "monitor"
+            }
+            // The daemon knows the path. If the cause matters, the next request reports it.
+            Ok(_) | Err(Error::Api { .. }) => false,
+            Err(err) => return Err(err),
+        };
+        match is_too_old {
+            true => Err(Error::Failed(format!(
+                "the daemon is too old for {what}: upgrade it to this version of Starling"
+            ))),
+            false => Ok(()),
+        }
+    })
+}
+
+/// Replaces the error with which a daemon that predates routes refuses the command `what`.
+pub(crate) async fn unless_too_old(session: &Session, what: &str, done: Result<()>) -> Result<()> {
+    if let Err(Error::Api {
+        status: 403 | 404, ..
+    }) = done
+    {
+        require(session, what).await?;
+    }
+    done
+}

@@ -1,0 +1,120 @@
+//! The flags of `swarm init` and `swarm update` for routers and certificates.
+
+use api_types::starling::Change;
+use api_types::swarm::Spec;
+use clap::Args;
+use client::Result;
+use console::session::Session;
+use ipnet::IpNet;
+use std::io::Read;
+use std::net::IpAddr;
+
+/// The bytes that are read of the file of `--acme-ca`: the daemon's limit.
+const MAX_CA_BYTES: usize = 64 << 10;
+
+/// An omitted flag keeps its setting, and an empty value clears it.
+#[derive(Debug, Clone, Default, PartialEq, Args)]
+pub(super) struct RoutingFlags {
+    /// Contact address for certificates from Let's Encrypt; setting it accepts the ACME server's terms; '' for none
+    #[arg(long, value_name = "EMAIL")]
+    acme_email: Option<String>,
+    /// Directory of another ACME server; setting it accepts that server's terms; '' for Let's Encrypt
+    #[arg(long, value_name = "URL")]
+    acme_directory: Option<String>,
+    /// File with more CA certificates to trust for the connection to the ACME server; '' for none
+    #[arg(long, value_name = "FILE", value_parser = certificates)]
+    acme_ca: Option<String>,
+    /// Set the subnets of the proxies whose forwarded headers routers believe; '' for none
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = subnet)]
+    trusted_proxy: Vec<String>,
+    /// Set the constraints for the nodes that run a router, e.g. node.labels.edge==true; '' for all nodes
+    #[arg(long, value_name = "CONSTRAINT")]
+    router_constraint: Vec<String>,
+}
+
+fn certificates(path: &str) -> std::result::Result<String, String> {
+    let mut pem = String::new();
+    if path.is_empty() {
+        return Ok(pem);
+    }
+    std::fs::File::open(path)
+        .and_then(|file| file.take(MAX_CA_BYTES as u64 + 1).read_to_string(&mut pem))
+        .map_err(|err| format!("cannot read it: {err}"))?;
+    if pem.len() > MAX_CA_BYTES {
+        return Err(format!(
+            "it has more than {MAX_CA_BYTES} bytes: keep only the server's CA"
+        ));
+    }
+    // Every user of the swarm can read the setting.
+    if !pem.contains("-----BEGIN CERTIFICATE-----") || pem.contains("PRIVATE KEY-----") {
+        return Err("it must contain certificates in PEM, and no key".to_owned());
+    }
+    Ok(pem)
+}
+
+fn subnet(text: &str) -> std::result::Result<String, String> {
+    match text.is_empty() || text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok() {
+        true => Ok(text.to_owned()),
+        false => Err("write an address or a subnet, such as 192.0.2.0/24".to_owned()),
+    }
+}
+
+impl RoutingFlags {
+    /// Fails if a flag is given that the daemon would ignore.
+    pub(super) async fn require(&self, session: &Session) -> Result<()> {
+        let flags = [
+            ("--acme-email", self.acme_email.is_some()),
+            ("--acme-directory", self.acme_directory.is_some()),
+            ("--acme-ca", self.acme_ca.is_some()),
+            ("--trusted-proxy", !self.trusted_proxy.is_empty()),
+            ("--router-constraint", !self.router_constraint.is_empty()),
+        ];
+        match flags.iter().find(|it| it.1) {
+            Some((flag, _)) => crate::route::require(session, flag).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn apply(&self, spec: &mut Spec) {
+        if *self == RoutingFlags::default() {
+            return;
+        }
+        let ours = spec.starling.get_or_insert_default();
+        for (setting, given) in [
+            (&mut ours.acme_email, &self.acme_email),
+            (&mut ours.acme_directory, &self.acme_directory),
+            (&mut ours.acme_ca, &self.acme_ca),
+        ] {
+            if let Some(text) = given {
+                *setting = Change::Set(text.clone());
+            }
+        }
+        for (setting, given) in [
+            (&mut ours.trusted_proxies, &self.trusted_proxy),
+            (&mut ours.router_constraints, &self.router_constraint),
+        ] {
+            if !given.is_empty() {
+                *setting = Change::Set(given.iter().filter(|it| !it.is_empty()).cloned().collect());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_the_ca_has_only_certificates() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            certificates(file.path().to_str().unwrap())
+        };
+        let pem = "-----BEGIN CERTIFICATE-----\n";
+        assert_eq!(read(pem).unwrap(), pem);
+        assert!(read("").is_err() && read(&pem.repeat(MAX_CA_BYTES / 8)).is_err());
+        assert!(read(&format!("{pem}-----BEGIN PRIVATE KEY-----")).is_err());
+        assert_eq!(certificates("").unwrap(), "");
+    }
+}
