@@ -12,6 +12,7 @@ mod proof;
 pub mod random;
 mod root;
 pub mod roots;
+pub mod sites;
 pub mod tls;
 mod token;
 pub mod users;

@@ -81,7 +81,7 @@ pub fn server(ca: &RootCa, names: Vec<String>) -> Result<Arc<ServerConfig>, TlsE
     Ok(Arc::new(config))
 }
 
-fn issuer(ca: &RootCa) -> Result<Issuer<'static, KeyPair>, CaError> {
+pub(crate) fn issuer(ca: &RootCa) -> Result<Issuer<'static, KeyPair>, CaError> {
     let key = KeyPair::from_pem(&ca.key_pem).map_err(CaError::Authority)?;
     let unreadable = CaError::Authority(rcgen::Error::CouldNotParseCertificate);
     let root = Certificate::from_pem(&ca.cert_pem).ok_or(unreadable)?;

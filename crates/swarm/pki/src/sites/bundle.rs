@@ -1,0 +1,98 @@
+//! Inspects a certificate chain with its key, as operators and ACME servers provide them.
+
+use crate::tls::provider;
+use model::Timestamp;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use std::net::IpAddr;
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+/// What the first certificate of a chain says, once its key is known to match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bundle {
+    /// The start of its validity.
+    pub not_before: Timestamp,
+    /// The end of its validity.
+    pub not_after: Timestamp,
+    /// Its alternative names, in lower case. Clients ignore the common name.
+    names: Vec<String>,
+}
+
+/// Why a chain and a key cannot be served. The text never contains a part of either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnusableBundle {
+    /// It lacks a certificate.
+    #[error("it has no certificate in PEM format")]
+    NoCertificate,
+    /// A certificate or a PEM block cannot be parsed.
+    #[error("it has a damaged certificate or PEM block")]
+    Damaged,
+    /// It lacks a key, or the key is encrypted.
+    #[error("it has no unencrypted private key in PEM format")]
+    NoKey,
+    /// TLS cannot use the key.
+    #[error("its key is not RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")]
+    UnsupportedKey,
+    /// The key is that of another certificate.
+    #[error("its key does not belong to its first certificate")]
+    OtherKey,
+}
+
+impl Bundle {
+    /// Reads the certificates in `chain` and the key in `key`, which may be the same text.
+    ///
+    /// # Errors
+    /// Names what a router could not use.
+    pub fn read(chain: &[u8], key: &[u8]) -> Result<Bundle, UnusableBundle> {
+        // Each of the files that were joined may have begun with a byte-order mark.
+        let [chain, key] =
+            [chain, key].map(|it| String::from_utf8_lossy(it).replace('\u{feff}', ""));
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
+        let chain = chain.map_err(|_| UnusableBundle::Damaged)?;
+        let parsed = chain.iter().map(|der| X509Certificate::from_der(der));
+        let parsed: Result<Vec<_>, _> = parsed.collect();
+        let parsed = parsed.map_err(|_| UnusableBundle::Damaged)?;
+        let (_, first) = parsed.first().ok_or(UnusableBundle::NoCertificate)?;
+        let key = key.map_err(|_| UnusableBundle::NoKey)?;
+        let key = provider().key_provider.load_private_key(key);
+        let key = key.map_err(|_| UnusableBundle::UnsupportedKey)?;
+        match CertifiedKey::new(chain.clone(), key).keys_match() {
+            Ok(()) => {}
+            Err(rustls::Error::InconsistentKeys(_)) => return Err(UnusableBundle::OtherKey),
+            Err(_) => return Err(UnusableBundle::Damaged),
+        }
+        let names = first.subject_alternative_name();
+        let names = names.map_err(|_| UnusableBundle::Damaged)?;
+        let names = names.iter().flat_map(|it| &it.value.general_names);
+        Ok(Bundle {
+            not_before: timestamp(first.validity().not_before.timestamp()),
+            not_after: timestamp(first.validity().not_after.timestamp()),
+            names: names.filter_map(host_name).collect(),
+        })
+    }
+
+    /// Whether it is valid for a route's host. A wildcard host needs the same wildcard.
+    pub fn covers(&self, host: &str) -> bool {
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        (self.names.iter())
+            .any(|name| name == host || (parent.is_some() && name.strip_prefix("*.") == parent))
+    }
+}
+
+fn host_name(name: &GeneralName<'_>) -> Option<String> {
+    match name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            Some(address.ok()?.to_string())
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn timestamp(unix_seconds: i64) -> Timestamp {
+    Timestamp(unix_seconds.saturating_mul(1_000_000_000))
+}
