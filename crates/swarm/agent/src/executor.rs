@@ -7,6 +7,7 @@ use model::assignment::AssignedTask;
 use model::doctor::{Examination, Symptoms};
 use model::logs::{LogOptions, LogStream};
 use model::network::Facts;
+use model::routing::{RouterStatus, RoutingUpdate};
 use model::task::ContainerStatus;
 use model::{NodeDescription, TaskId, Timestamp};
 use std::time::Duration;
@@ -42,6 +43,13 @@ pub trait Executor: Send + Sync + 'static {
     /// Log index of the newest facts applied to this node's networks, sent again each time that facts are applied.
     /// `None` if the node has no networks.
     fn follows(&self) -> Option<watch::Receiver<u64>> {
+        None
+    }
+    /// Delivers routes, certificates and floating addresses, in the order received among the network facts. The first
+    /// update of a session is complete. A leader that predates routes sends none.
+    fn route(&self, _update: RoutingUpdate) {}
+    /// Follows the status of this node's router and floating addresses. `None` if it can have neither.
+    fn router_status(&self) -> Option<watch::Receiver<RouterStatus>> {
         None
     }
     /// Probes the paths to other nodes without changing anything. Takes a few seconds. `None` if it cannot.

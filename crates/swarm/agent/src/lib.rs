@@ -19,6 +19,7 @@ mod heartbeats;
 mod journal;
 mod link;
 mod logs;
+mod routing;
 pub mod search;
 mod session;
 mod status;

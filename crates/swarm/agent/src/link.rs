@@ -5,6 +5,7 @@ use crate::examining::Examining;
 use crate::executor::Executor;
 use crate::heartbeats::Heartbeats;
 use crate::logs::Subscriptions;
+use crate::routing::Routing;
 use crate::search::{Input, Output, Search};
 use crate::session::{self, Connector, Resume, Session, SessionError, message};
 use crate::status::{AgentStatus, Leave};
@@ -44,6 +45,7 @@ struct LeaderRequests {
     leader: String,
     logs: Subscriptions,
     examining: Examining,
+    routing: Routing,
     /// The summary of network facts that was sent to the leader, kept until the leader responds.
     known: Option<Summary>,
     period: watch::Sender<Duration>,
@@ -191,6 +193,7 @@ impl Link {
             leader: addr,
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
+            routing: Routing::new(Arc::clone(&self.executor), outbound.clone()),
             known,
             period: watch::Sender::new(period(welcome.heartbeat_period)),
             turn: self.learn_turn(welcome.reconnect_delay, welcome.reconnect_window),
@@ -281,6 +284,10 @@ impl Link {
             ToAgent::Assignments(assignments) => Event::Assignments(assignments),
             ToAgent::Facts(facts) => {
                 self.inform(facts, asked.known.take());
+                return None;
+            }
+            ToAgent::Routing(part) => {
+                asked.routing.take(part);
                 return None;
             }
             ToAgent::Reported(reported) => Event::Reported(reported.sequence),

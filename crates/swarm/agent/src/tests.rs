@@ -5,5 +5,6 @@ mod examining;
 mod fakes;
 mod journal;
 mod logs;
+mod routing;
 mod session;
 mod tasks;

@@ -3,7 +3,8 @@
 //!
 //! Each task advances through ASSIGNED, ACCEPTED, PREPARING, READY (waits until it should run), STARTING and RUNNING,
 //! and ends as COMPLETE, FAILED, REJECTED or SHUTDOWN. STARTING lasts until the health check passes, if there is one.
-//! A container that becomes unhealthy later is stopped, and its task fails.
+//! A container that becomes unhealthy later is stopped, and its task fails. With the label
+//! `starling.unhealthy=unready` it keeps running instead, and its task is unready until the check passes again.
 //!
 //! Invariants
 //! - An older assignment is never applied after a newer one, also across restarts: the index is in the journal.

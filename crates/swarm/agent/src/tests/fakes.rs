@@ -11,6 +11,7 @@ use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
 use model::doctor::{Examination, Symptoms};
 use model::logs::{LogOptions, LogStream};
+use model::routing::{RouterStatus, RoutingUpdate};
 use model::task::ContainerStatus;
 use model::{DesiredState, NodeDescription, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,9 @@ pub(super) struct Host {
     pub(super) without_image: Mutex<BTreeSet<TaskId>>,
     /// The health check results of these tasks.
     pub(super) health: Mutex<BTreeMap<TaskId, watch::Sender<Health>>>,
+    /// The updates of routes, in order.
+    pub(super) routed: Mutex<Vec<RoutingUpdate>>,
+    pub(super) router: watch::Sender<RouterStatus>,
     pub(super) starting: AtomicUsize,
     pub(super) most_starting: AtomicUsize,
 }
@@ -102,6 +106,14 @@ impl Executor for Host {
             hostname: "box".into(),
             ..NodeDescription::default()
         }
+    }
+
+    fn route(&self, update: RoutingUpdate) {
+        self.routed.lock().unwrap().push(update);
+    }
+
+    fn router_status(&self) -> Option<watch::Receiver<RouterStatus>> {
+        Some(self.router.subscribe())
     }
 
     async fn examine(&self, examination: Examination) -> Option<Symptoms> {

@@ -4,6 +4,7 @@ use super::types::{
     Action, Existing, Exit, Failure, Health, Outcome, SecretsAndConfigs, TaskRecord,
 };
 use model::assignment::AssignedTask;
+use model::route::stays_when_unhealthy;
 use model::secret_or_config::{self, SecretOrConfigKind};
 use model::task::ContainerStatus;
 use model::{DesiredState, SecretOrConfigId, TaskState, TaskStatus, Timestamp};
@@ -213,7 +214,10 @@ impl Entry {
             }
             Some(Existing::Checked(container, health)) => {
                 self.container = Container::Running;
-                if ran && !over {
+                if self.status.unready {
+                    // Only a check that passes makes it ready.
+                    self.status.container = Some(container);
+                } else if ran && !over {
                     self.running(container, now);
                 } else if !over {
                     self.back_to(TaskState::Starting, now, CHECKING);
@@ -250,7 +254,7 @@ impl Entry {
 
     fn running(&mut self, container: ContainerStatus, now: Timestamp) {
         let known = self.status.state == TaskState::Running;
-        let has_reason = !self.status.error.is_empty();
+        let has_reason = self.status.unready || !self.status.error.is_empty();
         if known && !has_reason && self.status.container.as_ref() == Some(&container) {
             return;
         }
@@ -355,21 +359,32 @@ impl Entry {
         let starting = self.status.state == TaskState::Starting;
         match health {
             Health::Starting(why) if starting && !why.is_empty() => self.transient_error(why),
-            Health::Healthy if starting => {
+            Health::Healthy if starting || self.status.unready => {
                 let container = self.status.container.clone().unwrap_or_default();
                 self.running(container, now);
             }
             Health::Unhealthy(why) => {
-                self.unhealthy = true;
                 let why = match why.as_str() {
                     "" => "unhealthy".into(),
                     _ => why,
+                };
+                let why = if self.status.state == TaskState::Running && self.may_be_unready() {
+                    self.status.unready = true;
+                    format!("unready: {why}")
+                } else {
+                    self.unhealthy = true;
+                    why
                 };
                 self.set_error(why.clone());
                 self.set_message(why);
             }
             Health::Starting(_) | Health::Healthy => {}
         }
+    }
+
+    /// Whether the container keeps running when it becomes unhealthy.
+    fn may_be_unready(&self) -> bool {
+        stays_when_unhealthy(&self.task.service_labels, &self.task.spec.container.labels)
     }
 
     /// Sets the status message without changing the state.

@@ -5,3 +5,4 @@ mod restart;
 mod secrets_and_configs;
 mod states;
 mod stream;
+mod unready;
