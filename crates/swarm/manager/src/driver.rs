@@ -70,6 +70,7 @@ pub(crate) struct Driver {
     /// Proposals that were not admitted and have not yet been reported to the leader.
     refused: Vec<(ProposalToken, Refusal)>,
     refused_later: mpsc::UnboundedSender<(ProposalToken, Refusal)>,
+    routers_follow: watch::Sender<u64>,
 }
 
 impl Driver {
@@ -87,6 +88,7 @@ impl Driver {
         let (finished, failures) = mpsc::channel(1);
         let (answers, answering) = mpsc::channel(COMMAND_QUEUE);
         let (refused_later, refusals) = mpsc::unbounded_channel();
+        let (routers_follow, followed) = watch::channel(0);
         let driver = Driver {
             leader: Leader::new(limits)
                 .on_node(own)
@@ -110,10 +112,11 @@ impl Driver {
             raising: 0,
             refused: Vec::new(),
             refused_later,
+            routers_follow,
         };
         let task =
             isolation::plain::spawn(driver.run(inbox, applied, failures, answering, refusals));
-        (DriverHandle::new(commands, limits), task)
+        (DriverHandle::new(commands, limits, followed), task)
     }
 
     async fn run(
@@ -139,6 +142,7 @@ impl Driver {
                 // Facts come first, or those of a lost host would wait for the end of a mass start.
                 self.sessions.send_facts(now),
                 self.sessions.send_held(now),
+                self.sessions.send_routes(now),
             ];
             let held = held.into_iter().flatten().min();
             if self.sessions.are_facts_queued() {
@@ -223,6 +227,7 @@ impl Driver {
         self.raising = 0;
         self.refused.clear();
         self.step(Input::LostLeadership);
+        self.routers_follow.send_replace(0);
         for origin in self.batch.clear() {
             origin.abandon();
         }
@@ -271,6 +276,12 @@ impl Driver {
                 ..
             } => self.sessions.assign(session, assignments),
             Output::Inform { session, facts, .. } => self.sessions.inform(session, facts),
+            Output::Route {
+                session, update, ..
+            } => self.sessions.route(session, update),
+            Output::RoutersFollow(index) => {
+                self.routers_follow.send_replace(index);
+            }
             Output::Reported {
                 session, sequence, ..
             } => self.sessions.reported(session, sequence),

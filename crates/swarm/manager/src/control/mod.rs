@@ -3,6 +3,7 @@
 pub(crate) mod forward;
 mod older;
 mod query;
+pub(crate) mod routes;
 mod service;
 mod together;
 

@@ -63,6 +63,9 @@ pub(super) async fn answer(
         Query::Claims if !Feature::Claims.is_in(reads(here, leader).await?) => {
             Ok(Some(Found::default()))
         }
+        Query::Routes if !Feature::Routes.is_in(reads(here, leader).await?) => {
+            Ok(Some(Found::default()))
+        }
         _ => Ok(None),
     }
 }

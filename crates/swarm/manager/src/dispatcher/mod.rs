@@ -4,6 +4,7 @@ mod claims;
 mod images;
 mod probe;
 mod recovery;
+mod routing;
 mod service;
 mod sessions;
 

@@ -309,6 +309,14 @@ impl DispatcherService {
                     session,
                     index: follows.index,
                 },
+                Some(Message::RouterStatus(status)) => match status.try_into() {
+                    Ok(status) => Input::RouterStatus {
+                        node,
+                        session,
+                        status,
+                    },
+                    Err(error) => return format!("invalid status of a router: {error}"),
+                },
                 Some(Message::Examined(examined)) => {
                     self.doctor.take(&node, examined);
                     continue;

@@ -1,11 +1,14 @@
 //! The sessions that are open on this manager. [`Pacer`] decides when their assignments and facts are sent.
+//! Updates of routes never overtake those, and are merged while they wait.
 
+use super::routing::UnsentRouting;
 use leader::SessionId;
 use leader::pacing::{self, Agent, Input, Output, Pacer, Swarm};
 use model::assignment::Assignments;
 use model::network::Facts;
+use model::routing::RoutingUpdate;
 use model::{NodeId, Role};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -18,6 +21,12 @@ use wire::pb::dispatcher::{FactsSummary, Left, Managers, Pace, Reported, RoleCha
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
 const OUTBOUND_QUEUE: usize = 256;
+/// The pause between rounds of updates of routes. An isolated update is sent immediately.
+const ROUTING_PAUSE: Duration = Duration::from_millis(20);
+/// The items and the sessions after which a round ends. No heartbeat is answered during a round, and an item with a
+/// certificate has some kilobytes.
+const ROUTING_ROUND_ITEMS: usize = 1000;
+const ROUTING_ROUND_SESSIONS: usize = 100;
 
 /// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -35,6 +44,9 @@ struct Inner {
     pacer: Pacer,
     /// The pacer's times count from here.
     origin: Instant,
+    /// The sessions with unsent routes, in the order of their turns. A session may have been served out of turn.
+    routing_turns: VecDeque<SessionId>,
+    next_routing_round: Option<Instant>,
 }
 
 impl Default for Inner {
@@ -45,6 +57,8 @@ impl Default for Inner {
             managers: Vec::new(),
             pacer: Pacer::default(),
             origin: Instant::now(),
+            routing_turns: VecDeque::new(),
+            next_routing_round: None,
         }
     }
 }
@@ -67,6 +81,7 @@ struct Open {
     closed: CancellationToken,
     /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
     known: Option<FactsSummary>,
+    routing: Option<UnsentRouting>,
 }
 
 /// A session that was just opened.
@@ -125,6 +140,7 @@ impl Sessions {
                 outbound,
                 closed: closed.clone(),
                 known,
+                routing: None,
             },
         );
         inner.step(Input::Opened(id, node.clone(), agent));
@@ -180,6 +196,27 @@ impl Sessions {
         })
     }
 
+    pub(crate) fn route(&self, session: SessionId, update: RoutingUpdate) {
+        let inner = &mut *self.lock();
+        if let Some(open) = inner.open.get_mut(&session) {
+            if open.routing.is_none() {
+                inner.routing_turns.push_back(session);
+            }
+            open.routing.get_or_insert_default().add(update);
+        }
+    }
+
+    /// Sends pending routes if a round is due. Returns when to call again if some are still pending.
+    pub(crate) fn send_routes(&self, now: Instant) -> Option<Instant> {
+        let mut inner = self.lock();
+        if !inner.routing_turns.is_empty() && inner.next_routing_round.is_none_or(|at| at <= now) {
+            inner.next_routing_round = Some(now + ROUTING_PAUSE);
+            inner.routing_round();
+        }
+        let is_pending = !inner.routing_turns.is_empty();
+        inner.next_routing_round.filter(|_| is_pending)
+    }
+
     /// Whether the last [`Sessions::send_facts`] ran out of its budget.
     pub(crate) fn are_facts_queued(&self) -> bool {
         self.lock().pacer.are_facts_queued()
@@ -192,7 +229,7 @@ impl Sessions {
 
     /// Sends the last message of a session and closes it.
     pub(crate) fn left(&self, session: SessionId) {
-        self.lock().step(Input::Flush(session));
+        self.lock().flush(session);
         self.send(session, Message::Left(Left {}));
         self.close(session);
     }
@@ -280,7 +317,11 @@ impl Inner {
                 Output::Assignments(session, assignments) => {
                     self.send(session, Message::Assignments((&assignments).into()));
                 }
-                Output::Facts(session, facts) => self.send_facts(session, facts),
+                Output::Facts(session, facts) => {
+                    self.send_facts(session, facts);
+                    // The facts may list a task as ready that the routes mark as a canary.
+                    self.send_routing(session);
+                }
                 Output::RepeatAt(at) => repeat_at = Some(at),
             }
         }
@@ -313,6 +354,46 @@ impl Inner {
         let count = facts.put.len() + facts.removed.len();
         self.step(Input::FactsSent(count));
         self.send(session, Message::Facts(facts));
+    }
+
+    fn routing_round(&mut self) {
+        let (mut items, mut sessions) = (0, 0);
+        for _ in 0..self.routing_turns.len() {
+            if items >= ROUTING_ROUND_ITEMS || sessions >= ROUTING_ROUND_SESSIONS {
+                return;
+            }
+            let Some(session) = self.routing_turns.pop_front() else {
+                return;
+            };
+            let Some(open) = self.open.get(&session) else {
+                continue;
+            };
+            let Some(unsent) = &open.routing else {
+                continue;
+            };
+            // An agent that is behind gets one update once it has caught up.
+            if open.outbound.capacity() < OUTBOUND_QUEUE / 2 {
+                self.routing_turns.push_back(session);
+                continue;
+            }
+            (items, sessions) = (items + unsent.changes(), sessions + 1);
+            self.flush(session);
+        }
+    }
+
+    /// Sends all that waits for a session. The facts come first, because a route needs its tasks.
+    fn flush(&mut self, session: SessionId) {
+        self.step(Input::Flush(session));
+        self.send_routing(session);
+    }
+
+    fn send_routing(&mut self, session: SessionId) {
+        let open = self.open.get_mut(&session);
+        if let Some(unsent) = open.and_then(|open| open.routing.take()) {
+            for part in wire::routing::split(&unsent.into_update()) {
+                self.send(session, Message::Routing(part));
+            }
+        }
     }
 
     fn close(&mut self, session: SessionId) {
@@ -435,6 +516,50 @@ mod tests {
             tokio::time::sleep_until(later.unwrap()).await;
         }
         assert!(began.elapsed() >= Duration::from_millis(140));
+    }
+
+    #[test]
+    fn routes_follow_earlier_facts_and_are_merged_for_a_slow_agent() {
+        let sessions = Sessions::default();
+        let mut agent = open(&sessions, Swarm::default());
+        let update = |index| RoutingUpdate {
+            index,
+            complete: index == 1,
+            ..RoutingUpdate::default()
+        };
+        let mut now = Instant::now();
+        sessions.inform(agent.id, Facts::default());
+        let last = 10 * OUTBOUND_QUEUE as u64;
+        for index in 1..=last {
+            sessions.route(agent.id, update(index));
+            now = sessions.send_routes(now).unwrap_or(now);
+        }
+        let mut read = || {
+            let sent = std::iter::from_fn(|| agent.outbound.try_recv().ok()?.ok()?.message);
+            sent.collect::<Vec<Message>>()
+        };
+        let routing = |index| Message::Routing((&update(index)).into());
+        let sent = read();
+        assert!(matches!(sent[1], Message::Facts(_)), "{sent:?}");
+        assert_eq!(sent[2], routing(1), "the first does not wait");
+        assert_eq!(sessions.send_routes(now), None);
+        assert_eq!(read(), [routing(last)]);
+    }
+
+    #[test]
+    fn routes_for_many_agents_are_sent_in_rounds() {
+        let sessions = Sessions::default();
+        let agents = [(); ROUTING_ROUND_SESSIONS + 1].map(|()| open(&sessions, Swarm::default()));
+        for agent in &agents {
+            sessions.route(agent.id, RoutingUpdate::default());
+        }
+        let served = || agents.iter().filter(|it| it.outbound.len() == 2).count();
+        let now = Instant::now();
+        let later = sessions.send_routes(now).unwrap();
+        assert_eq!(sessions.send_routes(now), Some(later));
+        assert_eq!(served(), ROUTING_ROUND_SESSIONS);
+        assert_eq!(sessions.send_routes(later), None);
+        assert_eq!(served(), agents.len());
     }
 
     #[test]

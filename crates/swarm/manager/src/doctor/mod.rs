@@ -3,6 +3,7 @@
 mod findings;
 mod paths;
 mod questions;
+mod routes;
 #[cfg(test)]
 mod tests;
 
@@ -110,7 +111,9 @@ impl Doctor {
         }
         let answers = collect(&plan, asked, answers, deadline).await;
         self.lock().open = None;
-        diagnose(&plan, &answers)
+        let mut diagnosis = diagnose(&plan, &answers);
+        routes::diagnose(&self.machine.view(), wall(), &mut diagnosis);
+        diagnosis
     }
 
     /// Accepts a node's response.

@@ -3,7 +3,7 @@
 use leader::{Input, Limits};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// A command for the driver.
 pub(super) enum Command {
@@ -36,11 +36,25 @@ pub(crate) enum ProposalError {
 pub(crate) struct DriverHandle {
     commands: mpsc::Sender<Command>,
     limits: Limits,
+    routers_follow: watch::Receiver<u64>,
 }
 
 impl DriverHandle {
-    pub(super) fn new(commands: mpsc::Sender<Command>, limits: Limits) -> DriverHandle {
-        DriverHandle { commands, limits }
+    pub(super) fn new(
+        commands: mpsc::Sender<Command>,
+        limits: Limits,
+        routers_follow: watch::Receiver<u64>,
+    ) -> DriverHandle {
+        DriverHandle {
+            commands,
+            limits,
+            routers_follow,
+        }
+    }
+
+    /// Follows the log index up to which every live router has the state. It is 0 while this manager does not lead.
+    pub(crate) fn routers_follow(&self) -> watch::Receiver<u64> {
+        self.routers_follow.clone()
     }
 
     /// The leader's limits.

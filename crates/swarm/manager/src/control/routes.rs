@@ -1,0 +1,32 @@
+//! The routes in force, with their tasks and certificates.
+
+use crate::certificates::Statuses;
+use model::Timestamp;
+use model::routing::RouteStatus;
+use store::Store;
+
+/// All routes, by host and path.
+pub(crate) fn list(view: &Store, now: Timestamp) -> Vec<RouteStatus> {
+    let certificates = Statuses::new(view, now);
+    let mut all = Vec::new();
+    for service in view.routed_services() {
+        let ready = leader::routing::ready_tasks(view, service);
+        let stack = model::stack::of(&service.spec.labels);
+        all.extend(
+            service
+                .serving_spec()
+                .routes
+                .iter()
+                .map(|route| RouteStatus {
+                    service: service.id.clone(),
+                    service_name: service.spec.name.clone(),
+                    stack: stack.unwrap_or_default().into(),
+                    route: route.clone(),
+                    ready,
+                    certificate: certificates.of(route),
+                }),
+        );
+    }
+    all.sort_by(|a, b| (&a.route.host, &a.route.path).cmp(&(&b.route.host, &b.route.path)));
+    all
+}

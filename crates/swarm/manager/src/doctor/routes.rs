@@ -1,0 +1,276 @@
+//! Findings about routes, their certificates and floating addresses. They need only the replicated state.
+
+use model::doctor::{Diagnosis, Finding};
+use model::routing::{RouteStatus, RoutingState};
+use model::site_certificate::CertificateSource;
+use model::{Feature, Node, NodeState, Timestamp};
+use std::collections::BTreeSet;
+use store::Store;
+
+/// The findings of one kind that are listed. One cause often affects all routes, and a further finding counts the rest.
+const MAX_OF_A_KIND: usize = 10;
+
+/// What the findings are derived from.
+struct Routing<'a> {
+    routes: &'a [RouteStatus],
+    state: &'a RoutingState,
+    /// Whether a ready node may run a router.
+    has_router: bool,
+    /// Whether there are several nodes, and an ingress network without encryption.
+    crosses_in_clear: bool,
+    now: Timestamp,
+}
+
+/// Adds the findings to those about hosts.
+pub(super) fn diagnose(view: &Store, now: Timestamp, diagnosis: &mut Diagnosis) {
+    let Some(cluster) = view.cluster() else {
+        return;
+    };
+    let may_route = |node: &Node| {
+        node.status.state == NodeState::Ready
+            && node.has(Feature::Routes)
+            && cluster.spec.routing.admits(node)
+    };
+    let mut networks = view.networks().map(|network| &network.spec);
+    let routing = Routing {
+        routes: &crate::control::routes::list(view, now),
+        state: &cluster.routing,
+        has_router: view.nodes().any(|node| may_route(node)),
+        crosses_in_clear: view.nodes().len() > 1
+            && networks.any(|it| it.ingress && !it.is_encrypted()),
+        now,
+    };
+    if !routing.routes.is_empty() {
+        let text = "the tasks and certificates of routes";
+        diagnosis.checked.push(text.into());
+    }
+    if !routing.state.addresses.is_empty() {
+        let text = "the holders of floating addresses";
+        diagnosis.checked.push(text.into());
+    }
+    diagnosis.findings.extend(routing.findings());
+    diagnosis.findings.sort_by_key(|finding| !finding.severe);
+}
+
+fn finding(severe: bool, check: &str, problem: impl Into<String>, remedy: &str) -> Finding {
+    Finding {
+        severe,
+        check: check.into(),
+        from: Vec::new(),
+        to: Vec::new(),
+        problem: problem.into(),
+        remedy: remedy.into(),
+    }
+}
+
+/// The most severe findings, and one that counts the others as `what`, which `command` lists.
+fn limited(mut all: Vec<Finding>, what: &str, command: &str) -> Vec<Finding> {
+    all.sort_by_key(|finding| !finding.severe);
+    if let Some(next) = all.get(MAX_OF_A_KIND) {
+        let problem = format!("{what}: {} more", all.len() - MAX_OF_A_KIND);
+        let remedy = format!("see 'starling {command}'");
+        let rest = finding(next.severe, &next.check, problem, &remedy);
+        all.truncate(MAX_OF_A_KIND);
+        all.push(rest);
+    }
+    all
+}
+
+impl Routing<'_> {
+    fn findings(&self) -> Vec<Finding> {
+        let mut all = self.of_swarm();
+        let (tasks, names) = ("services with routes and no task", "names with a problem");
+        all.extend(limited(self.of_tasks(), tasks, "route ls"));
+        all.extend(limited(self.of_certificates(), names, "route ls"));
+        let addresses = "floating addresses without a holder";
+        all.extend(limited(self.of_addresses(), addresses, "address ls"));
+        all
+    }
+
+    fn of_swarm(&self) -> Vec<Finding> {
+        let mut all = Vec::new();
+        if !self.routes.is_empty() && !self.has_router {
+            let problem = "there are routes, but no ready node may run a router";
+            let remedy = "upgrade a node to 0.4 or later, or change the routers' constraints with 'starling swarm update --router-constraint'";
+            all.push(finding(true, "routes", problem, remedy));
+        }
+        if self.state.suspended {
+            let problem = "this swarm is a clone, so it orders no certificate and announces no floating address";
+            let remedy = "if it has replaced the original, run 'starling route resume'";
+            all.push(finding(false, "routes", problem, remedy));
+        }
+        let is_decrypted = |it: &RouteStatus| it.route.https && it.route.redirect.is_none();
+        if self.crosses_in_clear && self.routes.iter().any(is_decrypted) {
+            let problem =
+                "HTTPS requests cross the ingress network between hosts without encryption";
+            let remedy = "unless the network between the hosts is trusted, remove all routes and published ports, run 'starling network rm ingress' \
+                and 'starling network create -d overlay --ingress --opt encrypted ingress', and add them again";
+            all.push(finding(false, "routes", problem, remedy));
+        }
+        all
+    }
+
+    /// One finding for each service, whose routes all have the same tasks.
+    fn of_tasks(&self) -> Vec<Finding> {
+        let mut seen = BTreeSet::new();
+        let routes = self.routes.iter();
+        let unserved = routes.filter(|it| it.ready == 0 && it.route.redirect.is_none());
+        let describe = |it: &RouteStatus| {
+            let (url, name) = (it.route.url(), &it.service_name);
+            let problem = format!("{url} answers 503, because {name} has no ready task");
+            let remedy = format!("see 'starling service ps {name}'");
+            finding(true, "routes", problem, &remedy)
+        };
+        let services = unserved.filter(|it| seen.insert(&it.service));
+        services.map(describe).collect()
+    }
+
+    /// One finding for each host name.
+    fn of_certificates(&self) -> Vec<Finding> {
+        let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+        for it in self.routes {
+            let (host, Some(status)) = (&it.route.host, &it.certificate) else {
+                continue;
+            };
+            let is_valid = status.not_after.is_some_and(|end| end > self.now);
+            if (is_valid && status.problem.is_empty()) || !seen.insert(host) {
+                continue;
+            }
+            let problem = match (is_valid, status.problem.as_str()) {
+                (true, why) => format!("the certificate of {host} has a problem ({why})"),
+                (false, "") => format!("{host} has no valid certificate yet"),
+                (false, why) => format!("{host} has no valid certificate ({why})"),
+            };
+            let remedy = match status.source {
+                CertificateSource::Secret => {
+                    "name a secret with a valid chain and its key in the route's option cert".into()
+                }
+                CertificateSource::Acme => format!(
+                    "check that the name resolves to a router whose port 80 is open, then run 'starling route renew {host}'"
+                ),
+                CertificateSource::Internal => {
+                    "see 'starling route ls' and the log of the leader's daemon".into()
+                }
+            };
+            all.push(finding(!is_valid, "certificates", problem, &remedy));
+        }
+        all
+    }
+
+    fn of_addresses(&self) -> Vec<Finding> {
+        // A clone has a finding of its own.
+        let addresses = self.state.addresses.iter();
+        let unheld = addresses.filter(|it| it.holder.is_none() && !self.state.suspended);
+        let remedy = "it needs a ready, active node of version 0.4 or later that meets its constraints and has its interface";
+        let findings = unheld.map(|it| {
+            let mut problem = format!("no node holds the floating address {}", it.spec.address);
+            if !it.reason.is_empty() {
+                problem = format!("{problem} ({})", it.reason);
+            }
+            finding(true, "addresses", problem, remedy)
+        });
+        findings.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::address::FloatingAddress;
+    use model::route::Route;
+    use model::site_certificate::CertificateStatus;
+
+    fn route(service: &str, text: &str) -> RouteStatus {
+        let route = Route::parse("", text).unwrap();
+        RouteStatus {
+            service: service.into(),
+            service_name: service.into(),
+            stack: String::new(),
+            ready: 1,
+            certificate: route.https.then(|| CertificateStatus {
+                not_after: Some(Timestamp(2)),
+                ..CertificateStatus::default()
+            }),
+            route,
+        }
+    }
+
+    /// The problems, with `!` before those that are severe.
+    fn found(
+        routes: &[RouteStatus],
+        state: &RoutingState,
+        change: fn(&mut Routing<'_>),
+    ) -> Vec<String> {
+        let mut routing = Routing {
+            routes,
+            state,
+            has_router: true,
+            crosses_in_clear: false,
+            now: Timestamp(1),
+        };
+        change(&mut routing);
+        let text = |it: Finding| format!("{}{}", if it.severe { "!" } else { "" }, it.problem);
+        routing.findings().into_iter().map(text).collect()
+    }
+
+    #[test]
+    fn findings_about_the_swarm_need_routes_that_they_affect() {
+        let state = RoutingState::default();
+        let secure = [route("web", "https://a.example.com,port=80")];
+        let plain = [route("web", "http://a.example.com,port=80")];
+        assert!(found(&secure, &state, |_| {}).is_empty());
+        assert!(found(&[], &state, |it| it.has_router = false).is_empty());
+        assert!(found(&plain, &state, |it| it.has_router = false)[0].starts_with("!there are"));
+        assert!(found(&plain, &state, |it| it.crosses_in_clear = true).is_empty());
+        assert!(found(&secure, &state, |it| it.crosses_in_clear = true)[0].starts_with("HTTPS"));
+    }
+
+    #[test]
+    fn a_name_has_one_finding_which_is_severe_without_a_valid_certificate() {
+        let state = RoutingState::default();
+        let mut routes =
+            ["/x", "/y"].map(|path| route("web", &format!("https://a.test{path},port=80")));
+        for it in &mut routes {
+            it.certificate.as_mut().unwrap().problem = "no DNS".into();
+        }
+        assert_eq!(
+            found(&routes, &state, |_| {}),
+            ["the certificate of a.test has a problem (no DNS)"]
+        );
+        let expired = found(&routes, &state, |it| it.now = Timestamp(2));
+        assert_eq!(expired, ["!a.test has no valid certificate (no DNS)"]);
+    }
+
+    #[test]
+    fn services_without_tasks_are_listed_up_to_a_limit() {
+        let mut routes = vec![route("old", "http://old.test,redirect=http://a.test")];
+        routes.extend(
+            (0..2000).map(|n| route(&format!("s{}", n / 2), &format!("http://h{n}.test,port=80"))),
+        );
+        routes.iter_mut().for_each(|it| it.ready = 0);
+        let found = found(&routes, &RoutingState::default(), |_| {});
+        assert!(found[0].ends_with("s0 has no ready task"), "{found:?}");
+        assert_eq!(
+            found[MAX_OF_A_KIND..],
+            ["!services with routes and no task: 990 more"]
+        );
+    }
+
+    #[test]
+    fn an_address_needs_a_holder_except_in_a_clone() {
+        let mut address = FloatingAddress::default();
+        address.spec.address = "192.0.2.10/24".parse().unwrap();
+        address.reason = "all are drained".into();
+        let mut state = RoutingState {
+            addresses: vec![address],
+            ..RoutingState::default()
+        };
+        let unheld = "!no node holds the floating address 192.0.2.10/24 (all are drained)";
+        assert_eq!(found(&[], &state, |_| {}), [unheld]);
+        state.suspended = true;
+        assert!(matches!(&found(&[], &state, |_| {})[..], [only] if only.contains("clone")));
+        state.suspended = false;
+        state.addresses[0].holder = Some("n".into());
+        assert!(found(&[], &state, |_| {}).is_empty());
+    }
+}
