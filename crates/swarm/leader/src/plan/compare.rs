@@ -1,6 +1,7 @@
 //! Compares two states slot by slot.
 
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
+use model::route::Route;
 use model::service::UpdateState;
 use model::{ServiceId, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,6 +132,32 @@ fn unplaced(task: &Task) -> Unplaced {
         slot: task.slot_key(),
         reason: reason.clone(),
     }
+}
+
+/// Notes about the routes that the service `name` would gain, change and lose.
+pub(super) fn routes(before: &Store, after: &Store, name: &str) -> Vec<String> {
+    // A route's name is only the spelling of its label.
+    let of = |state: &Store| -> BTreeMap<String, Route> {
+        let service = state.service_by_name(name).into_iter();
+        let routes = service.flat_map(|it| &it.spec.routes);
+        let unnamed = |it: &Route| Route {
+            name: String::new(),
+            ..it.clone()
+        };
+        routes.map(|it| (it.key(), unnamed(it))).collect()
+    };
+    let (was, is) = (of(before), of(after));
+    let keys: BTreeSet<_> = was.keys().chain(is.keys()).collect();
+    let note = |key: &String| {
+        let (route, change) = match (was.get(key), is.get(key)) {
+            (None, Some(new)) => (new, "added"),
+            (Some(old), None) => (old, "removed"),
+            (Some(old), Some(new)) if old != new => (new, "changed"),
+            _ => return None,
+        };
+        Some(format!("route {} would be {change}", route.url()))
+    };
+    keys.into_iter().filter_map(note).collect()
 }
 
 /// Notes about updates that would not complete.

@@ -84,12 +84,13 @@ pub fn plan_as(
     world
         .apply(changes)
         .map_err(|refusal| ControlError::FailedPrecondition(refusal.to_string()))?;
+    let own = subject.service(&before);
+    let routes = own.map(|name| compare::routes(&before, world.state, name));
     let ended_after = world.run();
     let has_all_slots = world.room > 0;
     let mut plan = compare::compare(&before, &state);
     compare::leave_out(&mut plan, &without, subject.service(&before));
     let mut notes = compare::notes(&before, &state);
-    let own = subject.service(&before);
     notes.retain(|note| own == Some(note.service.as_str()) || !anyway.contains(note));
     if grant.role == UserRole::Deployer {
         notes.retain(|note| {
@@ -100,6 +101,7 @@ pub fn plan_as(
     plan.version = subject.version(&before);
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
     plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
+    plan.notes.extend(routes.into_iter().flatten());
     let service = own.and_then(|name| state.service_by_name(name));
     plan.notes
         .extend(service.and_then(|it| next_runs(&it.spec, now)));
@@ -158,6 +160,7 @@ impl Subject {
             | Write::RestartTasks(_)
             | Write::Record { .. }
             | Write::Backup(_)
+            | Write::Routing(_)
             | Write::ClaimVolume { .. }
             | Write::ReleaseClaim(_)
             | Write::ReleaseUnused { .. }

@@ -1,11 +1,10 @@
 //! The audit record of a request. It is part of the request's proposal, so it is committed with the change or not at
 //! all, and only once.
 
-use super::{Planned, RequestContext, precondition};
+use super::{Planned, RequestContext, ensure_managers_have};
 use model::audit::{AuditRecord, object_name};
 use model::control::{WriteRequest, Written};
 use model::describe::Target;
-use model::feature::Outdated;
 use model::{Change, Feature, ServiceId};
 use std::sync::Arc;
 use store::Store;
@@ -26,9 +25,7 @@ pub(super) fn record(context: &RequestContext<'_>, request: &WriteRequest) -> Op
 
 /// Decides [`model::control::Write::Record`], whose only change is its record.
 pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
-    if !context.view.has(Feature::Audit) {
-        return precondition(Outdated::SomeManager.refusal(Feature::Audit.name()));
-    }
+    ensure_managers_have(context.view, Feature::Audit)?;
     Ok((Vec::new(), Written::Done))
 }
 
@@ -36,6 +33,7 @@ pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
 fn name(view: &Store, target: Target<'_>) -> String {
     match target {
         Target::Name(name) => name.to_owned(),
+        Target::Address(address) => address.to_string(),
         Target::Services(ids) => {
             let name = |id: &ServiceId| {
                 let found = view.service(id);

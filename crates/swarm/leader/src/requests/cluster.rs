@@ -25,6 +25,9 @@ pub(super) fn update(
     if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
         super::networks::ensure_all_nodes_have(context, Feature::DefaultLogDriver)?;
     }
+    if spec.routing != cluster.spec.routing {
+        super::ensure_managers_have(context.view, Feature::Routes)?;
+    }
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
         true => claims::adopt(context.view)?,

@@ -6,6 +6,8 @@ pub(crate) mod cluster;
 mod moves;
 mod networks;
 mod nodes;
+mod routes;
+mod routing;
 mod secrets_and_configs;
 mod services;
 mod tasks;
@@ -17,7 +19,9 @@ use super::{Leader, Step};
 use model::actor::{Grant, UserRole};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
-use model::{Change, IdSource, Proposal, Refusal, Service, Timestamp, validate};
+use model::feature::Outdated;
+use model::routing::RoutingWrite;
+use model::{Change, Feature, IdSource, Proposal, Refusal, Service, Timestamp, validate};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -109,6 +113,14 @@ pub(crate) fn in_sequence(is: u64, read: u64) -> Result<(), Rejected> {
         Ok(())
     } else {
         Err(Rejected(ControlError::OutOfSequence))
+    }
+}
+
+/// Checks that no manager lacks `feature`.
+fn ensure_managers_have(view: &Store, feature: Feature) -> Result<(), Rejected> {
+    match view.has(feature) {
+        true => Ok(()),
+        false => precondition(Outdated::SomeManager.refusal(feature.name())),
     }
 }
 
@@ -254,6 +266,9 @@ fn reply(step: &mut Step<'_>, token: RequestToken, result: Result<Written, Contr
 
 /// Whether the write carries no version, so that a concurrent change is not a reason to refuse it.
 fn names_no_version(write: &Write) -> bool {
+    if let Write::Routing(write) = write {
+        return !matches!(**write, RoutingWrite::Certificate(_));
+    }
     matches!(
         write,
         // The values allocated for it may have been taken meanwhile.
@@ -274,6 +289,11 @@ fn names_no_version(write: &Write) -> bool {
 
 /// Computes the changes for a request, or rejects it. Does not modify the state.
 pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned {
+    if let Write::Routing(_) = write
+        && let Some(feature) = write.describe().feature
+    {
+        ensure_managers_have(context.view, feature)?;
+    }
     match write {
         Write::CreateService(spec) => services::create(context, spec),
         Write::UpdateService { id, version, spec } => services::update(context, id, version, spec),
@@ -336,5 +356,6 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             avoid,
         } => moves::begin(context, &volume, target.as_ref(), &avoid),
         Write::CancelMove(volume) => moves::cancel(context, &volume),
+        Write::Routing(write) => routing::write(context, *write),
     }
 }

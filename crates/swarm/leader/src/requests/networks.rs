@@ -87,7 +87,7 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
         let specs = service.specs_in_use();
         let mut joined = specs.flat_map(|spec| spec.task.joined_networks());
         joined.any(|target| target == id.as_str())
-            || (network.spec.ingress && service.specs_in_use().any(|spec| publishes(spec)))
+            || (network.spec.ingress && service.specs_in_use().any(|spec| spec.joins_ingress()))
     };
     if let Some(service) = context.view.services().find(uses) {
         return precondition(match network.spec.ingress {
@@ -131,8 +131,8 @@ fn publishes(spec: &ServiceSpec) -> bool {
     endpoint.is_some_and(|endpoint| endpoint.publishes_everywhere())
 }
 
-/// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: a published port
-/// creates the ingress network if there is none, or replaces an unused one that contains a node.
+/// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: a published port or a
+/// route creates the ingress network if there is none, or replaces an unused one that contains a node.
 pub(super) fn connect(
     context: &mut RequestContext<'_>,
     service: Option<&ServiceId>,
@@ -145,7 +145,7 @@ pub(super) fn connect(
     }
     ports_are_free(context, service, &spec)?;
     let mut before = Vec::new();
-    if publishes(&spec) {
+    if spec.joins_ingress() {
         let ingress = context.view.networks().find(|network| network.spec.ingress);
         let replaced = unused_ingress(context)
             .filter(|_| ingress.is_some_and(|it| allocator::contains_host(context.view, it)));
@@ -263,7 +263,7 @@ pub(super) fn ports_are_free(
     Ok(())
 }
 
-fn manager_ports(context: &RequestContext<'_>) -> BTreeSet<u16> {
+pub(super) fn manager_ports(context: &RequestContext<'_>) -> BTreeSet<u16> {
     let nodes = context.view.nodes();
     let managers = nodes.filter_map(|node| node.manager.as_ref());
     let ports = managers.filter_map(|manager| manager.addr.rsplit_once(':')?.1.parse().ok());

@@ -2,6 +2,7 @@
 
 use super::{
     Planned, Rejected, RequestContext, in_sequence, invalid, networks, not_found, precondition,
+    routes,
 };
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
@@ -28,6 +29,8 @@ pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -
         return Err(Rejected(ControlError::AlreadyExists(taken.to_string())));
     }
     ensure_no_cycle(context.view, &spec)?;
+    let spec = routes::resolve(context, None, spec);
+    routes::check(context, None, &spec)?;
     let (mut changes, spec) = networks::connect(context, None, spec)?;
     let id = ServiceId::generate(context.ids);
     changes.push(Change::CreateService {
@@ -59,6 +62,8 @@ pub(super) fn update(
     }
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     ensure_no_cycle(context.view, &spec)?;
+    let spec = routes::resolve(context, Some(service), spec);
+    routes::check(context, Some(service), &spec)?;
     let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     changes.push(Change::UpdateService {
         id,
@@ -102,8 +107,14 @@ pub(super) fn rollback(
         }
     };
     validate::not_held_back(&spec, Some(&service.spec))?;
+    if !spec.routes.is_empty() && spec.task.uses_host_network() {
+        return precondition(
+            "the spec to roll back to uses the host's network, which routers cannot reach: remove the service's routes first",
+        );
+    }
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     ensure_no_cycle(context.view, &spec)?;
+    routes::check(context, Some(service), &spec)?;
     let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     let status = UpdateStatus {
         state: UpdateState::RollbackStarted,

@@ -3,6 +3,7 @@
 use super::{Planned, Rejected, RequestContext, in_sequence, not_found, precondition};
 use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
+use model::route::{HTTP_PORT, HTTPS_PORT};
 use model::user::{MAX_USERS, User, UserAction, UserWrite, covers};
 use model::{Change, validate};
 use store::Store;
@@ -77,6 +78,11 @@ pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
 pub(super) fn check_port(view: &Store, old: u16, new: u16) -> Result<(), Rejected> {
     if new == old || new == 0 {
         return Ok(());
+    }
+    if [HTTP_PORT, HTTPS_PORT].contains(&new) && view.has_routes() {
+        return precondition(format!(
+            "the routers listen on port {new}: choose another API port, such as 2376"
+        ));
     }
     let suffix = format!(":{new}");
     let mut managers = view.nodes().filter_map(|node| node.manager.as_ref());

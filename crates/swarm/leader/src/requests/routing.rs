@@ -1,0 +1,153 @@
+//! Floating addresses, and the certificates of routes.
+
+use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
+use crate::addresses::{choose, moved};
+use model::address::{AddressSpec, FloatingAddress, MAX_ADDRESSES};
+use model::cluster::CLUSTER_NAME;
+use model::control::{ControlError, Written};
+use model::feature::Outdated;
+use model::routing::{RoutingChange, RoutingState, RoutingWrite};
+use model::site_certificate::{CertificateChange, SiteCertificate};
+use model::{Availability, Change, Feature, Node, NodeId, NodeState, route};
+use std::net::IpAddr;
+use store::Store;
+
+type Changes = Result<Vec<Change>, Rejected>;
+
+pub(super) fn write(context: &RequestContext<'_>, write: RoutingWrite) -> Planned {
+    let Some(cluster) = context.view.cluster() else {
+        return not_found("cluster", CLUSTER_NAME);
+    };
+    let state = &cluster.routing;
+    let changes = match write {
+        RoutingWrite::AddAddress(spec) => add(context, state, spec)?,
+        RoutingWrite::MoveAddress { .. } if state.suspended => {
+            return precondition(
+                "this swarm is a clone, and announces no address: resume its routing first",
+            );
+        }
+        RoutingWrite::MoveAddress { address, to } => relocate(context, known(state, address)?, to)?,
+        RoutingWrite::RemoveAddress(address) => {
+            known(state, address)?;
+            only(RoutingChange::RemoveAddress(address))
+        }
+        RoutingWrite::Renew(host) => renew(context.view, &route::normal_host(&host))?,
+        RoutingWrite::Resume => only(RoutingChange::Resume),
+        RoutingWrite::Certificate(change) => only(RoutingChange::Certificate(change)),
+    };
+    Ok((changes, Written::Done))
+}
+
+fn only(change: RoutingChange) -> Vec<Change> {
+    vec![Change::Routing(Box::new(change))]
+}
+
+fn known(state: &RoutingState, address: IpAddr) -> Result<&FloatingAddress, Rejected> {
+    let missing = || not_found("floating address", &address.to_string());
+    state.address(address).map_or_else(missing, Ok)
+}
+
+fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec) -> Changes {
+    spec.validate()?;
+    let (view, ip) = (context.view, spec.address.addr());
+    if state.address(ip).is_some() {
+        let text = format!("floating address {ip} already exists");
+        return Err(Rejected(ControlError::AlreadyExists(text)));
+    }
+    if state.addresses.len() >= MAX_ADDRESSES {
+        return precondition(format!(
+            "there are {MAX_ADDRESSES} floating addresses already: remove those that are not used any more"
+        ));
+    }
+    if let Some(node) = view.nodes().find(|it| it.status.addr.parse() == Ok(ip)) {
+        return invalid(format!(
+            "{ip} is the address of node {}: choose one that no host has",
+            node.hostname()
+        ));
+    }
+    if !spec.on_move.is_empty() {
+        let job = view.service_by_name(&spec.on_move);
+        let Some(job) = job.filter(|it| it.spec.mode.is_job()) else {
+            return invalid(format!(
+                "there is no job {}: create it with --mode replicated-job first",
+                spec.on_move
+            ));
+        };
+        spec.on_move.clone_from(&job.spec.name);
+    }
+    let address = FloatingAddress {
+        spec,
+        moved_at: context.now,
+        ..FloatingAddress::default()
+    };
+    // Without a holder, the loop of addresses replaces the reason.
+    let first = choose(view, &address, None);
+    Ok(moved(view, &address, first, "it was added", context.now))
+}
+
+fn relocate(
+    context: &RequestContext<'_>,
+    address: &FloatingAddress,
+    to: Option<NodeId>,
+) -> Changes {
+    let (view, ip) = (context.view, address.spec.address.addr());
+    let Some(to) = to.or_else(|| choose(view, address, address.holder.as_ref())) else {
+        return precondition(format!(
+            "no other node can hold {ip}: it needs one that is ready, active and within its constraints"
+        ));
+    };
+    let Some(node) = view.node(&to) else {
+        return not_found("node", to.as_str());
+    };
+    if address.holder.as_ref() == Some(&to) {
+        return Ok(Vec::new());
+    }
+    if let Some(why) = unsuited(view, address, node) {
+        return precondition(format!("{ip} cannot move there: {why}"));
+    }
+    let reason = "an operator moved it";
+    Ok(moved(view, address, Some(to), reason, context.now))
+}
+
+/// Why the node cannot hold the address.
+fn unsuited(view: &Store, address: &FloatingAddress, node: &Node) -> Option<String> {
+    let name = node.hostname();
+    let why = if node.status.state != NodeState::Ready {
+        "is not ready"
+    } else if node.spec.availability != Availability::Active {
+        "is not active"
+    } else if !node.features().has(Feature::Addresses) {
+        return Some(Outdated::Node(name).refusal(Feature::Addresses.name()));
+    } else if !address.admits(node) {
+        "does not satisfy the constraints of the address"
+    } else if view.has_routes() && !crate::routing::runs_router(view, node) {
+        "runs no router"
+    } else {
+        return None;
+    };
+    Some(format!("node {name} {why}: choose another"))
+}
+
+fn renew(view: &Store, host: &str) -> Changes {
+    let services = view.services_at(host);
+    let mut routes = services.flat_map(|it| &it.serving_spec().routes);
+    let Some(route) = routes.find(|it| it.https && it.host == host) else {
+        return not_found("https route for", host);
+    };
+    if let Some(secret) = &route.cert {
+        return precondition(format!(
+            "the certificate of {host} comes from secret {}: create a secret with the new one, and name it in the route",
+            secret.name
+        ));
+    }
+    let old = view.site_certificate(host);
+    let certificate = SiteCertificate {
+        host: host.into(),
+        renew: true,
+        ..old.map(|it| SiteCertificate::clone(it)).unwrap_or_default()
+    };
+    Ok(only(RoutingChange::Certificate(CertificateChange::Put {
+        expected: certificate.meta.changed,
+        certificate: Box::new(certificate),
+    })))
+}

@@ -1,0 +1,392 @@
+//! Requests for routes, certificates and floating addresses, and what routes do to tasks.
+
+use super::facts::publishing;
+use super::*;
+use model::Feature;
+use model::actor::{Grant, UserRole};
+use model::address::AddressSpec;
+use model::feature::Release;
+use model::route::{UNHEALTHY_LABEL, UNREADY, of_labels};
+use model::routing::RoutingWrite;
+use model::service::{EndpointMode, EndpointSpec, FailureAction, UpdateConfig, UpdateState};
+
+const LONG: Duration = Duration::from_secs(30);
+const CHAIN: &str = "-----BEGIN CERTIFICATE-----\r\nAA\r\n-----END CERTIFICATE-----\r\n";
+const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\r\nhidden\r\n-----END EC PRIVATE KEY-----\r\n";
+
+fn describe(h: &mut Harness, id: &str, release: Release) {
+    let description = Box::new(NodeDescription {
+        features: release.features(),
+        ..description(id)
+    });
+    h.write(vec![Change::SetNodeDescription {
+        id: id.into(),
+        description,
+    }]);
+}
+
+/// The nodes `a` and `b` of this version, and `old` of the one before.
+fn swarm() -> Harness {
+    let mut h = Harness::new(&["a", "b", "old"]);
+    h.write(vec![Change::RaiseFormat {
+        format: Feature::Routes.format(),
+    }]);
+    describe(&mut h, "a", Release::CURRENT);
+    describe(&mut h, "b", Release::CURRENT);
+    describe(&mut h, "old", Release::V0_3);
+    h.settle();
+    h
+}
+
+fn with_routes(mut spec: ServiceSpec, texts: &[&str]) -> ServiceSpec {
+    let label = |(at, text): (usize, &&str)| (format!("starling.route.{at}"), (*text).into());
+    spec.labels = texts.iter().enumerate().map(label).collect();
+    spec.routes = of_labels(&spec.labels).unwrap();
+    spec
+}
+
+fn web(texts: &[&str]) -> ServiceSpec {
+    with_routes(replicated("web", 3), texts)
+}
+
+fn create(spec: ServiceSpec) -> Write {
+    Write::CreateService(Arc::new(spec))
+}
+
+fn routing(write: RoutingWrite) -> Write {
+    Write::Routing(Box::new(write))
+}
+
+fn secret(h: &mut Harness, name: &str, data: &str) -> SecretOrConfigId {
+    let spec = Arc::new(SecretOrConfigSpec {
+        name: name.into(),
+        data: SecretOrConfigData(data.as_bytes().to_vec().into()),
+        ..SecretOrConfigSpec::default()
+    });
+    let kind = SecretOrConfigKind::Secret;
+    match h.execute(Write::CreateSecretOrConfig { kind, spec }) {
+        Ok(Written::SecretOrConfig(id)) => id,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[track_caller]
+fn refused(h: &mut Harness, write: Write, text: &str) -> String {
+    let said = h.execute(write).expect_err(text).to_string();
+    assert!(said.contains(text), "{said:?} instead of {text:?}");
+    said
+}
+
+/// The running tasks after an update has ended.
+fn updated(h: &mut Harness, id: &ServiceId, spec: ServiceSpec) -> BTreeSet<TaskId> {
+    h.update(id, spec).unwrap();
+    h.advance(LONG);
+    h.running(id)
+}
+
+fn on_ingress(h: &Harness, service: &ServiceId) -> usize {
+    let ingress = h.store.networks().find(|it| it.spec.ingress).unwrap();
+    let is_attached = |id: &&TaskId| {
+        let task = h.store.task(id).unwrap();
+        task.attachments.iter().any(|it| it.network == ingress.id)
+    };
+    h.running(service).iter().filter(is_attached).count()
+}
+
+#[test]
+fn only_the_first_route_to_tasks_replaces_them() {
+    let mut h = swarm();
+    let id = h.create(web(&[]));
+    h.settle();
+    let first = h.running(&id);
+    assert_eq!(
+        updated(&mut h, &id, web(&["http://a.b,redirect=http://c.d"])),
+        first
+    );
+    assert_eq!(h.store.networks().len(), 0);
+    let second = updated(&mut h, &id, web(&["http://a.b,port=80"]));
+    assert!(second.is_disjoint(&first));
+    assert_eq!(on_ingress(&h, &id), 3);
+    let status = h.service(&id).update_status.clone().unwrap();
+    assert_eq!(
+        (status.state, status.total_slots),
+        (UpdateState::Completed, 3)
+    );
+    assert!(!h.spread(&id).contains_key("old"));
+    let ingress = h.store.networks().next().unwrap().clone();
+    assert_eq!(
+        (ingress.hosts.len(), h.service(&id).endpoint.addresses.len()),
+        (3, 1)
+    );
+    refused(
+        &mut h,
+        Write::RemoveNetwork(ingress.id.clone()),
+        "depends on it",
+    );
+    for routes in [
+        &["http://a.b,port=81", "http://c.d,port=82"][..],
+        &[],
+        &["http://e.f,port=80"],
+    ] {
+        assert_eq!(updated(&mut h, &id, web(routes)), second, "{routes:?}");
+    }
+}
+
+#[test]
+fn with_a_published_port_only_tasks_on_older_nodes_are_replaced() {
+    let mut h = swarm();
+    let spec = || ServiceSpec {
+        endpoint: publishing("web", 8080).endpoint,
+        ..replicated("web", 3)
+    };
+    let id = h.create(spec());
+    h.settle();
+    let before = h.running(&id);
+    let after = updated(&mut h, &id, with_routes(spec(), &["http://a.b,port=81"]));
+    assert_eq!((after.len(), after.intersection(&before).count()), (3, 2));
+    assert!(!h.spread(&id).contains_key("old"));
+}
+
+#[test]
+fn a_service_without_a_virtual_address_can_have_routes() {
+    let mut h = swarm();
+    let endpoint = Some(EndpointSpec {
+        mode: Some(EndpointMode::DnsRr),
+        ports: Vec::new(),
+    });
+    let id = h.create(ServiceSpec {
+        endpoint,
+        ..web(&["http://a.b,port=80"])
+    });
+    h.settle();
+    assert_eq!(
+        (on_ingress(&h, &id), h.service(&id).endpoint.addresses.len()),
+        (3, 0)
+    );
+}
+
+#[test]
+fn a_failed_first_route_is_rolled_back_and_not_the_image() {
+    let mut h = swarm();
+    let spec = |image: &str, texts: &[&str]| ServiceSpec {
+        update: Some(UpdateConfig {
+            failure_action: FailureAction::Rollback,
+            ..UpdateConfig::default()
+        }),
+        ..changed(&web(texts), |task| task.container.image = image.into())
+    };
+    let id = h.create(spec("image:1", &[]));
+    updated(&mut h, &id, spec("image:2", &[]));
+    h.update(&id, spec("image:2", &["http://a.b,port=80"]))
+        .unwrap();
+    let version = h.service(&id).spec_version;
+    h.advance(Duration::from_secs(1));
+    let tasks = Vec::from_iter(h.store.tasks_of_service(&id));
+    let new = tasks.iter().find(|it| it.spec_version == version).unwrap();
+    let (task, status) = (
+        new.id.clone(),
+        TaskStatus::new(TaskState::Failed, h.now, "failed"),
+    );
+    h.write(vec![Change::SetTaskStatus { id: task, status }]);
+    h.advance(LONG);
+    assert_eq!(*h.service(&id).spec, spec("image:2", &[]));
+}
+
+#[test]
+fn tasks_that_may_be_unready_avoid_older_nodes() {
+    let mut h = swarm();
+    let labels = [(UNHEALTHY_LABEL.into(), UNREADY.into())].into();
+    let plain = h.create(replicated("plain", 3));
+    let id = h.create(ServiceSpec { labels, ..web(&[]) });
+    h.settle();
+    assert!(h.spread(&plain).contains_key("old"));
+    assert_eq!((h.running(&id).len(), h.spread(&id).get("old")), (3, None));
+}
+
+#[test]
+fn older_managers_prevent_routes_and_addresses() {
+    let mut h = Harness::new(&["a"]);
+    refused(
+        &mut h,
+        create(web(&["http://a.b,port=80"])),
+        "does not know routes",
+    );
+    let add = routing(RoutingWrite::AddAddress(AddressSpec::default()));
+    refused(&mut h, add, "does not know floating addresses");
+}
+
+#[test]
+fn conflicts_name_the_other_service_and_dry_runs_list_routes() {
+    let mut h = swarm();
+    let proxy = h.create(publishing("proxy", 443));
+    refused(
+        &mut h,
+        create(web(&["http://a.b,port=80"])),
+        "service proxy publishes port 443",
+    );
+    h.execute(Write::RemoveService(proxy)).unwrap();
+    let id = h.create(web(&[
+        "http://a.b,port=80",
+        "http://b.b,port=80",
+        "http://c.b,port=80",
+    ]));
+    h.settle();
+    refused(
+        &mut h,
+        create(publishing("proxy", 80)),
+        "while service web has routes",
+    );
+    let plan = |role, write| {
+        crate::plan_as(
+            &Grant::of(role),
+            h.store.clone(),
+            h.now,
+            &Limits::default(),
+            write,
+        )
+    };
+    let rival = create(with_routes(replicated("rival", 1), &["https://a.b,port=1"]));
+    let said = |role| plan(role, rival.clone()).unwrap_err().to_string();
+    assert!(said(UserRole::Admin).contains("in use by service web"));
+    assert!(said(UserRole::Deployer).contains("outside of your stacks"));
+    let spec = Arc::new(web(&[
+        "http://b.b,port=80",
+        "http://c.b,port=81",
+        "https://d.b,port=80",
+    ]));
+    let version = h.service(&id).meta.version;
+    let plan = plan(UserRole::Admin, Write::UpdateService { id, version, spec }).unwrap();
+    let notes = [
+        "route http://a.b would be removed",
+        "route http://c.b would be changed",
+        "route https://d.b would be added",
+    ];
+    assert_eq!(plan.notes, notes);
+    assert_eq!((plan.unchanged, plan.fails), (3, false));
+}
+
+#[test]
+fn of_two_racing_requests_for_a_route_one_loses() {
+    let mut h = swarm();
+    let rival = |name| create(with_routes(replicated(name, 1), &["http://a.b,port=80"]));
+    let tokens = [h.send(rival("one")), h.send(rival("two"))];
+    h.settle();
+    assert!(h.replies[&tokens[0]].is_ok());
+    let said = h.replies[&tokens[1]].clone().unwrap_err().to_string();
+    assert!(said.contains("in use by service one"), "{said}");
+}
+
+#[test]
+fn secrets_are_resolved_checked_and_kept() {
+    let mut h = swarm();
+    let with = |option: &str| web(&[&format!("https://a.b,port=80,{option}")]);
+    refused(&mut h, create(with("auth=none")), "secret not found: none");
+    let user = format!("ann:$2y$05${}", "h".repeat(53));
+    for (name, option, data, why) in [
+        ("key", "cert", KEY.to_owned(), "no certificate"),
+        ("chain", "cert", CHAIN.to_owned(), "no private key"),
+        (
+            "locked",
+            "cert",
+            CHAIN.to_owned() + &KEY.replace("EC ", "ENCRYPTED "),
+            "is encrypted",
+        ),
+        (
+            "md5",
+            "auth",
+            format!("{user}\nbob:$apr1$hidden"),
+            "line 2 is not",
+        ),
+        ("empty", "auth", "# hidden\n".to_owned(), "no user"),
+    ] {
+        secret(&mut h, name, &data);
+        let said = refused(&mut h, create(with(&format!("{option}={name}"))), why);
+        assert!(!said.contains("hidden"), "{said}");
+    }
+    let users = secret(&mut h, "users", &format!("\u{feff}{user}\r\n\r\n"));
+    let tls = secret(&mut h, "tls", &format!("{KEY}{CHAIN}"));
+    let id = h.create(with("auth=users,cert=tls"));
+    assert!(h.service(&id).spec.route_secrets().eq([&users, &tls]));
+    let remove = Write::RemoveSecretOrConfig {
+        id: users,
+        kind: SecretOrConfigKind::Secret,
+    };
+    refused(&mut h, remove.clone(), "service: web");
+    refused(
+        &mut h,
+        routing(RoutingWrite::Renew("a.b".into())),
+        "comes from secret tls",
+    );
+    h.update(&id, with("cert=tls")).unwrap();
+    h.execute(remove).unwrap();
+    let version = h.service(&id).meta.version;
+    refused(
+        &mut h,
+        Write::RollbackService {
+            id,
+            version,
+            to: None,
+        },
+        "secret not found: users",
+    );
+}
+
+#[test]
+fn a_renewal_is_recorded_for_a_host_with_an_https_route() {
+    let mut h = swarm();
+    h.create(web(&["https://a.b,port=80", "http://c.d,port=80"]));
+    refused(
+        &mut h,
+        routing(RoutingWrite::Renew("c.d".into())),
+        "not found",
+    );
+    h.execute(routing(RoutingWrite::Renew("A.b.".into())))
+        .unwrap();
+    assert!(h.store.site_certificate("a.b").unwrap().renew);
+    assert_eq!(
+        h.store.audit_records().last().unwrap().action,
+        "route.renew"
+    );
+}
+
+#[test]
+fn an_address_is_added_moved_and_removed() {
+    let mut h = swarm();
+    let address = [192, 0, 2, 10].into();
+    let add = |text: &str, on_move: &str| {
+        let (address, on_move) = (text.parse().unwrap(), on_move.into());
+        routing(RoutingWrite::AddAddress(AddressSpec {
+            address,
+            on_move,
+            ..AddressSpec::default()
+        }))
+    };
+    let relocate = |to: Option<&str>| {
+        routing(RoutingWrite::MoveAddress {
+            address,
+            to: to.map(NodeId::from),
+        })
+    };
+    let holder = |h: &Harness| h.store.cluster()?.routing.address(address)?.holder.clone();
+    h.create(web(&[]));
+    refused(&mut h, add("192.0.2.0/24", ""), "of its network");
+    refused(&mut h, add("192.0.2.10/24", "web"), "no job web");
+    h.execute(add("192.0.2.10/24", "")).unwrap();
+    assert_eq!(holder(&h), Some("a".into()));
+    refused(&mut h, add("192.0.2.10/25", ""), "already exists");
+    refused(
+        &mut h,
+        relocate(Some("old")),
+        "does not know floating addresses",
+    );
+    refused(&mut h, relocate(Some("gone")), "node gone not found");
+    h.execute(relocate(None)).unwrap();
+    assert_eq!(holder(&h), Some("b".into()));
+    h.execute(relocate(Some("a"))).unwrap();
+    assert_eq!(holder(&h), Some("a".into()));
+    h.execute(routing(RoutingWrite::RemoveAddress(address)))
+        .unwrap();
+    assert_eq!(holder(&h), None);
+    assert_eq!(h.store.audit_records().last().unwrap().object, "192.0.2.10");
+    refused(&mut h, relocate(None), "not found");
+}
