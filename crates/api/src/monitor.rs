@@ -16,7 +16,7 @@ const SERVICE: &str = "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus Job
     Spec.Name Spec.Labels Spec.Mode Spec.EndpointSpec Spec.Networks Spec.TaskTemplate.Networks \
     Spec.TaskTemplate.ContainerSpec.Image Spec.TaskTemplate.ContainerSpec.Labels";
 const TASK: &str = "ID Version CreatedAt UpdatedAt Name Labels ServiceID Slot NodeID DesiredState NetworksAttachments \
-    Status.Timestamp Status.State Status.ContainerStatus Status.PortStatus \
+    Status.Timestamp Status.State Status.Unready Status.ContainerStatus Status.PortStatus \
     Spec.ContainerSpec.Image Spec.ContainerSpec.Labels";
 const LISTED_CONTAINER: &str = "Id Names Image ImageID Created Ports Labels State Status Health NetworkSettings \
     HostConfig.NetworkMode";

@@ -13,6 +13,7 @@ use crate::login::Login;
 use crate::peer::{self, Peer};
 use crate::query::{self, Query};
 use crate::routes::node_engine::Target;
+use crate::routes::routing::counters::SharedSums;
 use crate::version::{self, Version};
 use crate::{Api, ApiError, origin};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
@@ -37,6 +38,8 @@ pub(crate) struct Call {
     pub(crate) peer: Peer,
     /// The state of the connection, if the peer is a user.
     pub(crate) login: Option<Arc<Login>>,
+    /// The counters of routes, as this listener has summed them up.
+    pub(crate) sums: SharedSums,
 }
 
 impl Call {
@@ -78,6 +81,7 @@ pub(crate) async fn route(
         upgrade: parts.extensions.remove::<OnUpgrade>(),
         connection: parts.extensions.remove(),
         login: parts.extensions.remove(),
+        sums: parts.extensions.remove().unwrap_or_default(),
         peer,
     };
     call.api.actor = peer::identify(&call.api, peer, call.login.as_deref()).await?;

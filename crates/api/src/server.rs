@@ -8,6 +8,7 @@ use crate::hijack::Connection;
 use crate::login::Login;
 use crate::peer::Peer;
 use crate::refusal::RejectionRewriter;
+use crate::routes::routing::counters::SharedSums;
 use crate::{ApiError, Quota, router, version};
 use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
 use http::{Request, Response};
@@ -130,6 +131,7 @@ async fn serve_peers<C>(
 {
     let server = auto::Builder::new(TokioExecutor::new());
     let graceful = GracefulShutdown::new();
+    let sums = SharedSums::default();
     let mut connections = pin!(connections);
     loop {
         let (stream, login) = tokio::select! {
@@ -144,7 +146,15 @@ async fn serve_peers<C>(
             },
         };
         let connection = Connection::new(stream);
-        spawn_connection(&server, &graceful, api.clone(), peer, connection, login);
+        spawn_connection(
+            &server,
+            &graceful,
+            api.clone(),
+            peer,
+            connection,
+            login,
+            sums.clone(),
+        );
     }
     let _ = tokio::time::timeout(SHUTDOWN_GRACE, graceful.shutdown()).await;
 }
@@ -157,6 +167,7 @@ fn spawn_connection(
     peer: Peer,
     connection: Connection,
     login: Option<Arc<Login>>,
+    sums: SharedSums,
 ) {
     let served = Arc::new(AtomicBool::new(false));
     let stream = RejectionRewriter::new(
@@ -170,6 +181,7 @@ fn spawn_connection(
         if let Some(login) = &login {
             request.extensions_mut().insert(Arc::clone(login));
         }
+        request.extensions_mut().insert(sums.clone());
         served.store(true, Ordering::Release);
         let api = api.clone();
         async move { Ok::<_, Infallible>(answer(api, peer, request).await) }

@@ -41,6 +41,7 @@ pub(crate) fn settle(
         all.into_iter().map(dependency).collect()
     })?;
     spec.stop_delay = stop_delay(spec)?;
+    spec.routes = super::routing::of_labels(spec)?;
 
     let drain = |nanos: i64| duration(nanos, "Starling.DrainPeriod").map(Some);
     let drain_period = pick(sent.drain_period, &container.drain_period, drain)?;

@@ -97,6 +97,7 @@ fn spec_out(spec: &ClusterSpec) -> json::Spec {
                 false => Change::Keep,
                 true => Change::Set(true),
             },
+            ..super::routing::settings_out(&spec.routing)
         })
         .filter(|ours| *ours != StarlingSwarmSpec::default()),
     }
@@ -196,6 +197,10 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
         },
         heartbeat_period: time(heartbeat, base.heartbeat_period),
         node_cert_expiry: time(expiry, base.node_cert_expiry),
+        routing: super::routing::settings(
+            spec.starling.clone().unwrap_or_default(),
+            &base.routing,
+        )?,
         volume_claims: match spec.starling.unwrap_or_default().volume_claims {
             Change::Keep => base.volume_claims,
             Change::Clear => false,

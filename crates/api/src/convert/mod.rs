@@ -12,6 +12,7 @@ mod objects;
 mod order;
 pub(crate) mod own_labels;
 mod plan;
+mod routing;
 mod schedule;
 mod secret_or_config;
 mod service_in;
@@ -29,6 +30,7 @@ pub(crate) use objects::{
 };
 pub(crate) use order::keep_order;
 pub(crate) use plan::{differences, moves, plan};
+pub(crate) use routing::{address_spec, route};
 pub(crate) use secret_or_config::{config, secret, secret_or_config_spec};
 pub(crate) use service_in::{keep_default_mode, service_spec};
 pub(crate) use service_out::{service, service_spec as service_spec_out};

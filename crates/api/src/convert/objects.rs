@@ -201,6 +201,7 @@ pub(crate) fn task(task: &Task) -> json_task::Task {
             message: status.message.clone(),
             err: status.error.clone(),
             reason: String::new(),
+            unready: status.unready && status.state == model::TaskState::Running,
             container_status: status
                 .container
                 .as_ref()

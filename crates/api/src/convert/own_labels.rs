@@ -5,6 +5,7 @@ use crate::ApiError;
 use model::claim::CLAIM_LABEL;
 use model::container::{MONITOR_SOCKET_LABEL, MountKind};
 use model::image::SHARE_LABEL;
+use model::route::{ROUTE_LABEL, UNHEALTHY_LABEL, is_route_label};
 use model::service::STOP_DELAY_LABEL;
 use model::stack::SHARED_LABEL;
 use model::{Labels, ServiceSpec};
@@ -29,9 +30,13 @@ const ON_SERVICE: &str =
 
 /// Each label, where it has an effect, and that in words.
 #[rustfmt::skip]
-const OWN: [(&str, &[Labelled], &str); 5] = [
+const OWN: [(&str, &[Labelled], &str); 7] = [
     (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
+    (ROUTE_LABEL, &[Labelled::Service],
+        "a label of the service: use --route of `service create`, or `deploy.labels` in a stack file"),
+    (UNHEALTHY_LABEL, &[Labelled::Service, Labelled::Task],
+        "a label of a service or its containers: use --unhealthy of `service create`, or `labels` in a stack file"),
     (MONITOR_SOCKET_LABEL, &[Labelled::Task],
         "a label of a service's containers: use --container-label of `service create`, or `labels` outside of `deploy` in a stack file"),
     (CLAIM_LABEL, &[Labelled::Mount],
@@ -69,6 +74,11 @@ impl Labelled {
     }
 }
 
+/// Whether `key` is the label `own`. That of a route may have a name after it.
+fn is_kind(own: &str, key: &str) -> bool {
+    key == own || (own == ROUTE_LABEL && is_route_label(key))
+}
+
 /// Checks the labels of an object that has the `stored` ones so far. Returns warnings.
 pub(crate) fn check(
     what: Labelled,
@@ -76,14 +86,17 @@ pub(crate) fn check(
     stored: Option<&Labels>,
 ) -> Result<Vec<String>, ApiError> {
     let mut warnings = Vec::new();
-    for (key, places, right) in OWN {
-        if !labels.contains_key(key) || places.contains(&what) {
+    let has = |key: &String| stored.is_some_and(|it| it.contains_key(key));
+    for (own, places, right) in OWN.into_iter().filter(|it| !it.1.contains(&what)) {
+        // Of several routes, a new one is refused although another is stored.
+        let keys = labels.keys().filter(|key| is_kind(own, key));
+        let Some(key) = keys.min_by_key(|key| has(key)) else {
             continue;
-        }
+        };
         let text = format!("{key} has no effect on {}. It is {right}", what.name());
         // One file may serve both Compose and a stack.
         let is_shared = labels.contains_key(COMPOSE_PROJECT) && places.contains(&what.in_a_stack());
-        if !is_shared && !stored.is_some_and(|it| it.contains_key(key)) {
+        if !is_shared && !has(key) {
             return Err(invalid(text));
         }
         warnings.push(text);
@@ -101,7 +114,7 @@ pub(crate) fn check_service(
     for (at, (what, labels)) in labels_of(spec).into_iter().enumerate() {
         warnings.extend(check(what, &labels, stored.as_ref().map(|it| &it[at].1))?);
         let is_unknown = |key: &&String| {
-            OWN.iter().all(|own| own.0 != key.as_str())
+            !OWN.iter().any(|own| is_kind(own.0, key))
                 && !SET_BY_COMMANDS.iter().any(|it| key.starts_with(it))
         };
         // One is enough to name, however many there are.

@@ -24,6 +24,10 @@ fn here(route: &str) -> &'static [UserRole] {
             &[Viewer, Deployer]
         }
 
+        "route.list" | "route.ca" | "route.counters" => &[Viewer, Deployer],
+        // The access log has the addresses of clients, and their URLs.
+        "route.logs" => &[Deployer],
+
         "container.logs"
         | "container.stats"
         | "image.list"
@@ -32,6 +36,8 @@ fn here(route: &str) -> &'static [UserRole] {
         | "plugin.list"
         | "system.disk_usage"
         | "swarm.doctor"
+        | "address.list"
+        | "router.counters"
         | "swarm.backup_schedule" => &[Viewer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -118,6 +124,12 @@ mod tests {
         --d DELETE /networks/{id}
         -v- GET /swarm/backup/schedule
         -v- GET /swarm/doctor
+        -vd GET /routes
+        -vd GET /routes/ca
+        -vd GET /routes/counters
+        --d GET /routes/logs
+        -v- GET /router/counters
+        -v- GET /addresses
         mvd GET /nodes
         mvd GET /nodes/{id}
         mvd GET /whoami

@@ -75,6 +75,8 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "GET /volumes/{name}/export",
             "POST /volumes/{name}/import",
             "DELETE /volumes/{name}",
+            "GET /router/counters",
+            "GET /router/logs",
         ]
     );
 }

@@ -1,5 +1,6 @@
 //! Handlers, one file per area of the API.
 
+pub(crate) mod addresses;
 pub(crate) mod attach;
 pub(crate) mod audit;
 pub(crate) mod backup;
@@ -28,6 +29,7 @@ mod network_status;
 pub(crate) mod networks;
 pub(crate) mod node_engine;
 pub(crate) mod nodes;
+pub(crate) mod routing;
 pub(crate) mod secrets_and_configs;
 pub(crate) mod service_actions;
 pub(crate) mod service_update;

@@ -114,6 +114,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         }
     };
     warnings.extend(new.schedule.as_ref().and_then(|it| it.warning()));
+    warnings.extend(super::routing::warning(&api, Some(&*service.spec), &new).await);
     if params.dry_run {
         let printed = |spec: &ServiceSpec| convert::service_spec_out(spec, false);
         let diff = convert::differences(Some(&printed(&service.spec)), &printed(&new));

@@ -137,6 +137,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         spec.name = names::generate(call.api.host.random());
     }
     validate(&spec, &[])?;
+    tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
     let note = pins::settle(&call.api, &mut spec, None, resolves).await?;
     let write = Write::CreateService(Arc::new(spec.clone()));

@@ -242,6 +242,11 @@ fn grant(name: &str, spec: UserSpec) -> Result<Grant, ApiError> {
         role,
         stacks,
         ports,
+        hosts: spec
+            .hosts
+            .iter()
+            .map(|it| model::route::normal_host(it))
+            .collect(),
     };
     model::validate::user(name, &grant).map_err(|error| ApiError::bad_request(error.0))?;
     Ok(grant)
@@ -260,6 +265,7 @@ fn spec(grant: &Grant) -> UserSpec {
         role: grant.role.name().into(),
         stacks: grant.stacks.iter().cloned().collect(),
         ports: grant.ports.iter().map(range).collect(),
+        hosts: grant.hosts.iter().cloned().collect(),
     }
 }
 

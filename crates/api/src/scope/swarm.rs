@@ -55,6 +55,7 @@ impl Swarm for Scoped {
             | Query::Nodes(_)
             | Query::Services(_)
             | Query::HeldBack
+            | Query::Routes
             | Query::Tasks(_)
             | Query::Replicas(_)
             | Query::SecretsAndConfigs(..)
@@ -71,6 +72,7 @@ impl Swarm for Scoped {
         let grant = &self.actor.grant;
         let mut found = self.all.query(query).await?;
         found.services.retain(|it| grant.owns(&it.spec.labels));
+        found.routes.retain(|it| grant.stacks.contains(&it.stack));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));
         if !found.tasks.is_empty() || !found.replicas.is_empty() {
             // A task keeps its labels when an admin moves its service to another stack. The tasks of a removed service

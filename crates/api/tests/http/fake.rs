@@ -3,7 +3,8 @@
 
 use api::Api;
 use api::backend::{
-    Error, Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedVolume,
+    Error, Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedLine,
+    WantedVolume,
 };
 use api::events::EventHub;
 use api_types::swarm::TlsInfo;
@@ -22,6 +23,7 @@ use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
 use model::network::Endpoint;
 use model::node::{ManagerStatus, NodeDescription, NodeSpec, NodeStatus};
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
+use model::routing::{RouteCounters, RouteStatus};
 use model::service::{JobStatus, Revision, RevisionCause};
 use model::task::{GenericResource, GenericValue, TaskStatus};
 use model::{
@@ -56,6 +58,11 @@ pub(crate) struct FakeState {
     pub(crate) conflicts: u32,
     /// Whether listing volumes panics.
     pub(crate) panics: bool,
+    pub(crate) routes: Vec<RouteStatus>,
+    pub(crate) route_counters: Vec<RouteCounters>,
+    pub(crate) access_log: Vec<String>,
+    /// The nanoseconds that have passed since [`NOW`].
+    pub(crate) elapsed: i64,
 }
 
 #[derive(Clone)]
@@ -93,6 +100,7 @@ fn initial_state() -> FakeState {
         },
         users: Default::default(),
         backups: Default::default(),
+        routing: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),
         tokens: Vec::new(),
@@ -434,6 +442,7 @@ impl FakeState {
             }
             Query::Plan(..) => found.plan = Some(plan()),
             Query::Audit | Query::Images(_) => {}
+            Query::Routes => found.routes.clone_from(&self.routes),
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }
         Ok(found)
@@ -682,6 +691,14 @@ impl Host for Fake {
         7
     }
     fn now(&self) -> i64 {
-        NOW
+        NOW + self.state().elapsed
+    }
+    async fn route_counters(&self) -> Vec<RouteCounters> {
+        self.state().route_counters.clone()
+    }
+    async fn access_log(&self, count: usize, wanted: WantedLine) -> Result<Vec<String>, Error> {
+        let mut lines = self.state().access_log.clone();
+        lines.retain(|line| wanted(line));
+        Ok(lines.split_off(lines.len().saturating_sub(count)))
     }
 }

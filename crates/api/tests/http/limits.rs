@@ -45,6 +45,10 @@ fn bodies() -> Vec<(Vec<Field>, &'static [&'static str])> {
         (fields::of::<swarm::JoinRequest>(), &["/swarm/join"]),
         (fields::of::<starling::Token>(), &["/swarm/tokens"]),
         (
+            fields::of::<api_types::routing::AddressSpec>(),
+            &["/addresses/create"],
+        ),
+        (
             fields::of::<backup::Schedule>(),
             &["/swarm/backup/schedule"],
         ),

@@ -17,6 +17,7 @@ mod random;
 mod reasons;
 mod registries;
 mod requests;
+mod routes;
 mod services;
 mod updates;
 mod users;

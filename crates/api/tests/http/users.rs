@@ -233,3 +233,24 @@ async fn bad_requests_about_users_change_nothing() {
     }
     assert_eq!(fake.state().writes, []);
 }
+
+#[tokio::test]
+async fn the_host_names_of_a_deployer_are_normalized_and_shown() {
+    let servers = Servers::start(Peer::User);
+    servers.set_user(Some(UserRole::Deployer), 0);
+    let update = async |host: &str| {
+        let spec = json!({"Role": "deployer", "Stacks": ["shop"], "Hosts": [host]});
+        servers.root.post("/users/ann/update?version=1", spec).await
+    };
+    update("a b").await.expect(400);
+    assert!(update("*.Example.com.").await.status.is_success());
+    let written = format!("{:?}", servers.fake.last_write());
+    assert!(written.contains(r#"hosts: {"*.example.com"}"#), "{written}");
+    {
+        let mut state = servers.fake.state();
+        let users = &mut Arc::make_mut(state.cluster.as_mut().unwrap()).users;
+        users.list[0].grant.hosts.insert("a.example".into());
+    }
+    let shown = servers.root.get("/users/ann").await.json();
+    assert_eq!(shown["Spec"]["Hosts"], json!(["a.example"]));
+}
