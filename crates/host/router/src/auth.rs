@@ -1,0 +1,151 @@
+//! Basic authentication against the output of `htpasswd -B`.
+
+use crate::page::Failure;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use ring::hmac;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use tokio::sync::Semaphore;
+
+/// The allowed costs of a hash. At 14 one check takes about a second, and anybody can request one.
+const COSTS: std::ops::RangeInclusive<u32> = 4..=14;
+/// The checks that may wait or run. One browser can begin a hundred at once.
+const MAX_WAITING: usize = 128;
+
+struct User {
+    hash: String,
+    /// The keyed hash of the last password that was right.
+    accepted: Mutex<Option<hmac::Tag>>,
+}
+
+/// The users of one secret.
+pub(crate) struct Users {
+    by_name: BTreeMap<String, User>,
+    /// The costliest hash. Unknown users are checked against it, so that the time does not tell who exists.
+    decoy: String,
+    key: hmac::Key,
+}
+
+pub(crate) struct Credentials {
+    pub(crate) user: String,
+    password: Vec<u8>,
+}
+
+impl Credentials {
+    /// Reads the value of `Authorization`.
+    pub(crate) fn parse(value: &[u8]) -> Option<Credentials> {
+        let encoded =
+            routes::fields::begins_with(value, "basic ").then(|| &value["basic ".len()..])?;
+        let mut user = BASE64_STANDARD.decode(encoded.trim_ascii()).ok()?;
+        let password = user.split_off(user.iter().position(|it| *it == b':')? + 1);
+        user.pop();
+        Some(Credentials {
+            user: String::from_utf8(user).ok()?,
+            password,
+        })
+    }
+}
+
+impl Users {
+    /// The error is for users, and quotes nothing of the secret.
+    pub(crate) fn parse(data: &[u8]) -> Result<Users, String> {
+        let text = std::str::from_utf8(data).map_err(|_| "it is not text in UTF-8")?;
+        let (mut by_name, mut decoy) = (BTreeMap::new(), None);
+        let lines = text
+            .trim_start_matches('\u{feff}')
+            .lines()
+            .map(str::trim)
+            .zip(1..);
+        for (line, number) in lines.filter(|(it, _)| !it.is_empty() && !it.starts_with('#')) {
+            let (name, hash) = line.split_once(':').unwrap_or_default();
+            let is_name = !name.is_empty() && !name.contains(char::is_control);
+            let Some(parts) = hash.parse::<bcrypt::HashParts>().ok().filter(|_| is_name) else {
+                return Err(format!(
+                    "line {number} is not USER:HASH with bcrypt: create it with `htpasswd -nB USER`"
+                ));
+            };
+            if !COSTS.contains(&parts.get_cost()) {
+                let (least, most) = COSTS.into_inner();
+                return Err(format!(
+                    "the hash in line {number} needs a cost from {least} to {most}: use `htpasswd -nB -C 10 USER`"
+                ));
+            }
+            decoy = decoy.max(Some((parts.get_cost(), hash)));
+            let user = User {
+                hash: hash.into(),
+                accepted: Mutex::new(None),
+            };
+            by_name.entry(name.to_owned()).or_insert(user);
+        }
+        let (_, decoy) = decoy.ok_or("it has no user: add the output of `htpasswd -nB USER`")?;
+        let key = hmac::Key::generate(hmac::HMAC_SHA256, &ring::rand::SystemRandom::new());
+        let key = key.map_err(|_| "the kernel gave no random numbers")?;
+        Ok(Users {
+            by_name,
+            decoy: decoy.into(),
+            key,
+        })
+    }
+
+    /// Whether these credentials were right before.
+    pub(crate) fn remembers(&self, given: &Credentials) -> bool {
+        let user = self.by_name.get(&given.user);
+        let accepted = user.and_then(|it| *isolation::lock(&it.accepted));
+        // The hash is computed for unknown users too.
+        let tag = accepted.as_ref().map_or(&[][..], AsRef::as_ref);
+        hmac::verify(&self.key, &given.password, tag).is_ok()
+    }
+
+    fn verify(&self, given: &Credentials) -> bool {
+        let user = self.by_name.get(&given.user);
+        let hash = user.map_or(&self.decoy, |it| &it.hash);
+        let is_right = bcrypt::verify(&given.password, hash).unwrap_or(false);
+        let Some(user) = user.filter(|_| is_right) else {
+            return false;
+        };
+        *isolation::lock(&user.accepted) = Some(hmac::sign(&self.key, &given.password));
+        true
+    }
+}
+
+/// Runs bcrypt away from the threads that serve connections, and on at most half as many.
+pub(crate) struct Verifier {
+    waiting: Semaphore,
+    running: Arc<Semaphore>,
+}
+
+impl Verifier {
+    pub(crate) fn new(threads: usize) -> Verifier {
+        Verifier {
+            waiting: Semaphore::new(MAX_WAITING),
+            running: Arc::new(Semaphore::new(threads.div_ceil(2))),
+        }
+    }
+
+    /// The user's name, if the password is right.
+    pub(crate) async fn verify(
+        &self,
+        users: Arc<Users>,
+        given: Credentials,
+    ) -> Result<String, Failure> {
+        let _waiting = self
+            .waiting
+            .try_acquire()
+            .map_err(|_| Failure::TooManyLogins)?;
+        let running = self
+            .running
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(|_| Failure::NoUsers)?;
+        let check = isolation::spawn_blocking(move || {
+            // The check goes on if the client leaves, so it holds the permit.
+            let _running = running;
+            (users.remembers(&given) || users.verify(&given)).then_some(given.user)
+        });
+        check
+            .await
+            .map_err(|_| Failure::NoUsers)?
+            .ok_or(Failure::Unauthorized)
+    }
+}

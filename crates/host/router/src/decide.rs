@@ -1,0 +1,200 @@
+//! Checks a request, finds its route, and decides who answers it.
+
+use crate::auth::{Credentials, Users};
+use crate::body::Content;
+use crate::exchange::Exchange;
+use crate::limits::{MAX_HEADERS, MAX_URI_BYTES};
+use crate::outbound::{Origin, Outbound};
+use crate::page::{self, Failure};
+use crate::service::Served;
+use crate::worker::State;
+use http::header::{AUTHORIZATION, HOST, TRANSFER_ENCODING};
+use http::{HeaderName, HeaderValue, Method, Request, Response};
+use hyper::body::Incoming;
+use routes::host::Authority;
+use routes::table::Miss;
+use routes::{client, fields, host, path};
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub(crate) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+
+pub(crate) enum Step {
+    Answer(Box<Response<Content>>),
+    Forward(Outbound),
+    Verify(Box<Login>),
+}
+
+/// A request that waits for the check of its password.
+pub(crate) struct Login {
+    users: Arc<Users>,
+    given: Credentials,
+    served: Rc<Served>,
+    origin: Origin,
+    request: Request<Incoming>,
+}
+
+impl Login {
+    pub(crate) async fn verify(self: Box<Self>, exchange: &Exchange) -> Result<Step, Failure> {
+        let verifier = &exchange.client.worker.shared.verifier;
+        let user = verifier.verify(self.users, self.given).await?;
+        admitted(
+            exchange,
+            self.served,
+            self.request,
+            self.origin,
+            Some(&user),
+        )
+    }
+}
+
+pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Result<Step, Failure> {
+    let client = exchange.client.clone();
+    let state = client.worker.state.borrow();
+    check_head(&request, client.scan.take().has_length)?;
+    let Authority { host, .. } = authority(&request)?;
+    let path = request.uri().path();
+    if client.server_name.is_none()
+        && let Some(answer) = challenge(&state, &host, path)
+    {
+        return Ok(Step::Answer(Box::new(page::text(answer.into()))));
+    }
+    let served = state.table.find(&host, path).map_err(|miss| match miss {
+        Miss::Unknown => Failure::NoRoute,
+        Miss::Ambiguous => Failure::Ambiguous,
+    })?;
+    if let Some(name) = &client.server_name
+        && *name != host
+        && !client.worker.shared.certificates.are_same(name, &host)
+    {
+        return Err(Failure::Misdirected);
+    }
+
+    let (route, trusted) = (served.route(), &state.settings.trusted_proxies);
+    let values = |name| {
+        request
+            .headers()
+            .get_all(name)
+            .into_iter()
+            .map(HeaderValue::as_bytes)
+    };
+    let mut origin = Origin {
+        is_proxy: false,
+        address: Some(client.peer),
+        is_secure: client.server_name.is_some(),
+    };
+    if client::is_in(trusted, client.peer) {
+        let scheme = values(FORWARDED_PROTO).flat_map(fields::list).next_back();
+        origin.is_proxy = true;
+        origin.address = client::real(trusted, client.peer, values(FORWARDED_FOR));
+        origin.is_secure |= scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"https"));
+    }
+    exchange.set_route(served, &request, &host, origin);
+    if !client::is_allowed(&route.allow, origin.address) {
+        return Err(Failure::Forbidden);
+    }
+    if route.https && !origin.is_secure {
+        return redirect(&format!("https://{host}"), path, &request);
+    }
+    let Some(secret) = &route.auth else {
+        return admitted(exchange, served.clone(), request, origin, None);
+    };
+    let users = secret
+        .id
+        .as_ref()
+        .and_then(|id| state.users.get(id))
+        .ok_or(Failure::NoUsers)?;
+    let given = values(AUTHORIZATION)
+        .next()
+        .and_then(Credentials::parse)
+        .ok_or(Failure::Unauthorized)?;
+    if users.remembers(&given) {
+        return admitted(exchange, served.clone(), request, origin, Some(&given.user));
+    }
+    Ok(Step::Verify(Box::new(Login {
+        users: users.clone(),
+        given,
+        served: served.clone(),
+        origin,
+        request,
+    })))
+}
+
+fn check_head(request: &Request<Incoming>, has_length: bool) -> Result<(), Failure> {
+    if request.method() == Method::CONNECT {
+        return Err(Failure::Connect);
+    }
+    if request
+        .uri()
+        .path_and_query()
+        .is_some_and(|it| it.as_str().len() > MAX_URI_BYTES)
+    {
+        return Err(Failure::LongUri);
+    }
+    // Names are counted, because HTTP/2 sends each cookie by itself.
+    if request.headers().keys_len() > MAX_HEADERS {
+        return Err(Failure::LargeHead);
+    }
+    let mut codings = request.headers().get_all(TRANSFER_ENCODING).into_iter();
+    match codings.next() {
+        None => Ok(()),
+        Some(_) if has_length || codings.next().is_some() => Err(Failure::Ambiguous),
+        Some(coding) if coding.as_bytes().eq_ignore_ascii_case(b"chunked") => Ok(()),
+        Some(_) => Err(Failure::UnknownCoding),
+    }
+}
+
+/// The one host that a request names.
+fn authority(request: &Request<Incoming>) -> Result<Authority<'_>, Failure> {
+    fn read(text: Option<&str>) -> Result<Authority<'_>, Failure> {
+        text.and_then(host::parse).ok_or(Failure::Ambiguous)
+    }
+    let in_target = request.uri().authority().map(|it| it.as_str());
+    let mut fields = request.headers().get_all(HOST).into_iter();
+    let named = match (fields.next(), fields.next()) {
+        (Some(field), None) => read(field.to_str().ok())?,
+        (None, _) if request.version() == http::Version::HTTP_2 => return read(in_target),
+        _ => return Err(Failure::Ambiguous),
+    };
+    if in_target.is_some() && read(in_target)? != named {
+        return Err(Failure::Ambiguous);
+    }
+    Ok(named)
+}
+
+/// The answer to an ACME challenge, if the swarm may have ordered a certificate for `host`.
+fn challenge(state: &State, host: &str, path: &str) -> Option<String> {
+    let (token, thumbprint) = (
+        path::challenge_token(path)?,
+        &state.settings.acme_thumbprint,
+    );
+    let orders = state
+        .table
+        .exact(host)
+        .any(|it| it.route().https && it.route().cert.is_none());
+    (orders && !thumbprint.is_empty()).then(|| format!("{token}.{thumbprint}"))
+}
+
+fn admitted(
+    exchange: &Exchange,
+    served: Rc<Served>,
+    request: Request<Incoming>,
+    origin: Origin,
+    user: Option<&str>,
+) -> Result<Step, Failure> {
+    let route = served.route();
+    if let Some(url) = &route.redirect {
+        let rest = path::below(&route.path, request.uri().path()).unwrap_or_default();
+        return redirect(url, rest, &request);
+    }
+    Outbound::new(&exchange.client, served, request, origin, user).map(Step::Forward)
+}
+
+fn redirect(base: &str, path: &str, request: &Request<Incoming>) -> Result<Step, Failure> {
+    let location = match request.uri().query() {
+        Some(query) => format!("{base}{path}?{query}"),
+        None => format!("{base}{path}"),
+    };
+    Ok(Step::Answer(Box::new(page::redirect(location)?)))
+}

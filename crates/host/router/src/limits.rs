@@ -1,0 +1,70 @@
+//! The limits on clients and tasks. None limits the total time of a request.
+
+use std::time::Duration;
+
+/// The maximum bytes of a request's headers: enough for large cookies and Kerberos tickets.
+pub(crate) const MAX_HEAD_BYTES: usize = 32 << 10;
+/// The maximum number of a request's headers. It equals hyper's limit for HTTP/1.
+pub(crate) const MAX_HEADERS: usize = 100;
+/// The maximum bytes of a path with its query, as in most servers.
+pub(crate) const MAX_URI_BYTES: usize = 8 << 10;
+/// The most bytes that are read ahead for one message in one direction.
+pub(crate) const BUFFER_BYTES: usize = 64 << 10;
+/// The maximum streams of an HTTP/2 connection, from a client or to a task. RFC 9113 recommends no fewer.
+pub(crate) const MAX_STREAMS: u32 = 100;
+/// The bytes that the peer may send ahead on one HTTP/2 stream.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
+/// The descriptors that are kept for listeners, runtimes and the log.
+const RESERVED_DESCRIPTORS: u64 = 256;
+/// More threads would only repeat the table and the pools.
+const MAX_THREADS: usize = 32;
+
+/// The limits that tests and benchmarks change.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The number of threads that serve connections.
+    pub threads: usize,
+    /// The maximum number of connections from clients.
+    pub connections: usize,
+    /// The time for a TLS handshake.
+    pub handshake: Duration,
+    /// The time for the headers of a connection's first request, and for later ones in HTTP/1 from their first byte.
+    pub head: Duration,
+    /// How long a connection without requests stays open. Longer than in most clients, so that they close first.
+    pub idle: Duration,
+    /// How long a client may send nothing of a request's body, or read nothing of what waits for it.
+    pub stall: Duration,
+    /// The time after which a connection to another task is begun as well.
+    pub hedge: Duration,
+    /// The time for a connection to a task. It allows for one lost SYN.
+    pub connect: Duration,
+    /// How long a task is avoided after a connection to it has failed.
+    pub avoid: Duration,
+    /// A request that cannot be repeated uses no connection that was idle for longer, because the task may be closing it.
+    pub fresh: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        use nix::sys::resource::{Resource, getrlimit};
+        let descriptors = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
+        // Each client may need a connection to a task.
+        let connections = descriptors
+            .saturating_sub(RESERVED_DESCRIPTORS)
+            .max(descriptors / 2)
+            / 2;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Limits {
+            threads: cores.min(MAX_THREADS),
+            connections: usize::try_from(connections).unwrap_or(usize::MAX),
+            handshake: Duration::from_secs(10),
+            head: Duration::from_secs(15),
+            idle: Duration::from_secs(120),
+            stall: Duration::from_secs(60),
+            hedge: Duration::from_millis(250),
+            connect: Duration::from_secs(2),
+            avoid: Duration::from_secs(3),
+            fresh: Duration::from_secs(1),
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The router as its process sees it.
+
+use crate::accept::Listener;
+use crate::access_log::AccessLog;
+use crate::auth::Verifier;
+use crate::catalog::Catalog;
+use crate::limits::Limits;
+use crate::tls::{self, Certificates};
+use crate::worker::{self, Job, Worker};
+use model::routing::{RouteCounters, RouterUpdate};
+use routes::admission::Admission;
+use std::io::{self, Write};
+use std::net::TcpListener;
+use std::rc::Rc;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// What all threads use.
+pub(crate) struct Shared {
+    pub(crate) limits: Limits,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) tls: tokio_rustls::TlsAcceptor,
+    pub(crate) verifier: Verifier,
+    pub(crate) access_log: AccessLog,
+    pub(crate) admission: Mutex<Admission>,
+    /// Notified when the last connection ends.
+    pub(crate) drained: Condvar,
+}
+
+struct Control {
+    catalog: Catalog,
+    /// The listeners, until the first update.
+    waiting: Vec<Listener>,
+}
+
+/// A router on threads of its own. Dropping it closes all connections.
+pub struct Server {
+    shared: Arc<Shared>,
+    threads: Vec<UnboundedSender<Job>>,
+    control: Mutex<Control>,
+}
+
+impl Server {
+    /// Starts the threads. Connections wait in the kernel until the first [`Server::apply`].
+    ///
+    /// # Errors
+    /// Fails if the system has no threads or descriptors left.
+    pub fn start(
+        http: Vec<TcpListener>,
+        https: Vec<TcpListener>,
+        access_log: Box<dyn Write + Send>,
+    ) -> io::Result<Server> {
+        Server::with_limits(http, https, access_log, Limits::default())
+    }
+
+    /// Like [`Server::start`], with other limits.
+    ///
+    /// # Errors
+    /// As for [`Server::start`].
+    pub fn with_limits(
+        http: Vec<TcpListener>,
+        https: Vec<TcpListener>,
+        access_log: Box<dyn Write + Send>,
+        limits: Limits,
+    ) -> io::Result<Server> {
+        let (certificates, count) = (Arc::new(Certificates::default()), limits.threads.max(1));
+        let shared = Arc::new(Shared {
+            limits,
+            tls: tls::acceptor(certificates.clone()).map_err(io::Error::other)?,
+            certificates,
+            verifier: Verifier::new(count),
+            access_log: AccessLog::start(access_log)?,
+            admission: Mutex::new(Admission::new(limits.connections)),
+            drained: Condvar::new(),
+        });
+        let threads = (0..count).map(|_| worker::start(shared.clone()));
+        let threads = threads.collect::<io::Result<Vec<_>>>()?;
+        let http = http.into_iter().map(|it| Listener::new(it, false));
+        let listeners = http.chain(https.into_iter().map(|it| Listener::new(it, true)));
+        let waiting = request(&threads[0], |_| listeners.collect::<io::Result<_>>())()?;
+        let control = Mutex::new(Control {
+            catalog: Catalog::default(),
+            waiting,
+        });
+        Ok(Server {
+            shared,
+            threads,
+            control,
+        })
+    }
+
+    /// Returns when every later request uses `update`, with what is unusable now, in words for users. No connection
+    /// from a client is touched.
+    pub fn apply(&self, update: RouterUpdate) -> Vec<String> {
+        let mut control = isolation::lock(&self.control);
+        let changes = Arc::new(control.catalog.apply(update, &self.shared.certificates));
+        self.on_each(move |worker| worker.apply(&changes));
+        for listener in control.waiting.drain(..) {
+            let threads = self
+                .threads
+                .iter()
+                .map(UnboundedSender::downgrade)
+                .collect();
+            request(&self.threads[0], |worker| {
+                let acceptor = tokio::task::spawn_local(listener.run(worker.clone(), threads));
+                worker.acceptors.borrow_mut().push(acceptor);
+            })();
+        }
+        control.catalog.problems()
+    }
+
+    /// The counters of each route in force, since it was added.
+    pub fn counters(&self) -> Vec<RouteCounters> {
+        // Between updates, all threads have the same routes in the same order.
+        let _control = isolation::lock(&self.control);
+        let add = |sums: &mut [u64], more: &[u64]| {
+            sums.iter_mut().zip(more).for_each(|(sum, it)| *sum += it)
+        };
+        let of_threads = self.on_each(|worker| worker.counters()).into_iter();
+        let sums = of_threads.reduce(|mut sums, more| {
+            for (sum, more) in sums.iter_mut().zip(more) {
+                add(&mut sum.responses, &more.responses);
+                add(&mut sum.latency, &more.latency);
+                sum.latency_micros = sum.latency_micros.saturating_add(more.latency_micros);
+            }
+            sums
+        });
+        sums.unwrap_or_default()
+    }
+
+    /// Begins the drain: closes this process's listeners, and asks clients to use new connections. An idle HTTP/1
+    /// connection is told with its next response, because closing it could meet a request that cannot be repeated.
+    pub fn stop_accepting(&self) {
+        isolation::lock(&self.control).waiting.clear();
+        self.on_each(|worker| worker.begin_drain());
+    }
+
+    /// Waits until no client is connected, for at most `limit`.
+    pub fn wait_drained(&self, limit: Duration) {
+        let admission = isolation::lock(&self.shared.admission);
+        let waited = self
+            .shared
+            .drained
+            .wait_timeout_while(admission, limit, |it| it.open() > 0);
+        drop(waited.unwrap_or_else(isolation::poisoned));
+        self.shared.access_log.flush();
+    }
+
+    fn on_each<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Rc<Worker>) -> T + Clone + Send + 'static,
+    ) -> Vec<T> {
+        let requests: Vec<_> = self
+            .threads
+            .iter()
+            .map(|it| request(it, work.clone()))
+            .collect();
+        requests.into_iter().map(|wait| wait()).collect()
+    }
+}
+
+/// Sends `work` to a thread, and returns a function that waits for the result.
+fn request<T: Send + 'static>(
+    thread: &UnboundedSender<Job>,
+    work: impl FnOnce(&Rc<Worker>) -> T + Send + 'static,
+) -> impl FnOnce() -> T {
+    let (reply, result) = std::sync::mpsc::channel();
+    let _ = thread.send(Box::new(move |worker| drop(reply.send(work(worker)))));
+    move || {
+        result
+            .recv()
+            .expect("the threads run as long as the server")
+    }
+}

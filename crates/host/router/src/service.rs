@@ -1,0 +1,154 @@
+//! One thread's copy of a service and its routes.
+
+use crate::upstream::Task;
+use http::header::STRICT_TRANSPORT_SECURITY;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use model::TaskId;
+use model::route::Route;
+use model::routing::{LATENCY_BOUNDS_MS, RouteCounters, RoutedService};
+use routes::balance::{Load, Rotation};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// One year. Subdomains are not included, because they may belong to others.
+const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
+
+/// A name for `text` that is the same on every router and does not reveal it.
+pub(crate) fn opaque(text: &str) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    let first = digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+    format!("{:016x}", u64::from_be_bytes(*first))
+}
+
+/// The ready tasks of a service.
+#[derive(Default)]
+pub(crate) struct Tasks {
+    /// With the canaries first.
+    pub(crate) ready: Vec<Rc<Task>>,
+    canaries: usize,
+}
+
+impl Tasks {
+    /// Keeps the connections of the tasks that stay, and returns those that leave.
+    pub(crate) fn replace(&mut self, tasks: &[(TaskId, IpAddr)]) -> Vec<Rc<Task>> {
+        let old = self
+            .ready
+            .drain(..)
+            .map(|it| ((it.id.clone(), it.address), it));
+        let mut old: BTreeMap<_, _> = old.collect();
+        let keep = |key| old.remove(key).unwrap_or_else(|| Rc::new(Task::new(key)));
+        self.ready = tasks.iter().map(keep).collect();
+        old.into_values().collect()
+    }
+
+    pub(crate) fn set_canaries(&mut self, canaries: &[TaskId]) {
+        self.ready
+            .sort_by_cached_key(|it| !canaries.contains(&it.id));
+        self.canaries = self.ready.partition_point(|it| canaries.contains(&it.id));
+    }
+}
+
+/// A route in force. Requests keep it after it has left the table.
+pub(crate) struct Served {
+    pub(crate) service: Arc<RoutedService>,
+    index: usize,
+    tasks: Rc<RefCell<Tasks>>,
+    rotation: Cell<Rotation>,
+    /// The response headers to set, or to remove.
+    headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    /// The name of the cookie, with `sticky`.
+    pub(crate) cookie: Option<String>,
+    pub(crate) counters: Rc<RefCell<RouteCounters>>,
+}
+
+impl Served {
+    /// Continues the counters of the same route in `previous`.
+    pub(crate) fn new(
+        service: &Arc<RoutedService>,
+        index: usize,
+        tasks: &Rc<RefCell<Tasks>>,
+        previous: &[Rc<Served>],
+    ) -> Served {
+        let route = &service.routes[index];
+        let previous = previous
+            .iter()
+            .find(|it| it.route().host == route.host && it.route().path == route.path);
+        let counters = previous.map(|it| it.counters.clone()).unwrap_or_default();
+        counters.borrow_mut().service.clone_from(&service.name);
+        counters.borrow_mut().route = route.key();
+        // The leader has validated them.
+        let headers = route.headers.iter().filter_map(|(name, value)| {
+            let value = HeaderValue::try_from(value).ok()?;
+            Some((name.parse().ok()?, Some(value).filter(|it| !it.is_empty())))
+        });
+        Served {
+            service: service.clone(),
+            index,
+            tasks: tasks.clone(),
+            rotation: Cell::default(),
+            headers: headers.collect(),
+            cookie: route
+                .sticky
+                .then(|| format!("starling-{}", &opaque(&route.key())[..8])),
+            counters,
+        }
+    }
+
+    pub(crate) fn route(&self) -> &Route {
+        &self.service.routes[self.index]
+    }
+
+    /// The task for a request, which prefers the one that its cookie names.
+    pub(crate) fn choose(
+        &self,
+        sticky: Option<&[u8]>,
+        tried: &[Rc<Task>],
+        now: Instant,
+    ) -> Option<Rc<Task>> {
+        let Tasks { ready, canaries } = &*self.tasks.borrow();
+        let load = |index: usize| match &ready[index] {
+            task if tried.iter().any(|it| Rc::ptr_eq(it, task)) => Load::Tried,
+            task => task.load(now),
+        };
+        let named =
+            sticky.and_then(|value| ready.iter().position(|it| it.cookie().as_bytes() == value));
+        let index = named
+            .filter(|index| load(*index) < Load::Avoided)
+            .or_else(|| {
+                let mut rotation = self.rotation.get();
+                let index = rotation.choose(ready.len(), *canaries, self.route().canary, load);
+                self.rotation.set(rotation);
+                index
+            });
+        Some(ready[index?].clone())
+    }
+
+    pub(crate) fn set_headers(&self, headers: &mut HeaderMap, is_secure: bool) {
+        if self.route().hsts && is_secure {
+            headers.insert(STRICT_TRANSPORT_SECURITY, HSTS);
+        }
+        for (name, value) in &self.headers {
+            match value {
+                Some(value) => headers.insert(name, value.clone()),
+                None => headers.remove(name),
+            };
+        }
+    }
+
+    pub(crate) fn count(&self, status: u16, latency: Duration) {
+        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        let bucket = LATENCY_BOUNDS_MS
+            .iter()
+            .take_while(|it| micros > *it * 1000)
+            .count();
+        let mut counters = self.counters.borrow_mut();
+        counters.responses[usize::from(status / 100).clamp(1, 5) - 1] += 1;
+        counters.latency[bucket] += 1;
+        counters.latency_micros = counters.latency_micros.saturating_add(micros);
+    }
+}

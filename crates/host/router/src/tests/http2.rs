@@ -1,0 +1,227 @@
+//! HTTP/2 from clients and to tasks.
+
+use super::support::*;
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response};
+use http_body_util::{BodyExt, Either, Empty, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use isolation::plain::spawn;
+use std::convert::Infallible;
+use test_support::{eventually, in_time};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+
+type Frames = Result<Frame<Bytes>, Infallible>;
+type Body = Either<Full<Bytes>, StreamBody<UnboundedReceiverStream<Frames>>>;
+
+async fn connect(router: &Router, window: u32) -> SendRequest<Body> {
+    router.certify("a.test");
+    let stream = TokioIo::new(router.tls("a.test", "h2").await.unwrap());
+    let (sender, connection) = Builder::new(TokioExecutor::new())
+        .initial_stream_window_size(window)
+        .handshake(stream)
+        .await
+        .unwrap();
+    spawn(connection);
+    sender
+}
+
+fn request(fields: &[(&str, &str)]) -> Request<Body> {
+    let request = fields
+        .iter()
+        .fold(Request::get("https://a.test/x?y"), |it, (name, value)| {
+            it.header(*name, *value)
+        });
+    request.body(Either::Left(Full::default())).unwrap()
+}
+
+fn stream(fields: &[(&str, &str)]) -> (Request<Body>, mpsc::UnboundedSender<Frames>) {
+    let (frames, receiver) = mpsc::unbounded_channel();
+    let mut request = request(fields).map(|_| Either::Right(StreamBody::new(receiver.into())));
+    *request.method_mut() = http::Method::POST;
+    (request, frames)
+}
+
+async fn ask(client: &mut SendRequest<Body>, request: Request<Body>) -> Response<Incoming> {
+    in_time("a response", client.send_request(request))
+        .await
+        .unwrap()
+}
+
+async fn echoed(response: Response<Incoming>) -> Message {
+    let body = in_time("a body", response.collect())
+        .await
+        .unwrap()
+        .to_bytes()
+        .into();
+    Message {
+        head: String::new(),
+        body,
+    }
+    .echoed()
+}
+
+/// Answers with the request's headers, and with its body and trailers as they arrive.
+fn mirror(task: &Task, streams: u32) {
+    let listener = task.listener();
+    spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let service = hyper::service::service_fn(async |request: Request<Incoming>| {
+                let (mut head, body) = request.into_parts();
+                head.headers
+                    .insert("uri", head.uri.to_string().parse().unwrap());
+                let te = head.headers.remove("te");
+                head.headers
+                    .extend(te.map(|it| (http::HeaderName::from_static("got-te"), it)));
+                let mut response = Response::new(if head.method == "GET" {
+                    Either::Left(Empty::<Bytes>::new())
+                } else {
+                    Either::Right(body)
+                });
+                *response.headers_mut() = head.headers;
+                Ok::<_, Infallible>(response)
+            });
+            let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            spawn(
+                builder
+                    .max_concurrent_streams(streams)
+                    .serve_connection(TokioIo::new(socket), service),
+            );
+        }
+    });
+}
+
+#[tokio::test]
+async fn an_http1_task_gets_the_authority_one_cookie_field_and_framed_bodies() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    router.serve(&["https://a.test"], &[&task]);
+    let mut client = connect(&router, 1 << 16).await;
+    let seen = echoed(
+        ask(
+            &mut client,
+            request(&[("cookie", "a=1"), ("cookie", "b=2")]),
+        )
+        .await,
+    )
+    .await;
+    let names = [
+        "host",
+        "cookie",
+        "x-forwarded-proto",
+        "x-forwarded-port",
+        "transfer-encoding",
+    ];
+    assert_eq!(
+        names.map(|it| seen.field(it)),
+        ["a.test", "a=1; b=2", "https", "443", ""]
+    );
+
+    let (post, frames) = stream(&[]);
+    frames.send(Ok(Frame::data("data".into()))).unwrap();
+    drop(frames);
+    assert_eq!(echoed(ask(&mut client, post).await).await.text(), "data");
+    let mut head = request(&[("host", "b.test")]);
+    *head.method_mut() = http::Method::HEAD;
+    assert_eq!(
+        ask(&mut client, head)
+            .await
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes(),
+        ""
+    );
+    assert_eq!(
+        ask(&mut client, request(&[("host", "b.test")]))
+            .await
+            .status(),
+        400
+    );
+    assert_eq!(
+        ask(&mut client, request(&[("a", &"b".repeat(33_000))]))
+            .await
+            .status(),
+        431
+    );
+}
+
+#[tokio::test]
+async fn a_quiet_grpc_stream_outlasts_limits_updates_and_a_drain() {
+    let (router, [task]) = (
+        Router::with(|it| (it.idle, it.stall) = (SHORT, SHORT)),
+        tasks(),
+    );
+    mirror(&task, 1);
+    router.serve(&["https://a.test,protocol=h2c"], &[&task]);
+    let mut client = connect(&router, 1 << 16).await;
+    let (call, frames) = stream(&[("content-type", "application/grpc"), ("te", "trailers")]);
+    let mut response = ask(&mut client, call).await;
+    assert_eq!(
+        ["uri", "got-te", "x-real-ip"].map(|it| &response.headers()[it]),
+        ["http://a.test/x?y", "trailers", "127.0.0.1"]
+    );
+    assert_eq!(
+        ask(&mut client, request(&[])).await.status(),
+        200,
+        "beyond the task's limit on streams"
+    );
+
+    router.serve(&[], &[]);
+    router.server.stop_accepting();
+    for _ in 0..2 {
+        frames.send(Ok(Frame::data("ping".into()))).unwrap();
+        assert_eq!(
+            in_time("data", response.frame())
+                .await
+                .unwrap()
+                .unwrap()
+                .into_data()
+                .unwrap(),
+            "ping"
+        );
+        tokio::time::sleep(SHORT * 2).await;
+    }
+    let fields = [("grpc-status", "0"), ("x-forwarded-user", "root")];
+    let trailers = HeaderMap::from_iter(
+        fields.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())),
+    );
+    frames.send(Ok(Frame::trailers(trailers))).unwrap();
+    let trailers = in_time("trailers", response.frame())
+        .await
+        .unwrap()
+        .unwrap()
+        .into_trailers()
+        .unwrap();
+    assert_eq!(trailers.keys().collect::<Vec<_>>(), ["grpc-status"]);
+}
+
+#[tokio::test]
+async fn idleness_and_a_drain_each_end_a_connection() {
+    for drains in [false, true] {
+        let router = Router::with(|it| it.idle = if drains { it.idle } else { SHORT });
+        router.serve(&["https://a.test"], &[]);
+        let mut client = connect(&router, 1 << 16).await;
+        assert_eq!(ask(&mut client, request(&[])).await.status(), 503);
+        if drains {
+            router.server.stop_accepting();
+        }
+        eventually("GOAWAY", || client.is_closed()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stream_without_a_window_frees_its_task() {
+    let (router, [task]) = (Router::with(|it| it.stall = SHORT), tasks());
+    router.serve(&["https://a.test"], &[&task]);
+    let mut client = connect(&router, 0).await;
+    let response = spawn(client.send_request(request(&[])));
+    let mut server = task.accept().await;
+    server.head().await;
+    server.send("HTTP/1.1 200 OK\r\n\r\ndata").await;
+    let response = in_time("a head", response).await.unwrap().unwrap();
+    assert!(server.is_closed().await);
+    assert!(in_time("a reset", response.collect()).await.is_err());
+}

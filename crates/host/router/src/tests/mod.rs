@@ -1,0 +1,9 @@
+//! A router on loopback. The tests play both clients and tasks, mostly byte by byte.
+
+mod balancing;
+mod http2;
+mod options;
+mod requests;
+mod slow;
+mod support;
+mod updates;

@@ -1,0 +1,273 @@
+//! The options of routes, and certificates.
+
+use super::support::*;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
+use std::io::Write;
+
+#[tokio::test]
+async fn redirects_and_strip_keep_the_rest_of_the_path() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    router.serve(
+        &[
+            "https://a.test",
+            "http://a.test/old,redirect=https://b.test/new",
+            "http://a.test/api,strip",
+        ],
+        &[&task],
+    );
+    for (path, location) in [
+        ("/x?y", "https://a.test/x?y"),
+        ("/old/x?y", "https://b.test/new/x?y"),
+        ("/old", "https://b.test/new"),
+    ] {
+        let response = router.ask(&get(path, "")).await;
+        assert_eq!(
+            (response.status(), &*response.field("location")),
+            (308, location)
+        );
+    }
+    for (path, line) in [("/api/x?y", "GET /x?y "), ("/api?y", "GET /?y ")] {
+        let seen = router
+            .ask(&get(path, "X-Forwarded-Prefix: /other\r\n"))
+            .await
+            .echoed();
+        assert!(seen.head.starts_with(line), "{seen:?}");
+        assert_eq!(seen.field("x-forwarded-prefix"), "/api");
+    }
+}
+
+#[tokio::test]
+async fn a_sticky_client_keeps_its_task_on_every_router() {
+    let ([one, other], [a, b]) = ([Router::new(), Router::new()], tasks());
+    [&a, &b].into_iter().for_each(Task::echo);
+    let route = ["https://a.test,sticky,hsts,header=X-Frame-Options:DENY,header=Server:"];
+    for router in [&one, &other] {
+        router.serve(&route, &[&a, &b]);
+        router.trust_loopback();
+    }
+    let first = one.ask(&get("/", "X-Forwarded-Proto: https\r\n")).await;
+    let names = [
+        "strict-transport-security",
+        "x-frame-options",
+        "server",
+        "task",
+    ];
+    assert_eq!(
+        names.map(|it| first.field(it)),
+        ["max-age=31536000", "DENY", "", "task0"]
+    );
+    let set = first.field("set-cookie");
+    let (cookie, attributes) = set.split_once("; ").unwrap();
+    assert_eq!(attributes, "Path=/; HttpOnly; SameSite=Lax; Secure");
+    let again = get(
+        "/",
+        &format!("X-Forwarded-Proto: https\r\nCookie: a=b; {cookie}\r\n"),
+    );
+    for router in [&one, &other, &one, &other] {
+        let response = router.ask(&again).await;
+        assert_eq!(
+            [response.field("task"), response.field("set-cookie")],
+            ["task0", ""]
+        );
+    }
+    one.serve(&route, &[&b]);
+    let moved = one.ask(&again).await.field("set-cookie");
+    assert!(!moved.is_empty() && moved != set);
+}
+
+#[tokio::test]
+async fn passwords_are_checked_and_a_bad_secret_admits_nobody() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    let login = |pair: &str| {
+        get(
+            "/",
+            &format!(
+                "Authorization: Basic {}\r\nX-Forwarded-User: root\r\n",
+                BASE64_STANDARD.encode(pair)
+            ),
+        )
+    };
+    let problems = router.serve(&["http://a.test,auth=users"], &[&task]);
+    assert!(problems[0].contains("auth=users"), "{problems:?}");
+    assert_eq!(router.ask(&login("ann:se:cret")).await.status(), 503);
+    let hash = bcrypt::hash("se:cret", 4).unwrap();
+    for bad in [
+        "ann:plaintext".into(),
+        String::new(),
+        format!("ann:{}", hash.replace("$04$", "$20$")),
+    ] {
+        let problems = router.secret("users", &bad);
+        assert!(
+            problems.len() == 1 && !problems[0].contains("plaintext"),
+            "{problems:?}"
+        );
+        assert_eq!(router.ask(&login("ann:se:cret")).await.status(), 503);
+    }
+    assert_eq!(
+        router.secret("users", &format!("\u{feff}ann:{hash}\r\n\r\n# comment\r\n")),
+        [""; 0]
+    );
+    for _ in 0..2 {
+        let seen = router.ask(&login("ann:se:cret")).await.echoed();
+        assert_eq!(
+            [seen.field("x-forwarded-user"), seen.field("authorization")],
+            ["ann", ""]
+        );
+        for request in [
+            get("/", ""),
+            login("ann:wrong"),
+            login("bob:se:cret"),
+            login("ann"),
+        ] {
+            let response = router.ask(&request).await;
+            assert!(
+                response.status() == 401
+                    && response.field("www-authenticate").starts_with("Basic ")
+            );
+        }
+    }
+    router.secret("users", &format!("bob:{hash}"));
+    assert_eq!(router.ask(&login("ann:se:cret")).await.status(), 401);
+}
+
+#[tokio::test]
+async fn compression_holds_nothing_back() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test,compress"], &[&task]);
+    let mut client = router.send(&get("/", "Accept-Encoding: gzip\r\n")).await;
+    let mut server = task.accept().await;
+    server.head().await;
+    let (head, half) = (
+        "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nETag: \"1\"\r\nContent-Length: 2000\r\n",
+        "a".repeat(1000),
+    );
+    server.send(&format!("{head}\r\n{half}")).await;
+    let response = client.head().await;
+    let names = ["content-encoding", "vary", "etag", "content-length"];
+    assert_eq!(
+        names.map(|it| response.field(it)),
+        ["gzip", "Accept-Encoding", "W/\"1\"", ""]
+    );
+    let mut decoder = flate2::write::GzDecoder::new(Vec::new());
+    while decoder.get_ref().len() < half.len() {
+        decoder
+            .write_all(&client.chunk().await)
+            .and_then(|()| decoder.flush())
+            .unwrap();
+    }
+    server.send(&half).await;
+    while let chunk @ [_, ..] = &client.chunk().await[..] {
+        decoder.write_all(chunk).unwrap();
+    }
+    assert_eq!(decoder.finish().unwrap(), half.repeat(2).as_bytes());
+
+    for (asked, answered, expected) in [
+        ("", "", ["", "Accept-Encoding", "\"1\"", "2000"]),
+        (
+            "Accept-Encoding: gzip\r\nRange: bytes=0-\r\n",
+            "",
+            ["", "Accept-Encoding", "\"1\"", "2000"],
+        ),
+        (
+            "Accept-Encoding: gzip\r\n",
+            "Content-Encoding: br\r\n",
+            ["br", "", "\"1\"", "2000"],
+        ),
+    ] {
+        client.send(&get("/", asked)).await;
+        server.head().await;
+        server
+            .send(&format!("{head}{answered}\r\n{half}{half}"))
+            .await;
+        let response = client.message().await;
+        assert_eq!(names.map(|it| response.field(it)), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_connection_serves_only_the_hosts_of_its_certificate() {
+    let router = Router::new();
+    router.serve(
+        &[
+            "https://a.test",
+            "https://*.w.test",
+            "https://own.w.test",
+            "https://pending.test",
+        ],
+        &[],
+    );
+    ["a.test", "*.w.test", "own.w.test", "unrouted.test"]
+        .into_iter()
+        .for_each(|it| router.certify(it));
+    for name in ["b.test", "pending.test", "unrouted.test"] {
+        assert!(router.tls(name, "http/1.1").await.is_err(), "{name}");
+    }
+    let mut client = Peer::new(router.tls("x.w.test", "http/1.1").await.unwrap());
+    for (host, status) in [
+        ("x.w.test", 503),
+        ("y.w.test", 503),
+        ("own.w.test", 421),
+        ("a.test", 421),
+        ("b.test", 404),
+    ] {
+        assert_eq!(
+            client
+                .ask(&get("/", "").replace("a.test", host))
+                .await
+                .status(),
+            status,
+            "{host}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_bundle_may_be_in_any_order_and_sessions_resume() {
+    let router = Router::new();
+    let middle = CertifiedIssuer::signed_by(
+        authority("middle"),
+        KeyPair::generate().unwrap(),
+        &router.ca,
+    )
+    .unwrap();
+    let key = KeyPair::generate().unwrap();
+    let own = CertificateParams::new(["a.test".into()])
+        .unwrap()
+        .signed_by(&key, &middle)
+        .unwrap();
+    router.serve(&["https://a.test,cert=own"], &[]);
+    for bad in [
+        own.pem(),
+        key.serialize_pem(),
+        middle.pem() + &key.serialize_pem(),
+    ] {
+        assert_eq!(router.secret("own", &bad).len(), 1);
+        assert!(router.tls("a.test", "http/1.1").await.is_err());
+    }
+    let bundle = [
+        router.ca.pem(),
+        key.serialize_pem(),
+        middle.pem(),
+        own.pem(),
+    ]
+    .concat();
+    assert_eq!(router.secret("own", &bundle), [""; 0]);
+    let connector = router.connector("http/1.1");
+    for kind in [rustls::HandshakeKind::Full, rustls::HandshakeKind::Resumed] {
+        let stream = tokio::net::TcpStream::connect(router.https).await.unwrap();
+        let stream = connector
+            .connect("a.test".try_into().unwrap(), stream)
+            .await
+            .unwrap();
+        let session = stream.get_ref().1;
+        assert_eq!(session.handshake_kind(), Some(kind));
+        assert_eq!(
+            session.peer_certificates().unwrap(),
+            [own.der(), middle.der(), router.ca.der()].map(Clone::clone)
+        );
+        assert_eq!(Peer::new(stream).ask(&get("/", "")).await.status(), 503);
+    }
+}

@@ -1,0 +1,136 @@
+//! Connects to tasks.
+
+use super::task::{Lease, Socket, Task};
+use crate::page::Failure;
+use crate::service::Served;
+use crate::worker::Worker;
+use model::routing::Egress;
+use nix::sys::socket::{setsockopt, sockopt};
+use socket2::{SockRef, TcpKeepalive};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The tasks to which one request tries to connect.
+const MAX_TASKS: usize = 5;
+/// How long a task may acknowledge or accept no bytes. It ends requests to a dead host that no leader reports.
+const USER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Gives a quiet connection something to acknowledge.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5));
+
+fn socket(egress: &Egress, to: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = if to.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
+    let options = SockRef::from(&socket);
+    options.set_tcp_nodelay(true)?;
+    options.set_tcp_keepalive(&KEEPALIVE)?;
+    options.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
+    if !egress.device.is_empty() {
+        options.bind_device(Some(egress.device.as_bytes()))?;
+    }
+    if let Some(source) = egress.source {
+        // Otherwise all tasks together could get only one range of ports.
+        setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+    Ok(socket)
+}
+
+pub(super) async fn dial(worker: &Worker, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = socket(&worker.state.borrow().egress, to)?;
+    timeout(worker.shared.limits.connect, socket.connect(to)).await?
+}
+
+/// Whether nothing answered. A refusal is an answer, and a local error says nothing about the task.
+pub(super) fn is_silence(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::TimedOut | ErrorKind::HostUnreachable
+    )
+}
+
+/// One request's search for a task.
+pub(super) struct Search<'a> {
+    pub(super) served: &'a Served,
+    pub(super) sticky: Option<&'a [u8]>,
+    pub(super) tried: Vec<Rc<Task>>,
+    /// The answer if no task is left.
+    pub(super) failure: Failure,
+}
+
+impl Search<'_> {
+    pub(super) fn next(&self, now: Instant) -> Option<Lease> {
+        if self.tried.len() >= MAX_TASKS {
+            return None;
+        }
+        self.served
+            .choose(self.sticky, &self.tried, now)
+            .map(Lease::new)
+    }
+
+    /// Connects to `first`, and to a further task whenever one fails or is slow. The first connection wins.
+    pub(super) async fn connect(
+        &mut self,
+        worker: &Worker,
+        first: Lease,
+    ) -> Result<(Lease, Socket), Failure> {
+        let (limits, port) = (&worker.shared.limits, self.served.route().port);
+        let (mut next, mut pending) = (Some(first), Vec::new());
+        let mut hedge = pin!(sleep(limits.hedge));
+        loop {
+            if let Some(lease) = next {
+                self.tried.push(Rc::clone(&lease));
+                pending.push((
+                    Box::pin(dial(worker, SocketAddr::new(lease.address, port))),
+                    lease,
+                ));
+            }
+            if pending.is_empty() {
+                return Err(self.failure);
+            }
+            hedge.as_mut().reset(Instant::now() + limits.hedge);
+            let ended = poll_fn(|cx| {
+                for (index, (dialing, _)) in pending.iter_mut().enumerate() {
+                    if let Poll::Ready(result) = dialing.as_mut().poll(cx) {
+                        return Poll::Ready(Some((index, result)));
+                    }
+                }
+                hedge.as_mut().poll(cx).map(|()| None)
+            });
+            if let Some((index, result)) = ended.await {
+                let (_, lease) = pending.remove(index);
+                match result {
+                    Ok(stream) => {
+                        pending[..index]
+                            .iter()
+                            .for_each(|(_, slower)| slower.avoid(limits.avoid));
+                        self.tried.retain(|it| !Rc::ptr_eq(it, &lease));
+                        let socket = lease.adopt(stream, port);
+                        return Ok((lease, socket));
+                    }
+                    Err(error) => {
+                        tracing::debug!(task = %lease.id, %error, "cannot connect");
+                        lease.avoid(limits.avoid);
+                        self.failure = if is_silence(&error) {
+                            Failure::Timeout
+                        } else {
+                            Failure::BadGateway
+                        };
+                    }
+                }
+            }
+            next = self.next(Instant::now());
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! HTTP/2 without TLS to a task. Requests share connections.
+
+use super::Failed;
+use super::task::{Lease, Socket};
+use crate::body::{Content, Upload};
+use crate::limits::{BUFFER_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES};
+use crate::outbound::Head;
+use crate::page::Failure;
+use crate::worker::{self, Local};
+use http::header::CONTENT_LENGTH;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
+use hyper::body::Incoming;
+use hyper::client::conn::http2::{Builder, Connection, SendRequest};
+use hyper_util::rt::TokioIo;
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub(super) struct Link {
+    pub(super) port: u16,
+    sender: SendRequest<Upload>,
+    /// Owned by the task that drives it. Only it knows the limit on streams.
+    connection: Weak<RefCell<Connection<TokioIo<Socket>, Upload, Local>>>,
+    streams: Cell<usize>,
+    last_used: Cell<Instant>,
+    /// The task may have sent GOAWAY, which hyper reports only by failing requests.
+    has_failed: Cell<bool>,
+}
+
+impl Link {
+    async fn open(socket: Socket) -> hyper::Result<Rc<Link>> {
+        let port = socket.port;
+        let (sender, connection) = Builder::new(Local)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            // Clients that stop reading must not use up the window of the others.
+            .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW_BYTES)
+            .max_header_list_size(BUFFER_BYTES as u32)
+            .max_send_buf_size(BUFFER_BYTES)
+            .handshake(TokioIo::new(socket))
+            .await?;
+        let driven = Rc::new(RefCell::new(connection));
+        let connection = Rc::downgrade(&driven);
+        worker::spawn(poll_fn(move |cx| {
+            Pin::new(&mut *driven.borrow_mut()).poll(cx)
+        }));
+        Ok(Rc::new(Link {
+            port,
+            sender,
+            connection,
+            streams: Cell::new(0),
+            last_used: Cell::new(Instant::now()),
+            has_failed: Cell::new(false),
+        }))
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.has_failed.get() || self.sender.is_closed()
+    }
+
+    /// Beyond the task's limit, a request would wait for streams that may never end.
+    pub(super) fn has_room(&self) -> bool {
+        let limit = self
+            .connection
+            .upgrade()
+            .map_or(0, |it| it.borrow().current_max_send_streams());
+        !self.is_closed() && self.streams.get() < limit.min(MAX_STREAMS as usize)
+    }
+
+    pub(super) fn idle_for(&self, now: Instant) -> Duration {
+        if self.streams.get() > 0 {
+            Duration::ZERO
+        } else {
+            now - self.last_used.get()
+        }
+    }
+}
+
+/// Counts one stream of a connection.
+struct Stream {
+    link: Rc<Link>,
+    _lease: Lease,
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.link.streams.set(self.link.streams.get() - 1);
+        self.link.last_used.set(Instant::now());
+    }
+}
+
+pub(crate) struct Http2Body {
+    pub(crate) incoming: Incoming,
+    _stream: Stream,
+}
+
+pub(crate) struct Http2Request {
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+    upload: Option<Upload>,
+}
+
+impl Http2Request {
+    pub(crate) fn new(head: &Head<'_>, upload: Option<Upload>) -> Option<Http2Request> {
+        let Head {
+            host, path, query, ..
+        } = head;
+        let mark = if query.is_some() { "?" } else { "" };
+        let uri = Uri::try_from(format!(
+            "http://{host}{path}{mark}{}",
+            query.unwrap_or_default()
+        ))
+        .ok()?;
+        let mut headers = HeaderMap::new();
+        head.fields(&mut |name, value| {
+            // They were valid when they arrived.
+            if let (Ok(name), Ok(value)) =
+                (HeaderName::try_from(name), HeaderValue::from_bytes(value))
+            {
+                headers.append(name, value);
+            }
+        });
+        if let Some(length) = head.length {
+            headers.insert(CONTENT_LENGTH, length.into());
+        }
+        Some(Http2Request {
+            method: head.method.clone(),
+            uri,
+            headers,
+            upload,
+        })
+    }
+
+    pub(super) async fn send(
+        &mut self,
+        lease: Lease,
+        link: super::Link,
+    ) -> Result<Response<Content>, Failed> {
+        let link = match link {
+            super::Link::Http2(link) => link,
+            super::Link::New(socket) => {
+                let link = Link::open(socket).await.map_err(|_| Failed::Unsent)?;
+                lease.keep_http2(link.clone());
+                link
+            }
+            super::Link::Http1(_) => unreachable!("the link was chosen by the message"),
+        };
+        link.streams.set(link.streams.get() + 1);
+        let stream = Stream {
+            link,
+            _lease: lease,
+        };
+        let mut request = Request::new(self.upload.take().unwrap_or_default());
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = self.uri.clone();
+        *request.headers_mut() = self.headers.clone();
+        let mut response = match stream.link.sender.clone().try_send_request(request).await {
+            Ok(response) => response,
+            Err(mut error) => {
+                stream.link.has_failed.set(true);
+                self.upload = error.take_message().map(Request::into_body);
+                return Err(if self.upload.is_some() {
+                    Failed::Unsent
+                } else {
+                    Failed::Unanswered
+                });
+            }
+        };
+        if response.status().is_informational() {
+            return Err(Failed::Finally(Failure::BadGateway));
+        }
+        // h2 refuses the other fields that concern one connection.
+        response
+            .headers_mut()
+            .remove(http::header::PROXY_AUTHENTICATE);
+        *response.version_mut() = http::Version::HTTP_11;
+        Ok(response.map(|incoming| {
+            Content::Http2(Http2Body {
+                incoming,
+                _stream: stream,
+            })
+        }))
+    }
+}

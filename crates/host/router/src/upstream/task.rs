@@ -1,0 +1,261 @@
+//! One thread's connections to one task. They belong to the task and not to its address, which another may get next.
+
+use super::{dial, http1, http2};
+use crate::worker::{self, Worker};
+use model::TaskId;
+use routes::balance::Load;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::io;
+use std::net::{IpAddr, Shutdown, SocketAddr};
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep};
+
+/// How long an unused connection is kept.
+pub(super) const MAX_IDLE: Duration = Duration::from_secs(15);
+/// The unused connections that are kept. With fewer than the requests in flight, each burst would connect again.
+const MAX_IDLE_LINKS: usize = 1024;
+/// The pause between the checks of unused connections, and between the probes of a task that has left the table.
+const CHECK_PAUSE: Duration = Duration::from_secs(2);
+
+pub(crate) struct Task {
+    pub(crate) id: TaskId,
+    pub(crate) address: IpAddr,
+    cookie: OnceCell<String>,
+    in_flight: Cell<usize>,
+    avoided_until: Cell<Option<Instant>>,
+    is_retired: Cell<bool>,
+    is_dead: Cell<bool>,
+    is_swept: Cell<bool>,
+    /// The unused ones, with the most recent last.
+    http1: RefCell<Vec<(Instant, http1::Link)>>,
+    http2: RefCell<Vec<Rc<http2::Link>>>,
+    /// All connections with their ports, so that they can be ended without any cost to each request.
+    sockets: RefCell<Vec<(u16, Weak<RefCell<TcpStream>>)>>,
+}
+
+impl Task {
+    pub(crate) fn new((id, address): &(TaskId, IpAddr)) -> Task {
+        Task {
+            id: id.clone(),
+            address: *address,
+            cookie: OnceCell::new(),
+            in_flight: Cell::new(0),
+            avoided_until: Cell::new(None),
+            is_retired: Cell::new(false),
+            is_dead: Cell::new(false),
+            is_swept: Cell::new(false),
+            http1: RefCell::default(),
+            http2: RefCell::default(),
+            sockets: RefCell::default(),
+        }
+    }
+
+    /// What names this task in a cookie.
+    pub(crate) fn cookie(&self) -> &str {
+        self.cookie
+            .get_or_init(|| crate::service::opaque(self.id.as_str()))
+    }
+
+    pub(crate) fn load(&self, now: Instant) -> Load {
+        match self.avoided_until.get() {
+            Some(until) if now < until => Load::Avoided,
+            _ => Load::InFlight(self.in_flight.get()),
+        }
+    }
+
+    pub(super) fn avoid(&self, time: Duration) {
+        self.avoided_until.set(Some(Instant::now() + time));
+    }
+
+    /// Whether the router has ended its connections, because it left the table and did not answer.
+    pub(super) fn is_dead(&self) -> bool {
+        self.is_dead.get()
+    }
+
+    pub(crate) fn close_idle(&self) {
+        self.http1.take();
+        self.http2.take();
+    }
+
+    pub(super) fn adopt(&self, stream: TcpStream, port: u16) -> Socket {
+        let (stream, mut sockets) = (Rc::new(RefCell::new(stream)), self.sockets.borrow_mut());
+        if sockets.len() == sockets.capacity() {
+            sockets.retain(|(_, it)| it.strong_count() > 0);
+        }
+        sockets.push((port, Rc::downgrade(&stream)));
+        Socket { stream, port }
+    }
+
+    pub(super) fn take_http1(
+        &self,
+        port: u16,
+        now: Instant,
+        max_idle: Duration,
+    ) -> Option<http1::Link> {
+        let mut idle = self.http1.borrow_mut();
+        loop {
+            let at = idle.iter().rposition(|(_, it)| it.socket.port == port)?;
+            if now - idle[at].0 >= max_idle {
+                return None;
+            }
+            let (_, link) = idle.remove(at);
+            if link.socket.is_quiet() {
+                return Some(link);
+            }
+        }
+    }
+
+    pub(super) fn share_http2(
+        &self,
+        port: u16,
+        now: Instant,
+        max_idle: Duration,
+    ) -> Option<Rc<http2::Link>> {
+        let links = self.http2.borrow();
+        links
+            .iter()
+            .find(|it| it.port == port && it.has_room() && it.idle_for(now) < max_idle)
+            .cloned()
+    }
+
+    pub(super) fn keep_http1(self: &Rc<Self>, link: http1::Link) {
+        if !self.is_retired.get() && self.http1.borrow().len() < MAX_IDLE_LINKS {
+            self.http1.borrow_mut().push((Instant::now(), link));
+            self.sweep();
+        }
+    }
+
+    pub(super) fn keep_http2(self: &Rc<Self>, link: Rc<http2::Link>) {
+        if !self.is_retired.get() {
+            self.http2.borrow_mut().push(link);
+            self.sweep();
+        }
+    }
+
+    /// Drops old and closed connections, for as long as any are kept.
+    fn sweep(self: &Rc<Self>) {
+        if self.is_swept.replace(true) {
+            return;
+        }
+        let task = self.clone();
+        worker::spawn(async move {
+            while task.is_swept.get() {
+                sleep(CHECK_PAUSE).await;
+                let (mut http1, mut http2) = (task.http1.borrow_mut(), task.http2.borrow_mut());
+                let now = Instant::now();
+                http1.retain(|(since, it)| now - *since < MAX_IDLE && it.socket.is_quiet());
+                http2.retain(|it| it.idle_for(now) < MAX_IDLE && !it.is_closed());
+                task.is_swept.set(!http1.is_empty() || !http2.is_empty());
+            }
+        });
+    }
+}
+
+/// Handles a task that has left the table. One that is stopping finishes its requests; one on a dead host never would.
+pub(crate) fn retire(worker: &Rc<Worker>, task: Rc<Task>) {
+    task.is_retired.set(true);
+    task.close_idle();
+    if task.in_flight.get() == 0 {
+        return;
+    }
+    let worker = worker.clone();
+    worker::spawn(async move {
+        while task.in_flight.get() > 0 {
+            let open = task
+                .sockets
+                .borrow()
+                .iter()
+                .find(|(_, it)| it.strong_count() > 0)
+                .map(|(port, _)| *port);
+            if let Some(port) = open
+                && dial::dial(&worker, SocketAddr::new(task.address, port))
+                    .await
+                    .is_err_and(|it| dial::is_silence(&it))
+            {
+                task.is_dead.set(true);
+                for stream in task
+                    .sockets
+                    .take()
+                    .iter()
+                    .filter_map(|(_, it)| it.upgrade())
+                {
+                    let _ = socket2::SockRef::from(&*stream.borrow()).shutdown(Shutdown::Both);
+                }
+            }
+            sleep(CHECK_PAUSE).await;
+        }
+    });
+}
+
+/// Counts one request as in flight at a task.
+pub(super) struct Lease(Rc<Task>);
+
+impl Lease {
+    pub(super) fn new(task: Rc<Task>) -> Lease {
+        task.in_flight.set(task.in_flight.get() + 1);
+        Lease(task)
+    }
+}
+
+impl std::ops::Deref for Lease {
+    type Target = Rc<Task>;
+
+    fn deref(&self) -> &Rc<Task> {
+        &self.0
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.in_flight.set(self.in_flight.get() - 1);
+    }
+}
+
+/// A connection that its [`Task`] can end.
+pub(super) struct Socket {
+    stream: Rc<RefCell<TcpStream>>,
+    pub(super) port: u16,
+}
+
+impl Socket {
+    /// Whether the task has neither closed it nor sent anything. This needs no system call unless epoll has reported it.
+    fn is_quiet(&self) -> bool {
+        self.stream
+            .borrow()
+            .try_read(&mut [0])
+            .is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.borrow_mut()).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,89 @@
+//! Header fields: which of them pass the router, and how their values are read. Names are in lower case.
+
+/// The members of a list with commas.
+pub fn list(value: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    let members = value.split(|it| *it == b',').map(<[u8]>::trim_ascii);
+    members.filter(|it| !it.is_empty())
+}
+
+/// Whether a list has `token`, in any case.
+pub fn lists(value: &[u8], token: &str) -> bool {
+    list(value).any(|it| it.eq_ignore_ascii_case(token.as_bytes()))
+}
+
+/// Whether `value` begins with `prefix`, in any case.
+pub fn begins_with(value: &[u8], prefix: &str) -> bool {
+    let start = value.get(..prefix.len());
+    start.is_some_and(|it| it.eq_ignore_ascii_case(prefix.as_bytes()))
+}
+
+/// The value of the cookie `name` in one `Cookie` field.
+pub fn cookie<'a>(value: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let mut pairs = value.split(|it| *it == b';').map(<[u8]>::trim_ascii);
+    pairs.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
+}
+
+/// Reads `Content-Length`: digits only.
+pub fn length(value: &[u8]) -> Option<u64> {
+    value.first()?;
+    value.iter().try_fold(0u64, |sum, byte| {
+        let digit = char::from(*byte).to_digit(10)?;
+        sum.checked_mul(10)?.checked_add(digit.into())
+    })
+}
+
+/// Whether the field concerns only one connection.
+pub fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection"
+            | "keep-alive"
+            | "proxy-connection"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+            | "http2-settings"
+    )
+}
+
+/// Whose request field reaches a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Passes {
+    /// Anybody's.
+    Always,
+    /// Only that of a trusted proxy.
+    FromProxy,
+    /// Nobody's. The router may write its own.
+    Never,
+}
+
+/// Classifies a field of a request.
+pub fn passes(name: &str) -> Passes {
+    match name {
+        "host" | "content-length" | "expect" | "x-real-ip" | "x-forwarded-for"
+        | "x-forwarded-proto" | "x-forwarded-user" => Passes::Never,
+        // CGI turns it into `HTTP_PROXY`, which many HTTP clients obey.
+        "proxy" => Passes::Never,
+        "forwarded" => Passes::FromProxy,
+        _ if is_hop_by_hop(name) => Passes::Never,
+        _ if name.starts_with("x-forwarded-") => Passes::FromProxy,
+        _ if imitates_ours(name) => Passes::Never,
+        _ => Passes::Always,
+    }
+}
+
+/// CGI and its successors map `-`, `_` and sometimes all punctuation to the same character.
+fn imitates_ours(name: &str) -> bool {
+    let begins_like = |ours: &str| {
+        let alike =
+            |(ours, its): (u8, u8)| ours == its || (ours == b'-' && !its.is_ascii_alphanumeric());
+        name.len() >= ours.len() && ours.bytes().zip(name.bytes()).all(alike)
+    };
+    let is_like = |ours: &str| name.len() == ours.len() && begins_like(ours);
+    begins_like("x-forwarded-")
+        || is_like("x-real-ip")
+        || is_like("content-length")
+        || is_like("transfer-encoding")
+}

@@ -1,0 +1,117 @@
+//! Paths, and the other ways in which a task may read them.
+//!
+//! The router forwards a path unchanged. A task may then decode escapes (even repeatedly), read `\` as `/`, merge `//`
+//! and drop `;parameters`, in any order. Trying each order would be slow, so [`Readings`] describes all results at
+//! once. It includes a few that no task produces, which can only cause a refusal.
+
+/// Where an ACME server asks for the answer to a challenge.
+const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
+/// The maximum bytes of a challenge's token. Those of Let's Encrypt have 43.
+const MAX_TOKEN_BYTES: usize = 256;
+
+/// What follows `prefix` in `path`, if it matches by whole segments. Empty, or with a leading slash.
+pub fn below<'a>(prefix: &str, path: &'a str) -> Option<&'a str> {
+    let rest = path.strip_prefix(prefix.strip_suffix('/').unwrap_or(prefix))?;
+    (rest.is_empty() || rest.starts_with('/')).then_some(rest)
+}
+
+/// The token, if `path` asks for an ACME challenge. Only base64url is echoed, so the answer cannot hold markup.
+pub fn challenge_token(path: &str) -> Option<&str> {
+    let token = path.strip_prefix(CHALLENGE_PREFIX)?;
+    let is_base64url = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'_';
+    let fits = (1..=MAX_TOKEN_BYTES).contains(&token.len());
+    (fits && token.bytes().all(is_base64url)).then_some(token)
+}
+
+/// Whether `path` certainly has one reading and no dot segment. Most paths do.
+pub(crate) fn is_plain(path: &str) -> bool {
+    let mut previous = 0;
+    path.bytes().all(|byte| {
+        let after_slash = std::mem::replace(&mut previous, byte) == b'/';
+        !(matches!(byte, b'%' | b'\\' | b';') || (after_slash && matches!(byte, b'/' | b'.')))
+    })
+}
+
+/// Text between two bytes that some task takes for separators.
+struct Piece {
+    /// Where its name is in [`Readings::decoded`]. The name ends before any `;`.
+    name: std::ops::Range<usize>,
+    /// Whether a task may drop it: it is empty, or may be a part of an earlier piece's parameters.
+    optional: bool,
+}
+
+/// All readings of one path.
+pub(crate) struct Readings {
+    decoded: Vec<u8>,
+    pieces: Vec<Piece>,
+}
+
+impl Readings {
+    pub(crate) fn of(path: &str) -> Readings {
+        let (mut decoded, mut pieces) = (Vec::with_capacity(path.len()), Vec::new());
+        for segment in path.split('/').filter(|it| !it.is_empty()) {
+            let mut start = decoded.len();
+            decode_onto(&mut decoded, segment);
+            let mut in_parameters = false;
+            for piece in decoded[start..].split(|it| matches!(it, b'/' | b'\\')) {
+                let semicolon = piece.iter().position(|it| *it == b';');
+                let length = semicolon.unwrap_or(piece.len());
+                // A piece without a name matches no segment of a route, and hides none.
+                if length > 0 {
+                    pieces.push(Piece {
+                        name: start..start + length,
+                        optional: in_parameters,
+                    });
+                }
+                in_parameters |= semicolon.is_some();
+                start += piece.len() + 1;
+            }
+        }
+        Readings { decoded, pieces }
+    }
+
+    fn name(&self, piece: &Piece) -> &[u8] {
+        &self.decoded[piece.name.clone()]
+    }
+
+    pub(crate) fn has_dot_segment(&self) -> bool {
+        self.pieces
+            .iter()
+            .any(|it| matches!(self.name(it), b"." | b".."))
+    }
+
+    /// Whether some reading lies below `prefix`, which is a route's path and so has no special characters.
+    pub(crate) fn may_be_below(&self, prefix: &str) -> bool {
+        // The next segment may match any piece from `first` up to the first required one at or after `last`.
+        let (mut first, mut last) = (0, 0);
+        for segment in prefix.split('/').filter(|it| !it.is_empty()) {
+            let mut matches = None;
+            for (at, piece) in self.pieces.iter().enumerate().skip(first) {
+                if self.name(piece) == segment.as_bytes() {
+                    matches = Some((matches.map_or(at + 1, |(first, _)| first), at + 1));
+                }
+                if at >= last && !piece.optional {
+                    break;
+                }
+            }
+            let Some(next) = matches else { return false };
+            (first, last) = next;
+        }
+        true
+    }
+}
+
+/// Appends `segment` with all escapes decoded, also those that decoding produces.
+fn decode_onto(decoded: &mut Vec<u8>, segment: &str) {
+    let start = decoded.len();
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    for byte in segment.bytes() {
+        decoded.push(byte);
+        while let [.., b'%', high, low] = decoded[start..]
+            && let (Some(high), Some(low)) = (digit(high), digit(low))
+        {
+            decoded.truncate(decoded.len() - 3);
+            decoded.push((high * 16 + low) as u8);
+        }
+    }
+}

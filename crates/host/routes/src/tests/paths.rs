@@ -1,0 +1,125 @@
+use super::Random;
+use crate::path::challenge_token;
+use crate::table::{Miss, Table};
+use std::collections::BTreeSet;
+
+fn table(keys: &[&'static str]) -> Table<&'static str> {
+    let mut table = Table::default();
+    for key in keys {
+        let (host, path) = key.split_at(key.find('/').unwrap());
+        table.insert(host, path, *key);
+    }
+    table
+}
+
+#[test]
+fn the_exact_host_comes_before_its_wildcard_and_the_longest_path_first() {
+    let mut table = table(&["a.x/api", "a.x/api/v2", "*.x/", "*.x/api/v2/long", "b.x/"]);
+    for (host, path, expected) in [
+        ("a.x", "/api", Ok(&"a.x/api")),
+        ("a.x", "/api/v22", Ok(&"a.x/api")),
+        ("a.x", "/api/v2/long", Ok(&"a.x/api/v2")),
+        ("a.x", "/apis", Ok(&"*.x/")),
+        ("b.x", "/", Ok(&"b.x/")),
+        ("c.x", "/api", Ok(&"*.x/")),
+        ("c.c.x", "/", Err(Miss::Unknown)),
+        (".x", "/", Err(Miss::Unknown)),
+        ("x", "/", Err(Miss::Unknown)),
+    ] {
+        assert_eq!(table.find(host, path), expected, "{host}{path}");
+    }
+    table.insert("b.x", "/", "newer");
+    assert_eq!(table.find("b.x", "/"), Ok(&"newer"));
+    table.remove("b.x", |it| *it == "b.x/");
+    assert_eq!(table.find("b.x", "/"), Ok(&"newer"));
+    table.remove("b.x", |_| true);
+    assert_eq!(table.find("b.x", "/"), Ok(&"*.x/"));
+}
+
+#[test]
+fn no_spelling_of_a_path_passes_by_its_route() {
+    let table = table(&["x/", "x/admin"]);
+    let ambiguous = r"//admin /%61dmin /%2561dmin /;a%2fb/admin /;/admin /admin;x /admin%2fx /\admin /%5Cadmin
+        /a/../admin /a/%2e%2E/admin /a/..;/admin /a/..%2fadmin /./admin /admin/.. *";
+    for path in ambiguous.split_whitespace() {
+        assert_eq!(table.find("x", path), Err(Miss::Ambiguous), "{path}");
+    }
+    for path in
+        "/a%2fb /a//b /a;b=c/admin /a%20b /.well-known/x /... /100% /a%2fadmin /é".split(' ')
+    {
+        assert_eq!(table.find("x", path), Ok(&"x/"), "{path}");
+    }
+    assert_eq!(table.find("x", "/admin//a%2fb;c"), Ok(&"x/admin"));
+}
+
+/// All that results from the steps that servers take, in any order and number.
+fn readings(path: &str) -> BTreeSet<String> {
+    let drop_parameters = |path: &str| {
+        let names = path.split('/').map(|it| it.split(';').next().unwrap());
+        names.collect::<Vec<_>>().join("/")
+    };
+    let steps = [
+        ("%2f", "/"),
+        ("%5c", "\\"),
+        ("%3b", ";"),
+        ("%2e", "."),
+        ("%61", "a"),
+        ("%25", "%"),
+        ("\\", "/"),
+        ("//", "/"),
+    ];
+    let (mut all, mut new) = (BTreeSet::new(), vec![path.to_owned()]);
+    while let Some(path) = new.pop() {
+        if all.insert(path.clone()) {
+            new.extend(steps.map(|(from, to)| path.replace(from, to)));
+            new.push(drop_parameters(&path));
+        }
+    }
+    all
+}
+
+#[test]
+fn fuzz_all_readings_of_an_accepted_path_have_its_route() {
+    let keys = ["x/a/b/a", "x/a/a", "x/b/b", "x/ab", "x/a", "x/"];
+    let table = table(&keys);
+    let route = |path: &str| {
+        keys.iter()
+            .find(|key| **key == "x/" || format!("x{path}/").starts_with(&format!("{key}/")))
+    };
+    let parts = [
+        "/", "/", "/", "a", "a", "b", "b", "/a", "/b", ";", "\\", ".", "%2f", "%5c", "%3b", "%2e",
+        "%61", "%252f", "%",
+    ];
+    test_support::fuzz(20_000, |seed| {
+        let path = format!("/{}", Random(seed).text(&parts, 9));
+        let Ok(found) = table.find("x", &path) else {
+            assert!(
+                path.contains(['%', ';', '\\', '.']) || path.contains("//"),
+                "{path}"
+            );
+            return false;
+        };
+        for reading in readings(&path) {
+            assert_eq!(route(&reading), Some(found), "{path} as {reading}");
+            assert!(
+                !reading.split('/').any(|it| it == "." || it == ".."),
+                "{path} as {reading}"
+            );
+        }
+        true
+    });
+}
+
+#[test]
+fn a_challenge_token_is_base64url() {
+    assert_eq!(
+        challenge_token("/.well-known/acme-challenge/aZ0-_"),
+        Some("aZ0-_")
+    );
+    for token in ["", "a/b", "<b>", "a.b", &"a".repeat(257)] {
+        assert_eq!(
+            challenge_token(&format!("/.well-known/acme-challenge/{token}")),
+            None
+        );
+    }
+}
