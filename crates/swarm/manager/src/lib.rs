@@ -22,6 +22,7 @@
 
 mod auth;
 mod ca_service;
+mod certificates;
 mod clock;
 mod connector;
 mod consensus_runtime;

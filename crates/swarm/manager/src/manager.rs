@@ -5,6 +5,7 @@ mod current;
 
 use crate::auth::Authorizer;
 use crate::ca_service::CaService;
+use crate::certificates;
 use crate::connector::{Connector, MAX_MESSAGE_BYTES};
 use crate::control::{
     self, ControlService, Failed, LEADER_WAIT, LeaderChannel, LocalControl, Route,
@@ -72,6 +73,7 @@ struct Running {
     roles: JoinHandle<()>,
     images: JoinHandle<()>,
     moves: JoinHandle<()>,
+    certificates: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -176,6 +178,7 @@ impl Manager {
             let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
             let images = isolation::plain::spawn(Arc::clone(&here.images).run());
             let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
+            let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
                 server,
@@ -183,6 +186,7 @@ impl Manager {
                 roles,
                 images,
                 moves,
+                certificates,
             });
             Ok(manager)
         })
@@ -471,6 +475,7 @@ impl Manager {
             roles,
             moves,
             images,
+            certificates,
         }) = running
         else {
             return;
@@ -478,6 +483,7 @@ impl Manager {
         roles.abort();
         images.abort();
         moves.abort();
+        certificates.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

@@ -1,0 +1,155 @@
+//! When a certificate is due, and the waits that keep the swarm within the limits of Let's Encrypt.
+
+use model::Timestamp;
+use model::site_certificate::{Issued, OrderFailure, SiteCertificate};
+use std::time::Duration;
+use store::Store;
+
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
+pub(super) const HOUR: Duration = Duration::from_secs(3600);
+pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(super) const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The seconds to wait after each failure in a row; the last repeats. Let's Encrypt allows 5 failed validations of a
+/// name in an hour, and these cause at most 4.
+const BACKOFF_SECONDS: [u64; 6] = [10, 2 * 60, 15 * 60, 3600, 3 * 3600, 6 * 3600];
+/// After up to this many failures in a row, an operator's renewal ends the wait at once.
+const PROMPT_RENEWALS: u32 = 3;
+/// The wait that an operator's renewal leaves after more failures. Two of them exceed the hour of the limit.
+const RENEWAL_WAIT: Duration = Duration::from_secs(31 * 60);
+/// The longest `Retry-After` that is followed. No limit of Let's Encrypt lasts longer.
+const MAX_RETRY_AFTER: Duration = WEEK;
+/// The certificates that Let's Encrypt issues for one name in a week.
+pub const MAX_WEEKLY_CERTIFICATES: usize = 5;
+/// Certificates with a shorter lifetime come from a private CA, and are renewed however often that takes.
+const SHORT_LIFETIME: Duration = Duration::from_secs(14 * 24 * 3600);
+/// The least time between a certificate and its regular renewal, for servers whose certificates are due at once.
+const MIN_RENEWAL_GAP: Duration = MINUTE;
+/// The new orders in [`ORDER_WINDOW`]. Let's Encrypt allows 300; the rest is for those that a new leader cannot count.
+pub const MAX_NEW_ORDERS: usize = 250;
+/// The period of [`MAX_NEW_ORDERS`].
+pub const ORDER_WINDOW: Duration = Duration::from_secs(3 * 3600);
+
+/// The wait after `count` failures in a row. Up to a quarter is added, so that names that failed together spread out.
+pub(super) fn backoff(name: &str, count: u32) -> Duration {
+    let step = (count.max(1) as usize).min(BACKOFF_SECONDS.len());
+    let millis = BACKOFF_SECONDS[step - 1] * 1000;
+    // FNV-1a, which is the same in every process and release.
+    let bytes = count.to_be_bytes().into_iter().chain(name.bytes());
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    Duration::from_millis(millis + hash % (millis / 4))
+}
+
+/// The wait after a failure. With a `Retry-After` it always differs from [`backoff`], by which [`retry_at`] knows it.
+pub(super) fn wait(name: &str, count: u32, retry_after: Option<Duration>) -> Duration {
+    let own = backoff(name, count);
+    retry_after.map_or(own, |asked| {
+        asked.min(MAX_RETRY_AFTER).max(own + Duration::from_secs(1))
+    })
+}
+
+/// When the wait after a failure of this name ends. An operator may shorten it, unless the server asked for it.
+fn retry_at(site: &SiteCertificate, failure: &OrderFailure) -> Timestamp {
+    let is_ours = failure.retry_at == failure.at + backoff(&site.host, failure.count);
+    match (site.renew && is_ours, failure.count <= PROMPT_RENEWALS) {
+        (false, _) => failure.retry_at,
+        (true, true) => failure.at,
+        (true, false) => failure.at + RENEWAL_WAIT,
+    }
+}
+
+/// The last failure of this name itself at this server.
+pub(super) fn own_failure<'a>(
+    site: &'a SiteCertificate,
+    directory: &str,
+) -> Option<&'a OrderFailure> {
+    (site.failure.as_ref()).filter(|failure| failure.directory == directory)
+}
+
+/// The failure of the account that this name shows. It has no directory, because it does not make the name wait, and
+/// its count remains that of the name's own failures.
+pub(super) fn account_failure(site: &SiteCertificate) -> Option<&OrderFailure> {
+    own_failure(site, "")
+}
+
+/// The failure that users are shown for a name that this server certifies.
+pub fn failure<'a>(site: &'a SiteCertificate, directory: &str) -> Option<&'a OrderFailure> {
+    own_failure(site, directory).or(account_failure(site))
+}
+
+/// The failures in a row of this name itself.
+pub(super) fn failures(site: &SiteCertificate, directory: &str) -> u32 {
+    failure(site, directory).map_or(0, |failure| failure.count)
+}
+
+/// When the name needs a certificate from this directory, which is empty for the swarm's CA.
+pub fn needed_at(site: &SiteCertificate, directory: &str) -> Timestamp {
+    let is_begun = !directory.is_empty()
+        && (failures(site, directory) > 0 || site.order.iter().any(|it| it.directory == directory));
+    match &site.issued {
+        Some(issued) if issued.directory == directory && !site.renew && !is_begun => {
+            let regular = issued.not_before + lifetime(issued) / 3 * 2;
+            let earliest = site.history.last().map(|at| *at + MIN_RENEWAL_GAP);
+            regular.max(earliest.unwrap_or_default())
+        }
+        _ => Timestamp::default(),
+    }
+}
+
+fn lifetime(issued: &Issued) -> Duration {
+    issued.not_after.since(issued.not_before)
+}
+
+/// When the weekly limit allows the next certificate for this name.
+pub fn weekly_limit_ends(site: &SiteCertificate, directory: &str) -> Timestamp {
+    let mut issued = site.issued.iter();
+    let is_short = issued.any(|it| it.directory == directory && lifetime(it) < SHORT_LIFETIME);
+    let oldest = site.history.iter().rev().nth(MAX_WEEKLY_CERTIFICATES - 1);
+    (oldest.filter(|_| !is_short)).map_or_else(Timestamp::default, |at| *at + WEEK + MINUTE)
+}
+
+/// When this name may next go to the server, as far as its own state tells.
+pub fn due_at(site: &SiteCertificate, directory: &str) -> Timestamp {
+    let retry = own_failure(site, directory).map(|failure| retry_at(site, failure));
+    let allowed = weekly_limit_ends(site, directory).max(retry.unwrap_or_default());
+    needed_at(site, directory).max(allowed)
+}
+
+/// The times of the latest new orders, oldest first.
+#[derive(Clone, Debug, Default)]
+pub struct RecentOrders(Vec<Timestamp>);
+
+impl RecentOrders {
+    /// Those that the state shows. It lacks the failures that preceded a certificate.
+    pub fn of(view: &Store) -> RecentOrders {
+        let mut times = Vec::new();
+        for site in view.site_certificates() {
+            times.extend(&site.history);
+            times.extend(site.order.iter().map(|order| order.begun_at));
+            if let Some(failure) = &site.failure {
+                let mut at = failure.at;
+                for count in (0..failure.count).rev().take(BACKOFF_SECONDS.len()) {
+                    times.push(at);
+                    at = at - backoff(&site.host, count);
+                }
+            }
+        }
+        times.sort();
+        RecentOrders(times.split_off(times.len().saturating_sub(MAX_NEW_ORDERS)))
+    }
+
+    /// When [`MAX_NEW_ORDERS`] allows the next one.
+    pub fn next_at(&self) -> Timestamp {
+        let oldest = self.0.iter().rev().nth(MAX_NEW_ORDERS - 1);
+        oldest.map_or_else(Timestamp::default, |at| *at + ORDER_WINDOW)
+    }
+
+    pub(super) fn add(&mut self, now: Timestamp) {
+        self.0.push(now);
+        if self.0.len() > MAX_NEW_ORDERS {
+            self.0.remove(0);
+        }
+    }
+}

@@ -1,0 +1,349 @@
+//! Decides which certificates of routes are issued, ordered and removed, and when. The manager performs the steps.
+//!
+//! # Invariants
+//!
+//! An order's key is committed before the server is asked, and its URL before a challenge is answered. So only a
+//! committed order can yield a certificate, and the next leader can fetch and use it.
+//!
+//! A certificate is replaced only by another. It is removed only while no route needs it.
+
+mod limits;
+mod sources;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+pub use limits::{MAX_NEW_ORDERS, MAX_WEEKLY_CERTIFICATES, ORDER_WINDOW, RecentOrders};
+pub use limits::{due_at, failure, needed_at, weekly_limit_ends};
+pub use sources::{Pause, Source, WhyInternal, pause, sources};
+pub use steps::{Attempt, Failure, FailureKind, Step, Subject, begun, signed};
+
+use limits::{HOUR, WEEK};
+use model::routing::RoutingSettings;
+use model::site_certificate::{AcmeAccount, CertificateChange, OrderFailure, SiteCertificate};
+use model::{Cluster, Timestamp};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use steps::{MAX_ORDER_AGE, put};
+use store::{Event, Store};
+
+/// The orders that are worked on at a time. Let's Encrypt also limits the requests in a second.
+pub const MAX_ORDERS_AT_ONCE: usize = 4;
+/// The steps at a time that need no server. Their writes share a log entry.
+const MAX_WRITES_AT_ONCE: usize = 32;
+/// The certificates without a route that are kept: some 4 MiB of the state.
+pub const MAX_UNUSED: usize = 1000;
+/// The failures of the account after which its back-off stops growing, at an hour, because all names wait for it.
+const MAX_ACCOUNT_FAILURES: u32 = 4;
+
+/// What a step has learned about the account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AccountNews {
+    /// The server accepts the committed account.
+    Confirmed,
+    /// The server may no longer accept the account with this URL.
+    Doubted(String),
+    /// It could not be created or updated with these settings.
+    Failed(Box<RoutingSettings>, Failure),
+}
+
+/// What to do now.
+#[derive(Debug, Default)]
+pub struct NextSteps {
+    /// The steps to start. Each must be followed by [`Issuance::done`].
+    pub steps: Vec<(Subject, Step)>,
+    /// When to ask again, unless a step ends or an event [`matters`] before.
+    pub wake: Option<Timestamp>,
+}
+
+/// What one leader remembers beyond the state.
+#[derive(Debug)]
+pub struct Issuance {
+    /// The steps in progress, each with whether it works on an order.
+    running: BTreeMap<Subject, bool>,
+    recent: RecentOrders,
+    /// The last failure of the account, which holds only for these settings.
+    account_failure: Option<(RoutingSettings, OrderFailure)>,
+    /// The URL of an account that must be checked before it is used again.
+    doubted: Option<String>,
+}
+
+/// The state of one call of [`Issuance::next`].
+struct Pass<'a> {
+    cluster: &'a Cluster,
+    now: Timestamp,
+    running: &'a mut BTreeMap<Subject, bool>,
+    next: NextSteps,
+}
+
+impl Pass<'_> {
+    /// Whether `at` has come. If not, it is a time to wake up.
+    fn is_due(&mut self, at: Timestamp) -> bool {
+        if at > self.now {
+            self.next.wake = Some(self.next.wake.map_or(at, |wake| wake.min(at)));
+        }
+        at <= self.now
+    }
+
+    /// Starts a step unless its subject has one or too many run. Returns whether it did.
+    fn start(&mut self, subject: Subject, is_order: bool, step: impl FnOnce() -> Step) -> bool {
+        let limit = match is_order {
+            true => MAX_ORDERS_AT_ONCE,
+            false => MAX_WRITES_AT_ONCE,
+        };
+        let alike = self.running.values().filter(|it| **it == is_order).count();
+        let starts = alike < limit && !self.running.contains_key(&subject);
+        if starts {
+            self.running.insert(subject.clone(), is_order);
+            self.next.steps.push((subject, step()));
+        }
+        starts
+    }
+
+    fn set_failure(&mut self, site: &SiteCertificate, failure: Option<OrderFailure>) {
+        if site.failure != failure {
+            self.start(Subject::Host(site.host.clone()), false, || {
+                let site = site.clone();
+                Step::Write(put(SiteCertificate { failure, ..site }))
+            });
+        }
+    }
+}
+
+impl Issuance {
+    /// For a new leader, whose state has all committed entries.
+    pub fn new(view: &Store) -> Issuance {
+        let account_failure = view.cluster().and_then(|cluster| {
+            let shown = (view.site_certificates()).filter_map(|it| limits::account_failure(it));
+            let mut last = shown.max_by_key(|failure| failure.at)?.clone();
+            last.count = 1;
+            // Settings that were written later have not been tried.
+            (last.at > cluster.meta.updated_at).then(|| (cluster.spec.routing.clone(), last))
+        });
+        Issuance {
+            running: BTreeMap::new(),
+            recent: RecentOrders::of(view),
+            account_failure,
+            doubted: None,
+        }
+    }
+
+    /// The steps to start now, and when to ask again.
+    pub fn next(&mut self, view: &Store, now: Timestamp) -> NextSteps {
+        let Some(cluster) = view.cluster() else {
+            return NextSteps::default();
+        };
+        let mut running = std::mem::take(&mut self.running);
+        let mut pass = Pass {
+            cluster,
+            now,
+            running: &mut running,
+            next: NextSteps::default(),
+        };
+        let sources = sources(view);
+        let mut ordered = Vec::new();
+        for (host, source) in &sources {
+            let site = match view.site_certificate(host) {
+                Some(site) => Cow::Borrowed(&**site),
+                None => Cow::Owned(SiteCertificate {
+                    host: (*host).to_owned(),
+                    ..SiteCertificate::default()
+                }),
+            };
+            match source {
+                Source::Secret(_) => {}
+                Source::Internal(_) => sign(&mut pass, &site),
+                Source::Acme(_) => ordered.push(site),
+            }
+        }
+        let pause = pause(view);
+        if let Some(directory) = cluster.spec.routing.acme()
+            && pause.is_none()
+            && !ordered.is_empty()
+        {
+            match self.account(&mut pass, directory) {
+                Some(account) => self.order(&mut pass, account, &ordered),
+                None => self.show_account_failure(&mut pass, directory, &ordered),
+            }
+        }
+        // Nodes may yet report services that the backup lacks.
+        if crate::recovery::wait_until(view).is_none() {
+            remove_unused(&mut pass, view, &sources);
+        }
+        let next = pass.next;
+        self.running = running;
+        next
+    }
+
+    /// Notes the end of a step, whose write is applied or has failed.
+    pub fn done(&mut self, subject: &Subject, news: Option<AccountNews>, now: Timestamp) {
+        self.running.remove(subject);
+        match news {
+            None => {}
+            Some(AccountNews::Confirmed) => self.doubted = None,
+            Some(AccountNews::Doubted(url)) => self.doubted = Some(url),
+            Some(AccountNews::Failed(settings, failure)) => {
+                let earlier = self.account_failure.take().filter(|it| it.0 == *settings);
+                let count = earlier.map_or(1, |it| MAX_ACCOUNT_FAILURES.min(it.1.count + 1));
+                let failure = OrderFailure {
+                    count,
+                    at: now,
+                    retry_at: now + limits::wait(&settings.acme_email, count, failure.retry_after),
+                    directory: String::new(),
+                    reason: failure.shown(),
+                };
+                self.account_failure = Some((*settings, failure));
+            }
+        }
+    }
+
+    /// The account, if it is ready for orders. Otherwise starts its registration when that is due.
+    fn account<'a>(&mut self, pass: &mut Pass<'a>, directory: &str) -> Option<&'a AcmeAccount> {
+        let cluster = pass.cluster;
+        let settings = &cluster.spec.routing;
+        let known = (cluster.routing.account.as_ref()).filter(|it| it.directory == directory);
+        let ready = known
+            .filter(|it| it.email == settings.acme_email && self.doubted.as_ref() != Some(&it.url));
+        (self.account_failure).take_if(|(tried, _)| ready.is_some() || tried != settings);
+        let retry_at = self.account_failure.as_ref().map(|it| it.1.retry_at);
+        if ready.is_none() && pass.is_due(retry_at.unwrap_or_default()) {
+            pass.start(Subject::Account, false, || Step::Register {
+                settings: settings.clone(),
+                known: known.cloned(),
+            });
+        }
+        ready
+    }
+
+    fn show_account_failure(
+        &self,
+        pass: &mut Pass<'_>,
+        directory: &str,
+        sites: &[Cow<'_, SiteCertificate>],
+    ) {
+        let Some((_, failure)) = &self.account_failure else {
+            return;
+        };
+        for site in sites {
+            // A name that waits after a failure of its own must not lose that wait.
+            if limits::own_failure(site, directory).is_none_or(|own| pass.is_due(own.retry_at)) {
+                let mut shown = failure.clone();
+                shown.count = limits::failures(site, directory);
+                pass.set_failure(site, Some(shown));
+            }
+        }
+    }
+
+    /// Continues open orders, and then begins those that have been due for longest.
+    fn order(
+        &mut self,
+        pass: &mut Pass<'_>,
+        account: &AcmeAccount,
+        sites: &[Cow<'_, SiteCertificate>],
+    ) {
+        let directory = &account.directory;
+        let mut due = Vec::new();
+        for site in sites {
+            if limits::account_failure(site).is_some_and(|it| it.count == 0) {
+                pass.set_failure(site, None);
+            }
+            let order = site.order.as_ref().filter(|it| it.directory == *directory);
+            let at = due_at(site, directory);
+            if pass.is_due(at) {
+                due.push((order, at, &**site));
+            }
+        }
+        due.sort_by_key(|(order, at, _)| (order.is_none(), *at));
+        let cluster = pass.cluster;
+        for (order, _, site) in due {
+            let is_placed = order.is_some_and(|it| !it.url.is_empty());
+            if !is_placed && !pass.is_due(self.recent.next_at()) {
+                continue;
+            }
+            let started = pass.start(Subject::Host(site.host.clone()), true, || {
+                let Some(order) = order else {
+                    let (site, directory) = (Box::new(site.clone()), directory.clone());
+                    return Step::Begin { site, directory };
+                };
+                let attempt = Box::new(Attempt {
+                    host: site.host.clone(),
+                    order: order.clone(),
+                    account: account.clone(),
+                    roots_pem: cluster.spec.routing.acme_ca.clone(),
+                    is_requested: site.renew,
+                });
+                match is_placed {
+                    true => Step::Finish(attempt),
+                    false => Step::Place(attempt),
+                }
+            });
+            if started && order.is_some() && !is_placed {
+                self.recent.add(pass.now);
+            }
+        }
+    }
+}
+
+fn sign(pass: &mut Pass<'_>, site: &SiteCertificate) {
+    if pass.cluster.routing.ca.is_none() {
+        pass.start(Subject::Ca, false, || Step::CreateCa);
+    } else if pass.is_due(needed_at(site, "")) {
+        let subject = Subject::Host(site.host.clone());
+        pass.start(subject, false, || Step::Sign(Box::new(site.clone())));
+    }
+}
+
+/// Removes the objects that no route needs, once they have nothing to serve and no limit to remember.
+fn remove_unused(pass: &mut Pass<'_>, view: &Store, sources: &BTreeMap<&str, Source<'_>>) {
+    let mut unused = Vec::new();
+    for site in view.site_certificates() {
+        if matches!(
+            sources.get(site.host.as_str()),
+            None | Some(Source::Secret(_))
+        ) {
+            let ends = [
+                site.issued.as_ref().map(|it| it.not_after),
+                site.order.as_ref().map(|it| it.begun_at + MAX_ORDER_AGE),
+                site.failure.as_ref().map(|it| it.retry_at + HOUR),
+                site.history.last().map(|at| *at + WEEK),
+            ];
+            let is_ordered = site.issued.iter().any(|it| !it.directory.is_empty());
+            let until = ends.into_iter().flatten().max().unwrap_or_default();
+            unused.push((is_ordered, until, site));
+        }
+    }
+    // Internal certificates go first, because they cost nothing to replace.
+    unused.sort_by_key(|(is_ordered, until, _)| (*is_ordered, *until));
+    let surplus = unused.len().saturating_sub(MAX_UNUSED);
+    for (position, (_, until, site)) in unused.into_iter().enumerate() {
+        if position < surplus || pass.is_due(until) {
+            pass.start(Subject::Host(site.host.clone()), false, || {
+                let (expected, host) = (site.meta.changed, site.host.clone());
+                Step::Write(CertificateChange::Remove { expected, host })
+            });
+        }
+    }
+}
+
+/// Whether an event can change the result of [`Issuance::next`].
+pub fn matters(event: &Event) -> bool {
+    match event {
+        Event::SiteCertificate(_) => true,
+        Event::Service(changed) => {
+            let [old, new] = [&changed.old, &changed.new]
+                .map(|it| it.as_ref().map_or(&[][..], |it| &it.serving_spec().routes));
+            old != new
+        }
+        Event::Cluster(changed) => {
+            let [old, new] = [&changed.old, &changed.new].map(|cluster| {
+                let cluster = cluster.as_ref()?;
+                let recovers = (cluster.backups.recovery.iter()).any(|it| !it.awaited.is_empty());
+                let state = &cluster.routing;
+                let state = (&state.account, &state.ca, state.suspended);
+                Some((&cluster.spec.routing, state, recovers))
+            });
+            old != new
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,199 @@
+//! Gets the certificates of routes while this manager leads. [`leader::certificates`] decides the steps.
+
+mod acme;
+mod status;
+#[cfg(test)]
+mod tests;
+mod transport;
+
+pub(crate) use status::Statuses;
+
+use crate::clock::wall;
+use crate::control::LocalControl;
+use acme::{Server, with_server};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use leader::certificates::{
+    self as decide, AccountNews, Attempt, Failure, FailureKind, Issuance, Step, Subject,
+};
+use model::actor::Actor;
+use model::change::RequestId;
+use model::control::{ControlError, Write, WriteRequest};
+use model::routing::{RoutingSettings, RoutingWrite};
+use model::site_certificate::{AcmeAccount, CertificateChange, PrivateKey};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+/// How long an order waits for the routers. One whose node has failed stops counting well before.
+const ROUTERS_WAIT: Duration = Duration::from_secs(30);
+/// The pause after a step that could not record its result, which would otherwise be repeated at once.
+const ERROR_PAUSE: Duration = Duration::from_secs(10);
+/// The pause before a leader asks again whether its state is complete.
+const BARRIER_PAUSE: Duration = Duration::from_secs(1);
+/// The longest sleep until a wake-up time. Timers miss steps of the wall clock, by which certificates expire.
+const MAX_SLEEP: Duration = Duration::from_secs(3600);
+
+type StepError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Runs until the manager stops. A loss of leadership cancels all steps.
+pub(crate) async fn maintain(here: LocalControl) {
+    let mut leadership = here.raft.leadership();
+    loop {
+        let leading = leadership.wait_for(|it| it.is_leader).await;
+        let Ok(term) = leading.map(|it| it.term) else {
+            return;
+        };
+        tokio::select! {
+            () = lead(&here) => return,
+            _ = leadership.wait_for(|it| !it.is_leader || it.term != term) => {}
+        }
+        if leadership.has_changed().is_err() {
+            return;
+        }
+    }
+}
+
+async fn lead(here: &LocalControl) {
+    // Otherwise an order of the last leader might not be applied yet.
+    while here.raft.read_barrier().await.is_err() {
+        sleep(BARRIER_PAUSE).await;
+    }
+    let mut events = here.machine.events();
+    let mut issuance = Issuance::new(&here.machine.view());
+    let mut running = FuturesUnordered::new();
+    loop {
+        let now = wall();
+        let next = issuance.next(&here.machine.view(), now);
+        let steps = next.steps.into_iter();
+        running.extend(steps.map(|(subject, step)| run(here, subject, step).boxed()));
+        let wake = (next.wake).map(|at| Instant::now() + at.since(now).min(MAX_SLEEP));
+        loop {
+            tokio::select! {
+                Some((subject, news)) = running.next() => break issuance.done(&subject, news, wall()),
+                () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => break,
+                batch = events.recv() => match batch {
+                    Ok(batch) if !batch.events.iter().any(decide::matters) => {}
+                    Ok(_) | Err(RecvError::Lagged(_)) => break,
+                    Err(RecvError::Closed) => return,
+                },
+            }
+        }
+        // One pass serves all that has happened by now.
+        while let Some(Some((subject, news))) = running.next().now_or_never() {
+            issuance.done(&subject, news, wall());
+        }
+        events = events.resubscribe();
+    }
+}
+
+async fn run(here: &LocalControl, subject: Subject, step: Step) -> (Subject, Option<AccountNews>) {
+    let news = perform(here, step).await;
+    if let Err(error) = &news
+        && !matches!(error.downcast_ref(), Some(ControlError::OutOfSequence))
+    {
+        tracing::warn!(?subject, %error, "a step for the certificates of routes is postponed");
+        sleep(ERROR_PAUSE).await;
+    }
+    (subject, news.unwrap_or_default())
+}
+
+async fn perform(here: &LocalControl, step: Step) -> Result<Option<AccountNews>, StepError> {
+    let change = match step {
+        Step::Write(change) => Some(change),
+        Step::CreateCa => Some(CertificateChange::CreateCa(pki::sites::create_ca()?)),
+        Step::Sign(site) => {
+            let ca = (here.machine.view().cluster()).and_then(|it| it.routing.ca.clone());
+            let issued = pki::sites::issue(&ca.ok_or("the CA for routes is missing")?, &site.host)?;
+            Some(decide::signed(*site, issued))
+        }
+        Step::Register { settings, known } => return register(here, settings, known).await,
+        Step::Begin { site, directory } => {
+            let key = PrivateKey(pki::new_key()?);
+            Some(decide::begun(*site, directory, key, wall()))
+        }
+        Step::Place(attempt) => {
+            let place = |server: Server| server.place(&attempt);
+            match with_server(&attempt.order.directory, &attempt.roots_pem, place).await {
+                Ok(url) => attempt.placed(&here.machine.view(), url),
+                Err(failure) => return fail(here, &attempt, &failure).await,
+            }
+        }
+        Step::Finish(attempt) => {
+            let ready = routers_ready(here, &attempt);
+            let finish = |server: Server| server.finish(&attempt, ready);
+            match with_server(&attempt.order.directory, &attempt.roots_pem, finish).await {
+                Ok(issued) => {
+                    tracing::info!(host = attempt.host, "the ACME server issued a certificate");
+                    attempt.issued(&here.machine.view(), issued, wall())
+                }
+                Err(failure) => return fail(here, &attempt, &failure).await,
+            }
+        }
+    };
+    write(here, change).await?;
+    Ok(None)
+}
+
+async fn register(
+    here: &LocalControl,
+    settings: RoutingSettings,
+    known: Option<AcmeAccount>,
+) -> Result<Option<AccountNews>, StepError> {
+    let directory = settings.acme().ok_or("ACME is off")?;
+    let register = |server: Server| server.register(&settings.acme_email, known);
+    match with_server(directory, &settings.acme_ca, register).await {
+        Ok(account) => {
+            write(here, Some(CertificateChange::SetAccount(account))).await?;
+            Ok(Some(AccountNews::Confirmed))
+        }
+        Err(mut failure) => {
+            failure
+                .reason
+                .insert_str(0, "cannot register the swarm's ACME account: ");
+            tracing::warn!(reason = failure.shown(), "no certificate can be ordered");
+            Ok(Some(AccountNews::Failed(Box::new(settings), failure)))
+        }
+    }
+}
+
+async fn fail(
+    here: &LocalControl,
+    attempt: &Attempt,
+    failure: &Failure,
+) -> Result<Option<AccountNews>, StepError> {
+    let (host, reason) = (&attempt.host, failure.shown());
+    tracing::warn!(host, reason, "the order of a certificate failed");
+    let change = attempt.failed(&here.machine.view(), failure, wall());
+    write(here, change).await?;
+    Ok(attempt.doubts(failure))
+}
+
+/// Waits until every router answers the attempt's challenge, because the server may ask any of them.
+async fn routers_ready(here: &LocalControl, attempt: &Attempt) -> Result<(), Failure> {
+    let index = here.machine.view().index();
+    let mut followed = here.driver.routers_follow();
+    let reached = followed.wait_for(|at| *at >= index).map(|it| it.is_ok());
+    let reason = if timeout(ROUTERS_WAIT, reached).await != Ok(true) {
+        "not all routers have confirmed the route, so its validation could fail: run `starling swarm doctor`"
+    } else if !attempt.is_wanted(&here.machine.view()) {
+        "the route or the ACME settings changed during the order"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(FailureKind::Transient, reason))
+}
+
+async fn write(here: &LocalControl, change: Option<CertificateChange>) -> Result<(), ControlError> {
+    let Some(change) = change else {
+        return Ok(());
+    };
+    let request = WriteRequest {
+        id: RequestId(u128::from_ne_bytes(pki::random::bytes())),
+        actor: Arc::new(Actor::root()),
+        write: Write::Routing(Box::new(RoutingWrite::Certificate(change))),
+        retry_after: None,
+    };
+    here.driver.write(request).await.map(drop)
+}

@@ -1,0 +1,166 @@
+//! What users are told about the certificates of routes.
+
+use leader::certificates::{self as decide, Pause, RecentOrders, Source, WhyInternal};
+use model::route::{Route, RouteSecret};
+use model::site_certificate::{CertificateSource, CertificateStatus, SiteCertificate};
+use model::{SecretOrConfigId, Timestamp};
+use pki::sites::{Bundle, UnusableBundle};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use store::Store;
+
+/// How many days before its end a certificate in a secret is a problem, because nothing renews it.
+const WARNING_DAYS: u64 = 14;
+
+/// The statuses of certificates in one state and at one time.
+pub(crate) struct Statuses<'a> {
+    view: &'a Store,
+    now: Timestamp,
+    sources: BTreeMap<&'a str, Source<'a>>,
+    next_order: Timestamp,
+    /// Many routes may share the secret of a wildcard.
+    bundles: RefCell<BTreeMap<&'a SecretOrConfigId, Result<Bundle, UnusableBundle>>>,
+}
+
+impl<'a> Statuses<'a> {
+    pub(crate) fn new(view: &'a Store, now: Timestamp) -> Statuses<'a> {
+        Statuses {
+            view,
+            now,
+            sources: decide::sources(view),
+            next_order: RecentOrders::of(view).next_at(),
+            bundles: RefCell::default(),
+        }
+    }
+
+    /// The status of a route in force; none for plain HTTP. A first certificate that is on its way has no problem.
+    pub(crate) fn of(&self, route: &Route) -> Option<CertificateStatus> {
+        let host = route.host.as_str();
+        let source = *self.sources.get(host).filter(|_| route.https)?;
+        let none = SiteCertificate::default();
+        let site = self.view.site_certificate(host).map_or(&none, |it| it);
+        let (source, problem, retry_at) = match source {
+            Source::Secret(secret) => {
+                return Some(self.of_secret(host, route.cert.as_ref().unwrap_or(secret)));
+            }
+            Source::Internal(why) => (CertificateSource::Internal, untrusted(why).into(), None),
+            Source::Acme(directory) => {
+                let (problem, retry_at) = self.delay(site, directory).unwrap_or_default();
+                (CertificateSource::Acme, problem, retry_at)
+            }
+        };
+        let not_after = site.issued.as_ref().map(|it| it.not_after);
+        let is_expired = not_after.is_some_and(|end| end <= self.now);
+        let problem = match (is_expired, problem.is_empty()) {
+            (true, true) => "the certificate has expired, and is being renewed".into(),
+            (true, false) => format!("the certificate has expired; {problem}"),
+            (false, _) => problem,
+        };
+        Some(CertificateStatus {
+            source,
+            not_after,
+            problem,
+            retry_at,
+        })
+    }
+
+    /// Why a name does not get the certificate that it needs from an ACME server, and until when.
+    fn delay(
+        &self,
+        site: &SiteCertificate,
+        directory: &str,
+    ) -> Option<(String, Option<Timestamp>)> {
+        let failure = decide::failure(site, directory);
+        if failure.is_none() && decide::needed_at(site, directory) > self.now {
+            return None;
+        }
+        if let Some(pause) = decide::pause(self.view) {
+            let problem = match pause {
+                Pause::Suspended => {
+                    "this swarm is a clone, and orders no certificate until you run `starling route resume`"
+                }
+                Pause::Recovering => {
+                    "no certificate is ordered while the restored swarm waits for its nodes"
+                }
+            };
+            return Some((problem.into(), None));
+        }
+        let is_placed = site.order.iter().any(|order| !order.url.is_empty());
+        let turn = Some(self.next_order).filter(|_| !is_placed);
+        let due = decide::due_at(site, directory).max(turn.unwrap_or_default());
+        let problem = match failure {
+            Some(failure) => {
+                let of_account = Some(failure.retry_at).filter(|_| failure.directory != directory);
+                let at = due.max(of_account.unwrap_or_default());
+                return Some((failure.reason.clone(), Some(at)));
+            }
+            None if decide::weekly_limit_ends(site, directory) > self.now => format!(
+                "the name has had {} certificates in a week, which is the limit of Let's Encrypt: the next is ordered when that allows",
+                decide::MAX_WEEKLY_CERTIFICATES
+            ),
+            None if due > self.now => format!(
+                "the swarm has begun {} orders in {} hours, which is near the limit of Let's Encrypt: the name waits for its turn",
+                decide::MAX_NEW_ORDERS,
+                decide::ORDER_WINDOW.as_secs() / 3600
+            ),
+            None => return None,
+        };
+        Some((problem, Some(due)))
+    }
+
+    fn of_secret(&self, host: &str, secret: &RouteSecret) -> CertificateStatus {
+        let found = (secret.id.as_ref()).and_then(|id| self.view.secret_or_config(id));
+        let mut bundles = self.bundles.borrow_mut();
+        let bundle = found.map(|found| {
+            let data = &found.spec.data.0;
+            &*(bundles.entry(&found.id)).or_insert_with(|| Bundle::read(data, data))
+        });
+        let (not_after, fault) = match bundle {
+            None => (None, Some("does not exist".into())),
+            Some(Err(why)) => (None, Some(format!("cannot be used, because {why}"))),
+            Some(Ok(bundle)) if !bundle.covers(host) => (
+                None,
+                Some(format!("has a certificate that does not cover {host}")),
+            ),
+            Some(Ok(bundle)) => (Some(bundle.not_after), untimely(bundle, self.now)),
+        };
+        let problem = fault.map(|fault| {
+            format!(
+                "secret {} {fault}: create a secret with a valid chain and its key in PEM, and name it in cert=SECRET",
+                secret.name
+            )
+        });
+        CertificateStatus {
+            source: CertificateSource::Secret,
+            not_after,
+            problem: problem.unwrap_or_default(),
+            retry_at: None,
+        }
+    }
+}
+
+fn untimely(bundle: &Bundle, now: Timestamp) -> Option<String> {
+    let fault = if bundle.not_after <= now {
+        "has expired".into()
+    } else if bundle.not_before > now {
+        "is not valid yet".into()
+    } else if bundle.not_after.since(now) <= Duration::from_secs(WARNING_DAYS * 24 * 3600) {
+        format!("expires within {WARNING_DAYS} days")
+    } else {
+        return None;
+    };
+    Some(format!("has a certificate that {fault}"))
+}
+
+fn untrusted(why: WhyInternal) -> &'static str {
+    match why {
+        WhyInternal::Intended => "",
+        WhyInternal::Wildcard => {
+            "browsers do not trust the swarm's own CA, and a wildcard cannot be validated over HTTP: give the route a certificate with cert=SECRET"
+        }
+        WhyInternal::AcmeOff => {
+            "browsers do not trust the swarm's own CA, and ACME is off: run `starling swarm update --acme-email ADDRESS`"
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Tests of the client and of statuses.
+
+mod client;
+mod statuses;

@@ -1,0 +1,134 @@
+//! HTTPS to an ACME server, with limits on every answer. Like the registry client, it follows `HTTPS_PROXY` and
+//! `NO_PROXY`.
+
+use crate::clock::wall;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{Method, Request, Response, StatusCode, Uri};
+use http_body_util::BodyExt;
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use notation::error::with_causes;
+use reqwest::{Certificate, Client, redirect};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+/// The time for one request with its answer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The bytes of an answer. The largest is a chain of some 4 KiB, which is stored and sent to every router.
+const MAX_ANSWER_BYTES: usize = 32 << 10;
+
+/// What the latest answer said besides its body. `instant-acme` does not pass that on with its errors.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LastAnswer {
+    pub(super) status: StatusCode,
+    pub(super) retry_after: Option<Duration>,
+}
+
+/// The connection for one step, which sends one request at a time. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Transport {
+    client: Client,
+    last: Arc<Mutex<LastAnswer>>,
+}
+
+impl Transport {
+    /// Trusts the host's roots and those in `roots_pem`. It blocks, because it reads the former.
+    pub(super) fn new(directory: &str, roots_pem: &str) -> Result<Transport, String> {
+        // `instant-acme` panics on an invalid one.
+        let uri: Uri = directory
+            .parse()
+            .map_err(|_| "the directory is not a valid URL: correct --acme-directory")?;
+        // An error means that a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let roots = Certificate::from_pem_bundle(roots_pem.replace('\u{feff}', "").as_bytes());
+        let roots = roots.map_err(|_| "the server's CA is damaged: correct --acme-ca")?;
+        let mut builder = Client::builder()
+            .https_only(true)
+            .redirect(redirect::Policy::none())
+            .timeout(REQUEST_TIMEOUT)
+            .tls_certs_merge(roots);
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        if host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback()) {
+            // A proxy would connect to its own loopback address.
+            builder = builder.no_proxy();
+        }
+        let client = builder.build().map_err(|error| {
+            let why = with_causes(&error);
+            format!("cannot set up TLS ({why}): check --acme-ca, and that the leader has the package ca-certificates")
+        })?;
+        let last = Arc::default();
+        Ok(Transport { client, last })
+    }
+
+    pub(super) fn last(&self) -> LastAnswer {
+        *isolation::lock(&self.last)
+    }
+
+    async fn send(&self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, String> {
+        *isolation::lock(&self.last) = LastAnswer::default();
+        let (head, body) = request.into_parts();
+        let Ok(body) = body.collect().await;
+        let is_post = head.method == Method::POST;
+        let request = self.client.request(head.method, head.uri.to_string());
+        let request = request.headers(head.headers).body(body.to_bytes());
+        let broken = |error: reqwest::Error| {
+            let why = with_causes(&error);
+            format!(
+                "{why}; check that the leader can reach the server, and give a private one's root with --acme-ca"
+            )
+        };
+        let mut answer = request.send().await.map_err(broken)?;
+        let (status, mut headers) = (answer.status(), std::mem::take(answer.headers_mut()));
+        // `instant-acme` must not see it, because it panics on a huge value.
+        let retry_after = headers.remove(RETRY_AFTER);
+        let retry_after = retry_after.and_then(|it| parse_retry_after(it.to_str().ok()?));
+        *isolation::lock(&self.last) = LastAnswer {
+            status,
+            retry_after,
+        };
+        let kind = headers.get(CONTENT_TYPE).map(|it| it.as_bytes());
+        let is_problem = kind.is_some_and(|it| it.starts_with(b"application/problem+json"));
+        if !(status.is_success() || (is_post && is_problem)) {
+            return Err(format!("{} answered {status}", head.uri));
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = answer.chunk().await.map_err(broken)? {
+            if body.len() + chunk.len() > MAX_ANSWER_BYTES {
+                let uri = head.uri;
+                return Err(format!(
+                    "{uri} answered with more than {MAX_ANSWER_BYTES} bytes"
+                ));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let (mut parts, ()) = Response::new(()).into_parts();
+        (parts.status, parts.headers) = (status, headers);
+        let body = Box::new(Bytes::from(body));
+        Ok(BytesResponse { parts, body })
+    }
+}
+
+impl HttpClient for Transport {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let transport = self.clone();
+        Box::pin(async move {
+            let answer = transport.send(request).await;
+            answer.map_err(|why| Error::Other(why.into()))
+        })
+    }
+}
+
+/// Reads seconds or a date.
+pub(super) fn parse_retry_after(text: &str) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let at = httpdate::parse_http_date(text).ok()?;
+    let at = model::Timestamp::default() + at.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    Some(at.since(wall()))
+}
