@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The costs that bcrypt defines.
-const BCRYPT_COSTS: RangeInclusive<u8> = 4..=31;
+/// The costs of bcrypt that routers accept. At 14 one check takes about a second, and anybody can request one.
+const BCRYPT_COSTS: RangeInclusive<u8> = 4..=14;
 /// The characters of a bcrypt hash after its cost: the salt and the digest.
 const BCRYPT_CHARS: usize = 53;
 
@@ -120,7 +120,10 @@ fn users(text: &str) -> Result<(), String> {
         false => lines
             .find(|(_, line)| !is_user(line))
             .map(|(number, _): (usize, _)| {
-                format!("line {number} is not USER:HASH with a bcrypt hash")
+                let (least, most) = BCRYPT_COSTS.into_inner();
+                format!(
+                    "line {number} is not USER:HASH with a bcrypt hash of cost {least} to {most}"
+                )
             }),
     };
     why.map_or(Ok(()), |why| {

@@ -297,6 +297,7 @@ fn secrets_are_resolved_checked_and_kept() {
             format!("{user}\nbob:$apr1$hidden"),
             "line 2 is not",
         ),
+        ("slow", "auth", user.replace("$05$", "$15$"), "cost 4 to 14"),
         ("empty", "auth", "# hidden\n".to_owned(), "no user"),
     ] {
         secret(&mut h, name, &data);
