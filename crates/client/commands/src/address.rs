@@ -22,7 +22,7 @@ The nodes must share a link. In a cloud, name a job with --on-move that tells th
 
 Examples:
   starling address add 192.0.2.10/24
-  starling address add 2001:db8::10/64 --interface eth1 --constraint node.labels.edge==true
+  starling address add 2001:db8::10/64 --interface eth1
   starling address add 203.0.113.7/32 --on-move assign-address";
 
 const LAYOUT: Layout = Layout {

@@ -13,7 +13,7 @@ pub const HELP: &str = "\
 A route sends the HTTP requests for a host name and path to a service. Every node serves it on ports 80 and 443.
 
 Examples:
-  starling service create --name shop --route https://shop.example.com,port=8000 shop:1
+  starling service create --route https://shop.example.com,port=8000 shop:1
   starling swarm update --acme-email admin@example.com
   starling route ls";
 

@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Default, Args)]
 #[command(
     override_usage = "starling service create [OPTIONS] IMAGE [COMMAND] [ARG...]",
-    after_help = "Examples:\n  starling service create --name web --replicas 3 nginx:1.27\n  starling service create --name shop --route https://shop.example.com,port=8000 shop:1\n  starling service create --name worker --limit-memory 256M \\\n    --constraint node.labels.disk==ssd busybox:1 sh -c 'sleep 1d'\n  starling service create --name agent --network host \\\n    --mount type=bind,source=/proc,target=/host/proc,readonly agent:2"
+    after_help = "Examples:\n  starling service create --name web --replicas 3 nginx:1.27\n  starling service create --route https://shop.example.com,port=8000 shop:1\n  starling service create --name worker --limit-memory 256M \\\n    --constraint node.labels.disk==ssd busybox:1 sh -c 'sleep 1d'\n  starling service create --name agent --network host \\\n    --mount type=bind,source=/proc,target=/host/proc,readonly agent:2"
 )]
 pub struct CreateArgs {
     /// Service name (default: a generated name)
