@@ -32,6 +32,7 @@ mod supervisor_dirs;
 mod sys;
 pub mod systemd;
 pub mod tuning;
+mod unprivileged;
 
 pub use cgroup::support::Support;
 pub use cgroup::{
@@ -55,3 +56,4 @@ pub use stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, Sto
 pub use storage::overlay_obstacle;
 pub use supervisor::supervisor_main;
 pub use supervisor_dirs::SHUTDOWN_MARK;
+pub use unprivileged::drop_privileges;

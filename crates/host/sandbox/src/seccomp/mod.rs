@@ -9,6 +9,7 @@ mod interpreter;
 mod names;
 mod profile;
 mod rules;
+pub(crate) mod server;
 mod syscall_tables;
 
 use std::cell::RefCell;
