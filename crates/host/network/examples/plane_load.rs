@@ -225,6 +225,7 @@ fn service(number: u32) -> Fact {
         mode: EndpointMode::Vip,
         addresses: vec![address(1, number)],
         ports: Vec::new(),
+        routed_ports: Vec::new(),
     }))
 }
 

@@ -1,5 +1,6 @@
 //! Queries the kernel for interfaces and addresses.
 
+use crate::kernel::is_leased;
 use futures_util::TryStreamExt;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
 use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
@@ -51,7 +52,8 @@ pub async fn interfaces() -> Result<Vec<Interface>, NetlinkError> {
     connection.abort();
     let (links, addresses) = answers.map_err(NetlinkError::Request)?;
     let mut interfaces: BTreeMap<u32, Interface> = links.into_iter().filter_map(link).collect();
-    for message in addresses {
+    // A floating address is not this host's for long, so the node must not listen on it or advertise it.
+    for message in addresses.into_iter().filter(|message| !is_leased(message)) {
         let Some(interface) = interfaces.get_mut(&message.header.index) else {
             continue;
         };

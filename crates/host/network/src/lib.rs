@@ -24,12 +24,16 @@
 //!
 //! The host is not on any overlay network. Overlay bridges and the ports of Starling's bridges are in one device group.
 //! The host's nftables table lets no traffic from that group into the host's own stack.
+//!
+//! The router reaches tasks through the host endpoint on the ingress network, and nothing else ([`RouterRules`]). A task
+//! accepts connections to its routed ports only from host endpoints.
 
 mod address;
 mod bag;
 pub mod dns;
 pub mod doctor;
 mod firewall;
+pub mod floating;
 mod holder;
 mod interfaces;
 mod kernel;
@@ -38,6 +42,7 @@ mod names;
 mod netlink;
 pub mod nft;
 mod plane;
+mod router_rules;
 mod secure;
 mod shards;
 
@@ -52,4 +57,5 @@ pub use kernel::KernelError;
 pub use kernel::sysctl::has_v6 as has_ipv6;
 pub use names::use_linked_services_only;
 pub use plane::{DataPlane, Diagnostics, HostAccess, Joining, PlaneError, Settings};
+pub use router_rules::RouterRules;
 pub use shards::Shards;

@@ -17,6 +17,7 @@ mod host;
 mod isolation;
 mod local;
 mod published;
+mod router;
 mod spread;
 mod table;
 #[cfg(test)]
@@ -34,8 +35,10 @@ pub(crate) use local::{Bridge, Forward, LocalRules};
 use model::network::Protocol;
 use nix::errno::Errno;
 use published::Ports;
+pub(crate) use router::confine_router;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::{fmt, io};
 use table::Table;
 
@@ -43,6 +46,8 @@ use table::Table;
 pub(crate) const TABLE: &str = "starling";
 /// The name of the table for local networks, which change independently of the cluster's.
 pub(crate) const LOCAL_TABLE: &str = "starling-local";
+/// The name of the table that confines the router, which must not depend on the others.
+pub(crate) const ROUTER_TABLE: &str = "starling-router";
 
 /// The priority of destination NAT: after conntrack, before filters.
 const DESTINATION_NAT: i32 = -100;
@@ -75,8 +80,12 @@ pub struct ContainerRules {
 pub struct Ingress {
     /// Its name.
     pub device: String,
-    /// The only ports reachable through the device: the targets of published ports.
+    /// The ports that any source can reach through the device: the targets of published ports.
     pub targets: BTreeSet<(Protocol, u16)>,
+    /// The TCP ports of routes, which only `hosts` can reach.
+    pub routed: BTreeSet<u16>,
+    /// The addresses of all host endpoints.
+    pub hosts: Arc<BTreeSet<IpAddr>>,
 }
 
 /// The return route through a container's gateway.

@@ -38,6 +38,7 @@ pub(crate) use guard::next_patrol;
 pub(crate) use host::{LEAST_OF_TUNNELS, Tunnels, inner_mtu, prepare as prepare_host};
 use ipnet::Ipv4Net;
 use model::network::{Attachment, Facts, Port, TunnelKey};
+use model::routing::Egress;
 use model::{NetworkId, NodeId, TaskId};
 pub(crate) use plan::bridge as overlay_bridge;
 pub use problems::Diagnostics;
@@ -202,6 +203,12 @@ impl DataPlane {
     /// Whether traffic is forwarded according to the latest facts, even if other steps failed.
     pub async fn follows(&self) -> bool {
         !self.0.state.lock().await.is_behind
+    }
+
+    /// How this host reaches the routed ports of tasks, according to the applied facts. The source is an IPv4 address
+    /// if the ingress network has one. `None` while this host has no endpoint there.
+    pub async fn egress(&self) -> Option<Egress> {
+        self.0.state.lock().await.egress()
     }
 
     /// Creates the network namespace of a task's container, connects it to its networks, and returns its path. A

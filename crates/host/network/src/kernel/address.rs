@@ -6,10 +6,12 @@ use ipnet::IpNet;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteProtocol,
+    RouteScope, RouteType,
 };
 use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The ID of the kernel's `local` routing table.
@@ -67,6 +69,19 @@ impl Links {
                 RouteAttribute::Oif(index) => Some(*index),
                 _ => None,
             })
+    }
+
+    /// The index of the device of the main table's preferred default route in one family, if there is one.
+    pub(crate) async fn default_device(&self, is_v4: bool) -> Result<Option<u32>, KernelError> {
+        let question = match is_v4 {
+            true => RouteMessageBuilder::<Ipv4Addr>::new().build(),
+            false => RouteMessageBuilder::<Ipv6Addr>::new().build(),
+        };
+        let routes = self.handle.route().get(question).execute();
+        let defaults = routes.try_filter_map(|route| ready(Ok(default_route(&route))));
+        let defaults: Result<Vec<(u32, u32)>, _> = defaults.try_collect().await;
+        let defaults = defaults.tried(|| "list the routes of this host".to_owned())?;
+        Ok(defaults.into_iter().min().map(|(_, device)| device))
     }
 
     /// The destinations of the host routes on a device.
@@ -153,6 +168,24 @@ impl Links {
     }
 }
 
+/// The metric and the device of a route, if it is a default route in the main table.
+fn default_route(message: &RouteMessage) -> Option<(u32, u32)> {
+    let header = &message.header;
+    let is_default = header.destination_prefix_length == 0
+        && header.table == RouteHeader::RT_TABLE_MAIN
+        && header.kind == RouteType::Unicast;
+    let (mut metric, mut device) = (0, None);
+    for attribute in &message.attributes {
+        match attribute {
+            RouteAttribute::Priority(priority) => metric = *priority,
+            RouteAttribute::Oif(index) => device = Some(*index),
+            RouteAttribute::MultiPath(hops) => device = hops.first().map(|hop| hop.interface_index),
+            _ => {}
+        }
+    }
+    Some((metric, device.filter(|_| is_default)?))
+}
+
 fn host_route(link: &Link, to: IpAddr) -> RouteMessage {
     match to {
         IpAddr::V4(to) => RouteMessageBuilder::<Ipv4Addr>::new()
@@ -191,7 +224,7 @@ fn host_route_target(message: &RouteMessage, device: u32) -> Option<IpAddr> {
     (is_single && !by_kernel).then_some(to)
 }
 
-fn owned(message: &AddressMessage) -> Option<AssignedAddress> {
+pub(super) fn owned(message: &AddressMessage) -> Option<AssignedAddress> {
     let find = |local: bool| {
         message
             .attributes

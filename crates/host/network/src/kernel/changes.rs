@@ -16,8 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The `rtnetlink` multicast groups, as bits: devices, neighbours, and the addresses and routes of both families.
-const OF_ROUTES: u32 = 0x1 | 0x4 | 0x10 | 0x100 | 0x40 | 0x400;
+/// The `rtnetlink` multicast groups, as bits: devices, and the addresses of both families.
+const OF_ADDRESSES: u32 = 0x1 | 0x10 | 0x100;
+/// Those, neighbours, and the routes of both families.
+const OF_ROUTES: u32 = OF_ADDRESSES | 0x4 | 0x40 | 0x400;
 /// The nftables multicast group.
 const OF_FILTERS: u32 = 1 << 6;
 
@@ -116,7 +118,27 @@ impl Changes {
     }
 }
 
-fn register(socket: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+/// The notifications about a namespace's devices and addresses only.
+pub(crate) struct AddressChanges(AsyncFd<OwnedFd>);
+
+impl AddressChanges {
+    pub(crate) async fn of(namespace: &Namespace) -> Result<AddressChanges, KernelError> {
+        let tried = || "subscribe to changes of addresses".to_owned();
+        let open = || listen(SockProtocol::NetlinkRoute, OF_ADDRESSES);
+        let socket = namespace.run(open).await?.tried(tried)?;
+        register(socket).map(AddressChanges).tried(tried)
+    }
+
+    /// Returns when something has changed.
+    pub(crate) async fn next(&self) -> Result<(), KernelError> {
+        let changed = read_until_relevant(&self.0, is_loss).await;
+        changed
+            .map(drop)
+            .tried(|| "receive changes of addresses".to_owned())
+    }
+}
+
+pub(super) fn register(socket: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an `OwnedFd` gives the same descriptor each time, and has it open as long as it lives.
     let registered = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) };
     Ok(registered?)
@@ -201,14 +223,25 @@ fn is_loss(kind: u16, data: &[u8]) -> bool {
     if kind == ROUTE_REMOVED {
         return is_host_route(data);
     }
+    if kind == ADDRESS_ADDED {
+        return is_renewal(data) != Some(true);
+    }
     [
         DEVICE_CHANGED,
         DEVICE_REMOVED,
-        ADDRESS_ADDED,
         ADDRESS_REMOVED,
         NEIGHBOUR_REMOVED,
     ]
     .contains(&kind)
+}
+
+/// Whether an existing address that is not preferred got a new lifetime, as a floating one does every few seconds.
+fn is_renewal(address: &[u8]) -> Option<bool> {
+    /// The size of the address header, and the attribute with the two lifetimes and the times of creation and change.
+    const ADDRESS: usize = 8;
+    const TIMES: u16 = 6;
+    let times = find(address.get(ADDRESS..)?, TIMES)?;
+    Some(u32_at(times, 0)? == 0 && u32_at(times, 8)? != u32_at(times, 12)?)
 }
 
 /// Whether entries may have been removed, with or without notification: a device that goes down loses its routes

@@ -6,6 +6,8 @@ use rtnetlink::LinkUnspec;
 
 /// The device group that lets one nftables rule match them all. The number is arbitrary: "ST" in ASCII.
 pub(crate) const LAYER2_GROUP: u32 = 0x5354;
+/// The device group of host endpoints, which lets a rule match one whatever its name and index.
+pub(crate) const HOST_ENDPOINT_GROUP: u32 = LAYER2_GROUP + 1;
 
 impl Links {
     /// Ignores IPv6 router advertisements on this device.
@@ -21,7 +23,11 @@ impl Links {
         let setting = format!("ipv4/conf/{}/arp_ignore", link.name);
         let set = move || sysctl::set_if_exists(&setting, NEVER_ANSWER);
         self.namespace.run(set).await??;
-        let change = LinkUnspec::new_with_index(link.index).link_group(LAYER2_GROUP);
+        self.set_group(link, LAYER2_GROUP).await
+    }
+
+    pub(crate) async fn set_group(&self, link: &Link, group: u32) -> Result<(), KernelError> {
+        let change = LinkUnspec::new_with_index(link.index).link_group(group);
         self.change(change, || format!("set the group of {}", link.name))
             .await
     }

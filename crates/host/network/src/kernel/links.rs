@@ -156,6 +156,16 @@ impl Links {
         Ok(some)
     }
 
+    /// The device with this index, if it exists.
+    pub(crate) async fn indexed(&self, index: u32) -> Result<Option<Link>, KernelError> {
+        let mut found = self.handle.link().get().match_index(index).execute();
+        let found = found.try_next().await;
+        match found.tried(|| format!("find the network device number {index}")) {
+            Err(error) if error.is(libc::ENODEV) => Ok(None),
+            found => Ok(found?.map(link)),
+        }
+    }
+
     /// The device with this name, which must exist.
     pub(crate) async fn named(&self, name: &str) -> Result<Link, KernelError> {
         let tried = || format!("find the network device {name}");

@@ -3,7 +3,7 @@
 //! Registers are identified by their index among 16 words of 4 bytes. A longer value continues in the following words.
 //! The constants come from the kernel's `linux/netfilter/nf_tables.h`.
 
-use super::{family_of, octets};
+use super::{TCP, family_of, octets};
 use crate::netlink::Attributes;
 use ipnet::IpNet;
 
@@ -225,6 +225,34 @@ pub(super) fn is_not_out_by_group(group: u32) -> Attributes {
     load_meta(22, 0).and(differs(0, &group.to_ne_bytes()))
 }
 
+pub(super) fn is_out_by_group(group: u32) -> Attributes {
+    load_meta(22, 0).and(equal(0, &group.to_ne_bytes()))
+}
+
+/// The packet comes from a socket that this user opened in this network namespace.
+pub(super) fn is_by_user(uid: u32) -> Attributes {
+    load_meta(10, 0).and(equal(0, &uid.to_ne_bytes()))
+}
+
+/// Matches the first packet of a TCP connection.
+pub(super) fn is_opening() -> Attributes {
+    const FLAGS: u32 = 13;
+    const SYN: u8 = 0x02;
+    const ACK: u8 = 0x10;
+    is_protocol(TCP)
+        .and(load_payload(2, FLAGS, 1, 0))
+        .and(mask(0, &[SYN | ACK]))
+        .and(equal(0, &[SYN]))
+}
+
+pub(super) fn is_not_protocol(number: u8) -> Attributes {
+    load_protocol(0).and(differs(0, &[number]))
+}
+
+pub(super) fn is_from_port(port: u16) -> Attributes {
+    load_source_port(0).and(equal(0, &port.to_be_bytes()))
+}
+
 pub(super) fn is_family(family: Family) -> Attributes {
     load_meta(15, 0).and(equal(0, &[family.number()]))
 }
@@ -289,9 +317,16 @@ pub(super) fn is_to_others() -> Attributes {
     load_destination_type().and(differs(0, &LOCAL))
 }
 
-/// The packet did not arrive on the loopback device, whose index is the same in every namespace.
+/// The index of the loopback device, which is the same in every namespace.
+const LOOPBACK: u32 = 1;
+
+/// The packet is sent to this host itself.
+pub(super) fn is_out_by_loopback() -> Attributes {
+    load_meta(5, 0).and(equal(0, &LOOPBACK.to_ne_bytes()))
+}
+
+/// The packet did not arrive on the loopback device.
 pub(super) fn is_not_by_loopback() -> Attributes {
-    const LOOPBACK: u32 = 1;
     load_meta(4, 0).and(differs(0, &LOOPBACK.to_ne_bytes()))
 }
 

@@ -10,7 +10,7 @@ use super::host::{PORT_KIND, port_key};
 use super::spread::address_kind;
 use super::table::{DisplayType, Hook, Kind, Table, Value};
 use super::{
-    DESTINATION_NAT, HostRules, Ingress, NftError, Senders, UDP, add_keep, device, family_of,
+    DESTINATION_NAT, HostRules, Ingress, NftError, Senders, TCP, UDP, add_keep, device, family_of,
     octets, protocol_number,
 };
 use crate::kernel::LAYER2_GROUP;
@@ -153,6 +153,9 @@ pub(super) fn protect_container(table: &mut Table, ingress: &Ingress) -> Result<
             decide(&Verdict::Accept),
         ],
     );
+    if !ingress.routed.is_empty() {
+        add_routed(table, ingress);
+    }
     add_answers_only(table, "from-ingress");
     // A server may reply to a datagram from a different address, which conntrack treats as a new flow.
     table.rule(
@@ -172,4 +175,34 @@ pub(super) fn protect_container(table: &mut Table, ingress: &Ingress) -> Result<
         [is_out_by(&device), decide(&Verdict::Jump("refuse"))],
     );
     Ok(())
+}
+
+/// Admits routers to the ports of routes. Hosts forward only to the targets of published ports, so a connection from a
+/// host endpoint to another port was opened on that host.
+fn add_routed(table: &mut Table, ingress: &Ingress) {
+    table.set("routed", PORT_KIND, None);
+    for port in &ingress.routed {
+        table.element("routed", port_key(TCP, *port), Some(Value::Nothing));
+    }
+    for family in Family::BOTH {
+        let name = format!("hosts{family}");
+        table.set(&name, address_kind(family, false), None);
+        let hosts = ingress.hosts.iter();
+        for host in hosts.filter(|host| family_of(host) == family) {
+            table.element(&name, octets(host), Some(Value::Nothing));
+        }
+        table.rule(
+            "from-ingress",
+            "routers to the ports of routes",
+            [
+                is_family(family),
+                load_protocol(0),
+                load_port(1),
+                is_in("routed", 0),
+                load_source(family, 0),
+                is_in(&name, 0),
+                decide(&Verdict::Accept),
+            ],
+        );
+    }
 }

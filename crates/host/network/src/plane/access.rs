@@ -1,5 +1,6 @@
 //! Derives from the facts which traffic this host and its containers accept. Each fact costs the same at any scale.
 
+use super::planner::HOSTS;
 use crate::nft::Senders;
 use model::network::{Fact, FactKey, Facts, Network, Protocol};
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -7,7 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-type Targets = BTreeSet<(Protocol, u16)>;
+/// The ports of a service's tasks that the ingress network reaches.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct OpenPorts {
+    /// The targets of published ports.
+    pub(super) targets: BTreeSet<(Protocol, u16)>,
+    /// The TCP ports of routes.
+    pub(super) routed: BTreeSet<u16>,
+}
 
 #[derive(Default)]
 pub(super) struct Access {
@@ -21,7 +29,11 @@ struct NetworkAccess {
     network: Option<Arc<Network>>,
     /// Each member's host, and its service if the member is on this host.
     members: BTreeMap<TaskId, (Host, Option<ServiceId>)>,
-    targets: BTreeMap<ServiceId, Targets>,
+    ports: BTreeMap<ServiceId, OpenPorts>,
+    /// The addresses of each host endpoint.
+    endpoints: BTreeMap<TaskId, Vec<IpAddr>>,
+    /// All of those addresses, shared with the containers. `None` from a change until the end of its message.
+    endpoint_addresses: Option<Arc<BTreeSet<IpAddr>>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +47,9 @@ struct Host {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Exposure {
     pub(super) network: NetworkId,
-    pub(super) targets: Targets,
+    pub(super) ports: OpenPorts,
+    /// The addresses of all host endpoints. Empty without routed ports, so that a new host changes nothing then.
+    pub(super) hosts: Arc<BTreeSet<IpAddr>>,
 }
 
 impl Access {
@@ -52,10 +66,12 @@ impl Access {
                         .ports
                         .iter()
                         .map(|port| (port.protocol, port.target));
+                    let ports = OpenPorts {
+                        targets: targets.collect(),
+                        routed: service.routed_ports.iter().copied().collect(),
+                    };
                     let known = self.on(&service.network);
-                    known
-                        .targets
-                        .insert(service.service.clone(), targets.collect());
+                    known.ports.insert(service.service.clone(), ports);
                 }
                 Fact::Member(member) => {
                     let host = Host {
@@ -65,13 +81,20 @@ impl Access {
                     };
                     *self.hosts.entry(host).or_default() += 1;
                     let new = (host, host.is_here.then(|| member.service.clone()));
-                    let old = self
-                        .on(&member.network)
-                        .members
-                        .insert(member.task.clone(), new);
+                    let known = self.on(&member.network);
+                    if member.service.as_str() == HOSTS {
+                        let addresses = member.addresses.clone();
+                        known.endpoints.insert(member.task.clone(), addresses);
+                        known.endpoint_addresses = None;
+                    }
+                    let old = known.members.insert(member.task.clone(), new);
                     self.release(old);
                 }
             }
+        }
+        for known in self.networks.values_mut() {
+            let all = || Arc::new(known.endpoints.values().flatten().copied().collect());
+            known.endpoint_addresses.get_or_insert_with(all);
         }
     }
 
@@ -89,8 +112,11 @@ impl Access {
                 self.networks.remove(id);
                 self.release(members.into_values());
             }
-            FactKey::Service(_, service) => _ = known.targets.remove(service),
+            FactKey::Service(_, service) => _ = known.ports.remove(service),
             FactKey::Member(_, task) => {
+                if known.endpoints.remove(task).is_some() {
+                    known.endpoint_addresses = None;
+                }
                 let member = known.members.remove(task);
                 self.release(member);
             }
@@ -143,13 +169,18 @@ impl Access {
 
     /// The exposure of a local task on the ingress network `network`. An unknown task has no open ports.
     pub(super) fn exposure(&self, network: &NetworkId, task: &TaskId) -> Exposure {
-        let targets = self.networks.get(network).and_then(|known| {
+        let known = self.networks.get(network);
+        let ports = known.and_then(|known| {
             let (_, service) = known.members.get(task)?;
-            known.targets.get(service.as_ref()?)
+            known.ports.get(service.as_ref()?)
         });
+        let ports = ports.cloned().unwrap_or_default();
+        let hosts = known.filter(|_| !ports.routed.is_empty());
+        let hosts = hosts.and_then(|known| known.endpoint_addresses.clone());
         Exposure {
             network: network.clone(),
-            targets: targets.cloned().unwrap_or_default(),
+            ports,
+            hosts: hosts.unwrap_or_default(),
         }
     }
 }

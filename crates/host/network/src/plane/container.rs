@@ -135,10 +135,12 @@ impl Container {
     }
 
     fn ingress(&self) -> Option<Ingress> {
-        let Exposure { network, targets } = self.exposure.as_ref()?;
+        let exposure = self.exposure.as_ref()?;
         Some(Ingress {
-            device: inside(self.networks().position(|own| own == network)?),
-            targets: targets.clone(),
+            device: inside(self.networks().position(|own| *own == exposure.network)?),
+            targets: exposure.ports.targets.clone(),
+            routed: exposure.ports.routed.clone(),
+            hosts: Arc::clone(&exposure.hosts),
         })
     }
 

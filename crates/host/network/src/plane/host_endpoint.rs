@@ -1,8 +1,8 @@
 //! The host endpoint: the host's own address on a network. Tasks on other hosts send their replies to forwarded
-//! connections there.
+//! connections there, and the router connects to tasks from it.
 
 use super::plan::{self, Segment};
-use crate::kernel::{KernelError, Link, Links, Mac, Namespace, Veth, sysctl};
+use crate::kernel::{HOST_ENDPOINT_GROUP, KernelError, Link, Links, Mac, Namespace, Veth, sysctl};
 use ipnet::IpNet;
 use model::NetworkId;
 use std::collections::BTreeMap;
@@ -34,6 +34,10 @@ pub(crate) async fn follow(
             there_is.any(|a| a.device == there.index && a.address == wanted)
         });
         if there.mac == mac && there.up && plugged && addressed {
+            // Versions up to 0.3 set no group.
+            if there.group != HOST_ENDPOINT_GROUP {
+                links.set_group(there, HOST_ENDPOINT_GROUP).await?;
+            }
             return Ok(Some(there.clone()));
         }
         links.delete(there).await?;
@@ -58,6 +62,7 @@ pub(crate) async fn follow(
         sysctl::enable_route_localnet(&name)
     };
     host.run(allow).await??;
+    links.set_group(&host_endpoint, HOST_ENDPOINT_GROUP).await?;
     for address in own(segment, Some(mac)) {
         links.add_address(&host_endpoint, address).await?;
     }

@@ -49,7 +49,7 @@ pub(crate) struct Segment {
     pub(crate) members: Bag<IpAddr>,
     /// Tasks on other hosts.
     pub(crate) remote: Shards<Mac, Remote>,
-    /// Tasks that the host has to reach for published ports.
+    /// Tasks that the host has to reach for published ports and routes.
     pub(crate) targets: Bag<IpAddr>,
     /// The host endpoint's addresses.
     pub(crate) host_endpoint: Vec<IpNet>,

@@ -20,7 +20,7 @@ const INSIDE: u16 = 2;
 /// many hosts; connections through any further host have that host's address.
 const MAX_RETURN_HOSTS: usize = 256;
 /// Hosts are members without a service.
-const HOSTS: &str = "";
+pub(super) const HOSTS: &str = "";
 
 /// Facts, and the plan that follows from them.
 pub(crate) struct Planner {

@@ -3,11 +3,13 @@
 mod clients;
 mod examining;
 mod facts;
+mod floating;
 mod hosts;
 mod isolation;
 mod planning;
 mod problems;
 mod relays;
+mod routers;
 mod secrecy;
 mod services;
 mod subnets;

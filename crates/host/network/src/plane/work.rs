@@ -26,6 +26,7 @@ use ipnet::Ipv4Net;
 use isolation::Mutex;
 use model::doctor::Examination;
 use model::network::{Attachment, Facts, Port, TunnelKey};
+use model::routing::Egress;
 use model::{NetworkId, NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -137,6 +138,17 @@ impl State {
             (id.to_string(), Overlay { names, services })
         });
         overlays.collect()
+    }
+
+    /// The host endpoint on the ingress network, if the plan has one.
+    pub(super) fn egress(&self) -> Option<Egress> {
+        let network = &self.access.ingress()?.id;
+        let own = &self.plan.as_ref()?.networks.get(network)?.host_endpoint;
+        let source = own.iter().min_by_key(|own| own.addr().is_ipv6())?;
+        Some(Egress {
+            device: plan::host_endpoint(network),
+            source: Some(source.addr()),
+        })
     }
 
     /// Whether facts have arrived from the leader.

@@ -55,9 +55,13 @@ impl Facts {
 
     /// One encrypted network, across hosts with these keys.
     pub(super) fn encrypted(id: &str, subnet: &str, keys: &[(u8, TunnelKey)]) -> Facts {
-        let mut facts = Facts::network(id, subnet).with_option("encrypted", "");
-        facts.keys = keys.iter().copied().collect();
-        facts
+        Facts::network(id, subnet).with_keys(keys)
+    }
+
+    /// Encrypts the network, across hosts with these keys.
+    pub(super) fn with_keys(mut self, keys: &[(u8, TunnelKey)]) -> Facts {
+        self.keys = keys.iter().copied().collect();
+        self.with_option("encrypted", "")
     }
 
     fn put_network(mut self, id: &str, subnet: &str, ingress: bool) -> Facts {
@@ -152,6 +156,26 @@ impl Facts {
         self.put_service(&[], ports)
     }
 
+    /// Gives `web` routes to these ports, and no published port.
+    pub(super) fn routed(self, ports: &[u16]) -> Facts {
+        let mut facts = self.put_service(&[], Vec::new());
+        for fact in facts.facts.values_mut() {
+            if let Fact::Service(service) = fact {
+                Arc::make_mut(service).routed_ports = ports.to_vec();
+            }
+        }
+        facts
+    }
+
+    /// Takes a task out of load balancing.
+    pub(super) fn stopping(mut self, task: &str) -> Facts {
+        let key = FactKey::Member(self.network.as_str().into(), task.into());
+        if let Some(Fact::Member(member)) = self.facts.get_mut(&key) {
+            Arc::make_mut(member).serves = false;
+        }
+        self
+    }
+
     /// Adds a second subnet to the network.
     pub(super) fn with_subnet(mut self, subnet: &str) -> Facts {
         let net: IpNet = subnet.parse().unwrap();
@@ -186,6 +210,7 @@ impl Facts {
             mode: EndpointMode::Vip,
             addresses: addresses.iter().map(|a| a.parse().unwrap()).collect(),
             ports,
+            routed_ports: Vec::new(),
         };
         self.add(Fact::Service(service.into()))
     }

@@ -69,6 +69,7 @@ fn any_fact(rng: &mut Rng) -> Fact {
                 mode: PublishMode::Ingress,
                 address: None,
             }],
+            routed_ports: Vec::new(),
         })),
         kind => {
             let (task, host) = (rng.below(20), rng.below(3));
