@@ -344,6 +344,9 @@ impl World {
             self.hosts[host].learn(facts.clone());
             self.send_up(session, UpMessage::Follows { index });
         }
+        if let DownMessage::Routing(update) = &message {
+            self.follow_routing(host, session, update);
+        }
         let stale = self.note_assignments(host, &message);
         let before = stale.then(|| self.hosts[host].journal.desired_states());
         if let Some(input) = message.input(node) {

@@ -5,6 +5,7 @@ use leader::{Input, SessionId};
 use model::assignment::Assignments;
 use model::control::{ControlError, Written};
 use model::network::Facts;
+use model::routing::{RouterStatus, RoutingUpdate};
 use model::{NodeDescription, TaskId, TaskStatus, Timestamp};
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -84,6 +85,8 @@ pub(super) enum Event {
     MoveTick,
     /// A report about a move reaches the leader.
     MoveReport(Box<(model::NodeId, model::moves::Report)>),
+    /// The operator works on routes and floating addresses.
+    RoutingTick,
     /// A fault is injected.
     Fault,
     /// A partition heals, or a slow network is fast again.
@@ -149,6 +152,7 @@ pub(super) enum UpMessage {
     Follows {
         index: u64,
     },
+    Router(RouterStatus),
 }
 
 /// A message of a leader.
@@ -161,6 +165,7 @@ pub(super) enum DownMessage {
     },
     /// Network facts.
     Facts(Facts),
+    Routing(RoutingUpdate),
 }
 
 impl DownMessage {
@@ -170,7 +175,7 @@ impl DownMessage {
             DownMessage::Welcome => worker::Input::SessionUp { node },
             DownMessage::Assignments(assignments) => worker::Input::Assignments(assignments),
             DownMessage::Reported { sequence } => worker::Input::Reported { sequence },
-            DownMessage::Facts(_) => return None,
+            DownMessage::Facts(_) | DownMessage::Routing(_) => return None,
         })
     }
 }

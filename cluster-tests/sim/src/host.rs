@@ -2,6 +2,7 @@
 
 use super::daemon::Daemon;
 use super::events::{Event, Id};
+use super::routing::Router;
 use super::slow::Load;
 use super::world::World;
 use agent::worker::{Existing, Exit, Health, TaskRecord};
@@ -45,6 +46,7 @@ pub(super) struct Host {
     pub(super) secrets_and_configs: BTreeSet<SecretOrConfigId>,
     /// The host's network facts.
     pub(super) facts: BTreeMap<FactKey, Fact>,
+    pub(super) router: Router,
     pub(super) load: Load,
     pub(super) next_pid: i64,
     /// Its clock is off by this many nanoseconds.
@@ -139,6 +141,7 @@ impl Host {
             given_up: BTreeSet::new(),
             secrets_and_configs: BTreeSet::new(),
             facts: BTreeMap::new(),
+            router: Router::default(),
             load: Load::default(),
             next_pid: 100,
             skew,
@@ -176,6 +179,7 @@ impl World {
         let now = self.now;
         let state = &mut self.hosts[host];
         state.powered = false;
+        state.router = Router::default();
         state.boot += 1;
         state.preparing.clear();
         for container in state.containers.values_mut() {
@@ -220,6 +224,7 @@ impl World {
         let state = &mut self.hosts[host];
         state.boot += 1;
         state.node = node;
+        state.router = Router::default();
         state.journal = Journal::default();
         state.containers.clear();
         state.preparing.clear();

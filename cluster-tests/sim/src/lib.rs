@@ -29,6 +29,7 @@ mod network;
 mod pacing;
 mod plans;
 mod rng;
+mod routing;
 mod schedules;
 mod script;
 mod session;
@@ -133,6 +134,8 @@ pub struct Summary {
     pub skipped: u64,
     /// Slow hosts that were declared down.
     pub mistaken: u64,
+    /// Floating addresses that a leader took from their holders.
+    pub floated: u64,
 }
 
 impl std::ops::AddAssign<&Summary> for Summary {
@@ -173,6 +176,7 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.scheduled += other.scheduled;
         self.skipped += other.skipped;
         self.mistaken += other.mistaken;
+        self.floated += other.floated;
     }
 }
 

@@ -80,6 +80,7 @@ impl World {
     fn do_for_leader(&mut self, manager: Id, output: Output) {
         match output {
             Output::Propose { token, proposal } => {
+                self.check_address_moves(manager, &proposal);
                 self.managers[manager].queue.push((Some(token), proposal));
             }
             Output::Reply { token, result } => {
@@ -96,6 +97,7 @@ impl World {
             } => {
                 let index = session.0 as usize - 1;
                 self.check_assignments(manager, &node, index, &assignments);
+                self.check_routed_stops(manager, &assignments);
                 let message = DownMessage::Assignments(assignments);
                 self.send_down(manager, &node, session, message);
             }
@@ -114,6 +116,15 @@ impl World {
                 session,
                 facts,
             } => self.send_down(manager, &node, session, DownMessage::Facts(facts)),
+            Output::Route {
+                node,
+                session,
+                update,
+            } => {
+                self.check_routing(manager, &node, &update);
+                self.send_down(manager, &node, session, DownMessage::Routing(update));
+            }
+            Output::RoutersFollow(_) => {}
             Output::ProbeHost { node, target, .. } => self.probe_host(manager, node, target),
             Output::WakeAt(at) => {
                 let state = &mut self.managers[manager];

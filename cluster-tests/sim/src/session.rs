@@ -72,7 +72,7 @@ impl World {
     pub(super) fn send_up(&mut self, session: usize, message: UpMessage) {
         let twice = matches!(message, UpMessage::Report { .. }) && self.rng.chance(DUPLICATES);
         let rng = match message {
-            UpMessage::Follows { .. } => &mut self.network_rng,
+            UpMessage::Follows { .. } | UpMessage::Router(_) => &mut self.network_rng,
             _ => &mut self.rng,
         };
         let earliest = self.now + self.net.latency(rng);
@@ -101,7 +101,7 @@ impl World {
             return;
         }
         let rng = match message {
-            DownMessage::Facts(_) => &mut self.network_rng,
+            DownMessage::Facts(_) | DownMessage::Routing(_) => &mut self.network_rng,
             _ => &mut self.rng,
         };
         let earliest = self.now + self.net.latency(rng);
@@ -109,6 +109,12 @@ impl World {
         let at = queue.back().map_or(earliest, |(at, _)| earliest.max(*at));
         queue.push_back((at, message));
         self.at(at, Event::Down { session: index });
+    }
+
+    /// Whether both sides have the session.
+    pub(super) fn is_open(&self, session: usize) -> bool {
+        let state = &self.sessions[session];
+        state.agent_open && state.leader == LeaderSide::Open && self.manager_lives(session)
     }
 
     fn is_connected(&self, session: usize) -> bool {
@@ -169,6 +175,14 @@ impl World {
                 sequence,
                 updates,
             },
+            UpMessage::Router(status) => {
+                self.routing.heard_failing[manager][self.sessions[session].host] = status.failing;
+                Input::RouterStatus {
+                    node,
+                    session: id,
+                    status,
+                }
+            }
             UpMessage::NeedComplete => Input::NeedComplete { node, session: id },
             UpMessage::Follows { index } => Input::Follows {
                 node,

@@ -90,11 +90,16 @@ impl World {
     /// Probes a host. Its kernel responds however busy its daemon is.
     pub(super) fn probe_host(&mut self, manager: Id, node: NodeId, target: ProbeTarget) {
         let host = self.hosts.iter().position(|host| host.node == node);
-        if host.is_some_and(|h| self.hosts[h].load.is_supervised && self.net.reaches(manager, h)) {
+        // In the other seeds, a firewall drops the probes of a host without a supervisor.
+        let is_open = |host: Id| self.routing.is_on || self.hosts[host].load.is_supervised;
+        if host.is_some_and(|host| is_open(host) && self.net.reaches(manager, host)) {
             let delay = self.net.latency(&mut self.rng) * 2;
             let input = Box::new(Input::HostAnswers { node, target });
             self.after(delay, Event::HostAnswers { manager, input });
         } else {
+            if let Some(host) = host {
+                self.routing.missed_at[manager][host] = Some(self.now);
+            }
             let input = Box::new(Input::ProbeFailed { node, target });
             self.after(PROBE_TIMEOUT, Event::HostAnswers { manager, input });
         }

@@ -64,6 +64,7 @@ fn assert_all_events_occurred(total: &Summary) {
         total.scheduled,
         total.skipped,
         total.mistaken,
+        total.floated,
         total.snapshots,
         total.unknown_committed,
         total.unknown_lost,
@@ -160,7 +161,7 @@ fn the_scripts_have_their_expected_results() {
 
 #[test]
 fn a_seed_is_deterministic() {
-    for seed in [1, 77] {
+    for seed in [1, 78] {
         let [a, b] = [sim::run(seed), sim::run(seed)].map(|r| r.map(|s| format!("{s:?}")));
         assert_eq!(a.map_err(|e| e.what), b.map_err(|e| e.what));
     }

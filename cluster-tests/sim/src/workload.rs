@@ -87,6 +87,7 @@ impl World {
             9 => {
                 let value = self.rng.below(3).to_string();
                 spec.labels.insert("team".into(), value);
+                self.set_route(&mut spec);
             }
             10 => spec.update = Some(self.update_config()),
             11 => spec.rollback = self.rng.chance(80).then(|| self.update_config()),
@@ -358,6 +359,7 @@ impl World {
         spec.stop_delay = (is_proxied && !spec.mode.is_job()).then_some(Duration::from_secs(4));
         fit_to_mode(&mut spec);
         connect(&mut spec);
+        self.set_route(&mut spec);
         super::volumes::add_volumes(&mut spec);
         super::schedules::add_schedule(&mut spec);
         spec

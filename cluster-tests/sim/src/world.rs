@@ -11,6 +11,7 @@ use super::moves::Moves;
 use super::network::Network;
 use super::plans::DryRun;
 use super::rng::Rng;
+use super::routing::Routing;
 use super::script::Line;
 use super::session::Session;
 use super::{CALM, END, FIRST_HOSTS, Failure, HOSTS, MANAGERS, Summary};
@@ -47,6 +48,7 @@ pub(super) struct World {
     pub(super) clients: Clients,
     pub(super) faults: Faults,
     pub(super) moves: Moves,
+    pub(super) routing: Routing,
     pub(super) checker: Checker,
     pub(super) calm: bool,
     pub(super) summary: Summary,
@@ -82,6 +84,7 @@ impl World {
             clients: Clients::default(),
             faults: Faults::default(),
             moves: Moves::new(seed),
+            routing: Routing::new(seed),
             checker: Checker::default(),
             calm: false,
             summary: Summary::default(),
@@ -149,6 +152,7 @@ impl World {
             },
             users: Default::default(),
             backups: Default::default(),
+            routing: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),
             tokens: Vec::new(),
@@ -156,7 +160,10 @@ impl World {
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: model::Feature::Claims.format(),
+                format: match self.routing.is_on {
+                    true => model::Feature::Routes.format(),
+                    false => model::Feature::Claims.format(),
+                },
             },
         ];
         for host in 0..FIRST_HOSTS {
@@ -182,6 +189,7 @@ impl World {
         self.plan_hops(self.seed);
         self.plan_slow_hosts(self.seed);
         self.plan_moves(self.seed);
+        self.plan_routing();
         self.after(Duration::from_secs(2), Event::NextRequest);
         self.after(Duration::from_secs(5), Event::Fault);
         self.at(START + CALM, Event::Calm);
@@ -328,6 +336,7 @@ impl World {
             Event::FollowRole { host } => self.follow_role(host),
             Event::MoveTick => self.move_tick(),
             Event::MoveReport(report) => self.move_report(*report),
+            Event::RoutingTick => self.routing_tick(),
             Event::Fault => self.fault(),
             Event::Heal { number } => self.heal(number),
             Event::SwitchPartition { host, number } => self.switch_partition(host, number),

@@ -47,6 +47,7 @@ impl World {
             self.services_match_their_specs()?;
             self.hosts_run_what_they_should()?;
             super::images::spread(&self.checker.reference)?;
+            self.routing_is_settled()?;
             self.hosts_know_their_networks()
         });
         if let Err(what) = outcome {

@@ -15,6 +15,7 @@ mod jobs;
 mod pace;
 mod placement;
 mod restarts;
+mod routing;
 mod schedules;
 mod secrets_and_configs;
 mod services;
@@ -186,6 +187,7 @@ impl World {
         }
         for event in &applied.events {
             self.count(event);
+            self.note_dismissal(event);
             if let Event::Node(Changed {
                 old: Some(old),
                 new: Some(new),

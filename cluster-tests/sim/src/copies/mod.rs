@@ -77,6 +77,7 @@ impl World {
             trust: Default::default(),
             users: Default::default(),
             backups: Default::default(),
+            routing: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),
             tokens: Vec::new(),
@@ -134,7 +135,11 @@ impl World {
                 Output::ProbeHost { node, target, .. } => {
                     answers.push(Input::ProbeFailed { node, target });
                 }
-                Output::Reported { .. } | Output::Inform { .. } | Output::WakeAt(_) => {}
+                Output::Reported { .. }
+                | Output::Inform { .. }
+                | Output::Route { .. }
+                | Output::RoutersFollow(_)
+                | Output::WakeAt(_) => {}
             }
         }
         answers.into_iter().for_each(|answer| self.step(answer));

@@ -60,6 +60,7 @@ fn fact(rng: &mut Rng) -> Fact {
         mode: Default::default(),
         addresses: Vec::new(),
         ports: Vec::new(),
+        routed_ports: Vec::new(),
     }))
 }
 

@@ -45,7 +45,8 @@ impl NetworkCache {
 }
 
 impl Leader {
-    /// Sends a node all of its facts. They precede its assignments, because a task needs its networks.
+    /// Sends a node all of its facts. They precede its assignments, because a task needs its networks, and
+    /// its routes, because a route needs its tasks.
     pub(super) fn send_all_facts(&mut self, step: &mut Step<'_>, node: &NodeId) {
         let Some(session) = self.sessions.get_mut(node) else {
             return;
@@ -77,6 +78,7 @@ impl Leader {
             session: session.id,
             facts,
         });
+        self.send_all_routing(step, node);
     }
 
     /// Sends every node the changes that an entry made to its networks.
@@ -193,7 +195,7 @@ pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
     wanted_with(&wanted_without_tasks(view), view, node)
 }
 
-/// The ingress network has no hosts until the first port is published.
+/// The ingress network has no hosts until the first port is published or routed.
 fn routes(network: &Network) -> bool {
     network.spec.ingress && !network.hosts.is_empty()
 }
@@ -287,7 +289,6 @@ impl FactSource<'_> {
         let attachment = task.attachments.iter().find(|a| a.network == *network)?;
         let node = self.view.node(task.placed_on()?)?;
         let host = data_path(node)?;
-        let runs = task.status.state == TaskState::Running && task.is_wanted();
         Some(Fact::Member(Arc::new(MemberFact {
             task: task.id.clone(),
             network: network.clone(),
@@ -298,13 +299,20 @@ impl FactSource<'_> {
             host,
             sends_from_host: sends_from_host(node),
             tunnel_key: tunnel_key(self.view.network(network)?, node),
-            // A running task with an error is about to be stopped.
-            serves: runs
-                && task.status.error.is_empty()
-                && can_be_reached(node)
-                && !self.quiet.contains(&node.id),
+            serves: serves(task, node) && !self.quiet.contains(&node.id),
         })))
     }
+}
+
+/// Whether a task on `node` gets new connections, as far as the replicated state tells.
+pub(super) fn serves(task: &Task, node: &Node) -> bool {
+    is_well(task) && task.is_wanted() && can_be_reached(node)
+}
+
+/// A running task with an error is about to be stopped.
+fn is_well(task: &Task) -> bool {
+    let status = &task.status;
+    status.state == TaskState::Running && status.error.is_empty() && !status.unready
 }
 
 /// The fact for a network. It omits the versions, which only managers need, and the addresses of hosts and standalone
@@ -331,7 +339,7 @@ fn shown(task: &Task) -> impl PartialEq + '_ {
         // A held stop waits for hosts to acknowledge this change.
         task.is_wanted(),
         status.container.as_ref().map(|container| &container.id),
-        status.state == TaskState::Running && status.error.is_empty(),
+        is_well(task),
     )
 }
 
@@ -440,7 +448,10 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     }
                 }
             }
-            Event::Cluster(_) | Event::SecretOrConfig(_) | Event::Claim(_) => {}
+            Event::Cluster(_)
+            | Event::SecretOrConfig(_)
+            | Event::Claim(_)
+            | Event::SiteCertificate(_) => {}
         }
     }
     touched.extend(networks);
@@ -521,14 +532,16 @@ fn standalone_container(
     })))
 }
 
-fn publishes(service: &Service) -> bool {
-    let endpoint = service.serving_spec().endpoint.as_ref();
-    endpoint.is_some_and(EndpointSpec::publishes_everywhere)
+/// Whether the service has a published or a routed port.
+fn is_on_ingress(service: &Service) -> bool {
+    let spec = service.serving_spec();
+    let endpoint = spec.endpoint.as_ref();
+    endpoint.is_some_and(EndpointSpec::publishes_everywhere) || !spec.routed_ports().is_empty()
 }
 
 /// The networks on which a service has a name.
 fn joined(view: &Store, service: &Service) -> Vec<NetworkId> {
-    let candidates = publishes(service).then(|| view.networks());
+    let candidates = is_on_ingress(service).then(|| view.networks());
     let ingress = candidates.into_iter().flatten().filter(|n| n.spec.ingress);
     let ingress = ingress.map(|network| network.id.clone());
     let own = service
@@ -542,7 +555,7 @@ fn joined(view: &Store, service: &Service) -> Vec<NetworkId> {
 fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact> {
     let is_ingress = || view.network(network).is_some_and(|n| n.spec.ingress);
     let mut own = service.serving_spec().task.joined_networks();
-    if !(own.any(|id| id == network.as_str()) || (publishes(service) && is_ingress())) {
+    if !(own.any(|id| id == network.as_str()) || (is_on_ingress(service) && is_ingress())) {
         return None;
     }
     let is_ingress = is_ingress();
@@ -581,5 +594,9 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
             .flat_map(|a| a.addresses.iter().map(|address| address.addr()))
             .collect(),
         ports: ports.cloned().collect(),
+        routed_ports: match is_ingress {
+            true => service.serving_spec().routed_ports(),
+            false => Vec::new(),
+        },
     })))
 }

@@ -4,6 +4,7 @@ use model::assignment::{Assignments, HeldAssignments};
 use model::control::{ControlError, WriteRequest, Written};
 use model::network::Facts;
 use model::node::Away;
+use model::routing::{RouterStatus, RoutingUpdate};
 use model::{NodeDescription, NodeId, Proposal, Refusal, TaskId, TaskStatus, Timestamp};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -107,6 +108,15 @@ pub enum Input {
         /// The log index of the newest applied facts.
         index: u64,
     },
+    /// An agent reports the state of its router and of its floating addresses.
+    RouterStatus {
+        /// The node's ID.
+        node: NodeId,
+        /// The session.
+        session: SessionId,
+        /// The state.
+        status: RouterStatus,
+    },
     /// An agent reports the status of its tasks.
     Report {
         /// The node's ID.
@@ -173,6 +183,18 @@ pub enum Output {
         /// The facts.
         facts: Facts,
     },
+    /// Send a node what its router serves and the addresses that it holds, in order with the session's facts. The first
+    /// update of a session is complete.
+    Route {
+        /// The recipient.
+        node: NodeId,
+        /// The session to send on.
+        session: SessionId,
+        /// The update.
+        update: RoutingUpdate,
+    },
+    /// Every live router has the state up to this log index. Within one leadership, it only rises.
+    RoutersFollow(u64),
     /// Acknowledge that an agent's reports up to `sequence` are committed.
     Reported {
         /// The recipient.

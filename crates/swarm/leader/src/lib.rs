@@ -14,9 +14,11 @@
 //! concerns only indirectly, or that a new leader must check, are reconciled in bounded passes (`leader::backlog`).
 #![forbid(unsafe_code)]
 
+pub mod addresses;
 mod agenda;
 mod assign;
 mod backlog;
+pub mod certificates;
 pub mod copies;
 mod disks;
 mod facts;
@@ -34,6 +36,7 @@ pub mod recovery;
 mod reports;
 mod requests;
 mod rotation;
+pub mod routing;
 #[cfg(test)]
 mod tests;
 
@@ -77,6 +80,8 @@ pub struct Leader {
     records_disks: bool,
     leaving: leaving::Leaving,
     networks: facts::NetworkCache,
+    routing: routing::Routing,
+    addresses: addresses::Addresses,
 }
 
 /// The context of one step.
@@ -112,6 +117,8 @@ impl Leader {
             records_disks: false,
             leaving: leaving::Leaving::default(),
             networks: facts::NetworkCache::default(),
+            routing: routing::Routing::default(),
+            addresses: addresses::Addresses::default(),
         }
     }
 
@@ -147,6 +154,8 @@ impl Leader {
         self.take(&mut step, input);
         if self.leading {
             self.check_liveness(&mut step);
+            self.place_addresses(&mut step);
+            self.announce_routers(&mut step);
             self.release_stops(&mut step);
             self.propose_reports(&mut step);
             self.run_loops(&mut step);
@@ -172,12 +181,18 @@ impl Leader {
                 self.mark_dirty(step, &events);
                 self.rebalance
                     .note(step.now, self.limits.rebalance_quiet, &events);
+                // Only an input with nothing but refusals may have such an index, and routers must not skip its events.
+                let is_entry = !events.is_empty() || outcomes.iter().all(|(_, it)| it.is_ok());
+                self.addresses.note(&events);
                 for (token, outcome) in outcomes {
                     self.settle(step, token, outcome);
                 }
                 self.correct_states(step, &events);
                 self.correct_disks(step, &events);
                 self.send_facts(step, index, &events);
+                if self.leading && is_entry {
+                    self.send_routing(step, index, &events);
+                }
                 self.hold_stops(step, index, &events);
                 self.send_assignments(step, index, &events);
             }
@@ -218,6 +233,11 @@ impl Leader {
                     self.leaving.follows(&node, index);
                 }
             }
+            Input::RouterStatus {
+                node,
+                session,
+                status,
+            } => self.router_reported(step, &node, session, status),
             Input::Report {
                 node,
                 session,
@@ -251,6 +271,8 @@ impl Leader {
         self.reports = reports::Reports::default();
         self.liveness.start(step.now, step.view, &self.limits);
         self.hold_all_stops(step);
+        self.routing = routing::Routing::start(step.view);
+        self.addresses = addresses::Addresses::default();
     }
 
     /// Fails pending requests and drops the proposals in flight, which may or may not have been committed.
@@ -258,6 +280,8 @@ impl Leader {
         self.leading = false;
         self.loop_state = loops::LoopState::default();
         self.deciding.clear();
+        self.routing = routing::Routing::default();
+        self.addresses = addresses::Addresses::default();
         self.requests.abandon(&mut step.out);
         for (node, session) in std::mem::take(&mut self.sessions) {
             step.out.push(Output::CloseSession {
@@ -287,7 +311,7 @@ impl Leader {
             }
         } else if self.reports.is_under_way(token) {
             self.reports.settle(outcome.is_ok(), &mut step.out);
-        } else {
+        } else if !self.addresses.settle(token, outcome.is_ok()) {
             self.settle_request(step, token, outcome);
         }
     }
@@ -308,6 +332,7 @@ impl Leader {
             self.liveness.due(),
             self.leaving.due(),
             self.reports.due(),
+            self.addresses.holders.due(),
         ];
         let due = due.into_iter().flatten().min();
         if let Some(at) = due {

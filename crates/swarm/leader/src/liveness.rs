@@ -15,16 +15,17 @@ use model::{
 use slow::SilenceHistory;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use store::{Changed, Event, Store};
-use timing::{NEARLY_QUIET, QUIET, quiet, silence, stretch};
+use timing::{NEARLY_QUIET, QUIET, quiet, stretch};
 
 mod hosts;
 mod slow;
 mod timing;
 
-pub(crate) use timing::turns;
 pub use timing::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
+pub(crate) use timing::{silence, turns};
 
 /// The number of retries for a presence port that does not respond when a session starts. Then it counts as firewalled.
 const PRESENCE_RETRIES: u32 = 4;
@@ -130,7 +131,9 @@ fn tasks_end_within(view: &Store, node: &Node, away: Away, limits: &Limits) -> D
         let own = task.spec.container.stop_grace_period;
         own.unwrap_or(DEFAULT_STOP_GRACE)
     };
-    let Some(grace) = live_tasks(view, &node.id).map(grace).max() else {
+    // A floating address stays on the host as long as a task does.
+    let address = crate::addresses::is_holder(view, &node.id).then_some(Duration::ZERO);
+    let Some(grace) = live_tasks(view, &node.id).map(grace).max().or(address) else {
         return limits.daemon_restart_grace;
     };
     let runs_on = match away {
@@ -195,6 +198,16 @@ impl Liveness {
     /// The nodes that have been silent for a short while.
     pub(super) fn quiet(&self) -> &BTreeSet<NodeId> {
         &self.quiet
+    }
+
+    /// Whether the node has announced a shutdown on its session.
+    pub(super) fn is_leaving(&self, node: &NodeId) -> bool {
+        self.leaving.contains_key(node)
+    }
+
+    /// The address at which the host's kernel is most likely to be reached, whether or not anything listens there.
+    pub(super) fn kernel_of(node: &Node) -> Option<SocketAddr> {
+        hosts::target(node).map(|(addr, _)| addr)
     }
 
     /// Returns the nodes that have just become quiet. If most nodes do so together, a network fault is more likely, and
@@ -450,6 +463,7 @@ impl Leader {
             .map(|deadline| deadline.since);
         let within = self.liveness.verdicts.heard(node, last, step.now, silence);
         self.expect(step, node, within, Cause::Silence);
+        self.addresses.holders.heard(node, step.now, silence);
         if self.own.as_ref() == Some(node) {
             self.liveness.expect_own(node);
         } else if let Some(known) = step.view.node(node) {
@@ -457,6 +471,7 @@ impl Leader {
                 .probe_when_overdue(known, quiet(step.view, silence));
         }
         if self.liveness.quiet.remove(node) {
+            self.addresses.reconsider();
             self.send_node_facts(step, node);
         }
     }
@@ -502,7 +517,20 @@ impl Leader {
         }
     }
 
+    /// Whether a probe was only about a floating address. The kernel of a host with a presence port says nothing about
+    /// its tasks.
+    fn is_for_address(&self, view: &Store, id: &NodeId, target: ProbeTarget) -> bool {
+        let has_presence = |node: &Arc<Node>| node.status.presence_port.is_some();
+        target == ProbeTarget::Kernel
+            && self.addresses.holders.contains(id)
+            && view.node(id).is_some_and(has_presence)
+    }
+
     pub(super) fn host_answers(&mut self, step: &mut Step<'_>, id: &NodeId, target: ProbeTarget) {
+        self.addresses.holders.answers(id, step.now);
+        if self.is_for_address(step.view, id, target) {
+            return;
+        }
         self.liveness.hosts.answers(id, step.now);
         if let Some(presence) = self.liveness.presences.get_mut(id) {
             presence.reached |= target == ProbeTarget::Presence(presence.port);
@@ -514,6 +542,12 @@ impl Leader {
     }
 
     pub(super) fn probe_failed(&mut self, step: &mut Step<'_>, id: &NodeId, target: ProbeTarget) {
+        if target == ProbeTarget::Kernel {
+            self.addresses.holders.probe_failed(id);
+        }
+        if self.is_for_address(step.view, id, target) {
+            return;
+        }
         self.liveness.hosts.probe_failed(id);
         if let Some(presence) = self.liveness.presences.get_mut(id)
             && target == ProbeTarget::Presence(presence.port)

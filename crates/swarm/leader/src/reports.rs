@@ -3,7 +3,7 @@
 use super::io::{Output, ProposalToken, SessionId};
 use super::{Leader, Step};
 use model::{
-    Change, DesiredState, NodeId, Proposal, Task, TaskId, TaskState, TaskStatus, Timestamp,
+    Change, DesiredState, Feature, NodeId, Proposal, Task, TaskId, TaskState, TaskStatus, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -93,6 +93,8 @@ impl Leader {
             };
             let known = self.reports.waiting.get(&id).unwrap_or(&task.status);
             shorten(&mut status.error);
+            // Older managers would drop the mark, and their state would differ.
+            status.unready &= status.state == TaskState::Running && step.view.has(Feature::Unready);
             keep_reason(task, known, &mut status);
             if task.node.as_ref() != Some(&node) || !is_new_status(known, &status) {
                 continue;
@@ -188,5 +190,6 @@ fn is_new_status(known: &TaskStatus, status: &TaskStatus) -> bool {
         || (status.state == known.state
             && (status.message != known.message
                 || status.error != known.error
+                || status.unready != known.unready
                 || status.container != known.container))
 }

@@ -33,6 +33,10 @@ pub(super) struct Session {
     pub(super) networks: BTreeSet<NetworkId>,
     /// Whether its facts are held back until a recovery has heard the other nodes.
     pub(super) awaits_facts: bool,
+    /// What it was told about routes and addresses; `None` before its first update.
+    pub(super) routing: Option<crate::routing::Sent>,
+    /// What it last said of its router and its addresses.
+    pub(super) router_status: Option<model::routing::RouterStatus>,
 }
 
 impl Leader {
@@ -59,6 +63,8 @@ impl Leader {
                 secrets_and_configs: SecretsAndConfigs::default(),
                 networks: BTreeSet::new(),
                 awaits_facts: false,
+                routing: None,
+                router_status: None,
             },
         ) {
             step.out.push(Output::CloseSession {
@@ -66,6 +72,7 @@ impl Leader {
                 session: old.id,
             });
         }
+        self.addresses.reconsider();
         self.node_connected(step, &node, hello);
         self.send_complete(step, &node, session, held);
     }

@@ -42,7 +42,7 @@ pub(super) fn stretch(view: &Store) -> u32 {
 }
 
 /// How long a node may be silent: three times the cluster's heartbeat period, as in Docker, if one is set.
-pub(super) fn silence(view: &Store, limits: &Limits) -> Duration {
+pub(crate) fn silence(view: &Store, limits: &Limits) -> Duration {
     let period = view.cluster().map(|cluster| cluster.spec.heartbeat_period);
     match period {
         None | Some(DOCKER_DEFAULT_PERIOD) => limits.node_silence * stretch(view),

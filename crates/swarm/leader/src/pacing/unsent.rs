@@ -90,6 +90,7 @@ mod tests {
                 mode: Default::default(),
                 addresses: Vec::new(),
                 ports: Vec::new(),
+                routed_ports: Vec::new(),
             }))
         })
     }

@@ -1,5 +1,6 @@
 //! A test harness: a leader with an ideal log and simulated agents.
 
+mod addresses;
 mod assign;
 mod audit;
 mod canary;
@@ -23,6 +24,8 @@ mod refusals;
 mod reports;
 mod requests;
 mod rotation;
+mod routes;
+mod routing;
 mod schedule;
 mod slow;
 mod successors;
@@ -35,6 +38,7 @@ use model::cluster::{JoinSecret, RootCa};
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::id::ID_BYTES;
 use model::network::{Fact, FactKey, Facts};
+use model::routing::{RouterStatus, RoutingItem, RoutingKey, RoutingUpdate};
 use model::secret_or_config::{FileTarget, SecretOrConfigData, SecretRef};
 use model::task::{Resources, TaskSpec};
 use model::{
@@ -78,7 +82,14 @@ struct Agent {
     facts: BTreeMap<FactKey, Fact>,
     /// The log index of the latest facts.
     facts_index: u64,
-    /// Whether the agent has stopped applying facts.
+    /// What it was told about routes and addresses, and the updates that did so.
+    items: BTreeMap<RoutingKey, RoutingItem>,
+    updates: Vec<RoutingUpdate>,
+    /// Whether its router fails.
+    router_fails: bool,
+    /// Whether it can hold no address.
+    refuses: bool,
+    /// Whether the agent has stopped applying facts and routes.
     stuck: bool,
     /// Whether every task that it starts fails.
     fails: bool,
@@ -143,6 +154,30 @@ impl Agent {
         facts.update(&mut self.facts);
     }
 
+    fn apply_routing(&mut self, update: RoutingUpdate) {
+        if update.complete {
+            self.items.clear();
+        }
+        for key in &update.removed {
+            self.items.remove(key).expect("known");
+        }
+        let put = update.put.iter().map(|item| (item.key(), item.clone()));
+        self.items.extend(put);
+        self.updates.push(update);
+    }
+
+    fn router_status(&self) -> RouterStatus {
+        let held = self.items.keys().filter_map(|key| match key {
+            RoutingKey::Address(address) => Some(*address),
+            _ => None,
+        });
+        RouterStatus {
+            index: self.updates.last().map_or(0, |it| it.index),
+            failing: self.router_fails,
+            refused: held.filter(|_| self.refuses).collect(),
+        }
+    }
+
     /// Acts on the assignments and returns the statuses to report.
     fn work(&mut self, now: Timestamp) -> Vec<(TaskId, TaskStatus)> {
         let mut statuses = Vec::new();
@@ -199,6 +234,10 @@ struct Harness {
     presence_port: Option<u16>,
     /// The address that sessions come from.
     addr: &'static str,
+    /// The nodes that run this version. The others run 0.3.
+    upgraded: BTreeSet<NodeId>,
+    /// The last [`Output::RoutersFollow`].
+    routers_follow: u64,
 }
 
 fn cluster() -> Cluster {
@@ -213,6 +252,7 @@ fn cluster() -> Cluster {
         },
         users: Default::default(),
         backups: Default::default(),
+        routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
         tokens: Vec::new(),
@@ -323,6 +363,8 @@ impl Harness {
             supervised: BTreeSet::new(),
             presence_port: None,
             addr: "127.0.0.1",
+            upgraded: BTreeSet::new(),
+            routers_follow: 0,
         };
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster())),
@@ -403,6 +445,23 @@ impl Harness {
                         }
                     }
                 }
+                Output::Route {
+                    node,
+                    session,
+                    update,
+                } => {
+                    let agent = self.agents.get_mut(&node).expect("a node with an agent");
+                    if agent.session == Some(session) && !agent.silent {
+                        agent.apply_routing(update);
+                        let status = Some(agent.router_status()).filter(|_| !agent.stuck);
+                        answers.extend(status.map(|status| Input::RouterStatus {
+                            node,
+                            session,
+                            status,
+                        }));
+                    }
+                }
+                Output::RoutersFollow(index) => self.routers_follow = index,
                 Output::CloseSession { node, session } | Output::Left { node, session } => {
                     let agent = self.agents.get_mut(&node).expect("a node with an agent");
                     if agent.session == Some(session) {
@@ -435,10 +494,14 @@ impl Harness {
         let session = SessionId(self.last_session);
         let agent = self.agents.entry(id.clone()).or_default();
         agent.session = Some(session);
+        let mut description = description(id.as_str());
+        if self.upgraded.contains(id) {
+            description.features = model::feature::Release::CURRENT.features();
+        }
         self.step(Input::SessionOpened {
             node: id.clone(),
             session,
-            description: description(id.as_str()),
+            description,
             addr: self.addr.into(),
             absence_limit: self.absence_limit,
             presence_port: self.presence_port,

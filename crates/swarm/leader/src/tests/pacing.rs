@@ -188,6 +188,7 @@ fn merged_facts_have_the_effect_of_all_their_messages() {
             mode: Default::default(),
             addresses: vec![],
             ports: vec![],
+            routed_ports: vec![],
         };
         Fact::Service(fact.into())
     };

@@ -35,6 +35,7 @@ fn deployer(stacks: &[&str], ports: &[(u16, u16)]) -> Grant {
         role: UserRole::Deployer,
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
         ports: ports.iter().map(|(first, last)| *first..=*last).collect(),
+        hosts: BTreeSet::new(),
     }
 }
 

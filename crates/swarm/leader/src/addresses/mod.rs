@@ -1,0 +1,265 @@
+//! Gives each floating address one holder, and another when the holder can no longer serve it.
+//!
+//! A move breaks the connections to the address. So an address stays while only its holder's daemon is gone, while the
+//! holder's host answers a new leader, and when a better node comes back. This loop does not wait for the others: its
+//! decisions depend on no task, and a site is down until they are applied.
+
+mod change;
+mod rank;
+mod watch;
+
+pub use change::moved;
+pub use rank::choose;
+
+use super::liveness::{self, Liveness};
+use super::{Leader, Output, ProbeTarget, ProposalToken, SessionId, Step};
+use model::address::FloatingAddress;
+use model::node::Away;
+use model::{Change, Feature, Node, NodeId, NodeState, Proposal, Timestamp};
+use rank::{Grade, Load, Said};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use store::{Event, Store};
+use watch::Watches;
+
+/// After this many refused proposals in a row, an address moves without its job. The first may only have met an update
+/// of the job.
+const ATTEMPTS_WITH_JOB: u32 = 2;
+/// The reason of an address in a clone.
+const SUSPENDED: &str = "this swarm is a clone, and announces no address until routing is resumed";
+
+/// The loop's state. It is reset when leadership changes.
+#[derive(Default)]
+pub(super) struct Addresses {
+    /// Whether nothing has happened since the loop last ran.
+    is_settled: bool,
+    under_way: BTreeMap<ProposalToken, IpAddr>,
+    memory: BTreeMap<IpAddr, Memory>,
+    pub(super) holders: Watches,
+}
+
+/// What the loop remembers of one address.
+#[derive(Default)]
+struct Memory {
+    /// The nodes that could not hold it, each for the session in which it said so. A node stops saying that when the
+    /// address leaves it, and two such nodes would otherwise pass it back and forth.
+    refused_by: BTreeMap<NodeId, SessionId>,
+    /// The proposals in a row that were refused.
+    failures: u32,
+}
+
+/// Why an address should leave its holder, with the words for the user.
+enum Cause {
+    /// The node may not hold it any more, even if no other can.
+    Barred(&'static str),
+    /// The node probably does not serve it. Any other is better.
+    Lost(&'static str),
+    /// It moves only to a node with a better grade.
+    Lesser(Grade),
+}
+
+impl Addresses {
+    /// Makes the loop run again.
+    pub(super) fn reconsider(&mut self) {
+        self.is_settled = false;
+    }
+
+    /// Notes the events of an entry. Services matter because the first route requires a router of each holder.
+    pub(super) fn note(&mut self, events: &[Event]) {
+        let matters =
+            |it: &Event| matches!(it, Event::Cluster(_) | Event::Node(_) | Event::Service(_));
+        self.is_settled &= !events.iter().any(matters);
+    }
+
+    /// Takes the outcome of a proposal. Returns whether it was this loop's.
+    pub(super) fn settle(&mut self, token: ProposalToken, is_applied: bool) -> bool {
+        let Some(address) = self.under_way.remove(&token) else {
+            return false;
+        };
+        let failures = &mut self.memory.entry(address).or_default().failures;
+        *failures = if is_applied {
+            0
+        } else {
+            failures.saturating_add(1)
+        };
+        self.reconsider();
+        true
+    }
+}
+
+fn all(view: &Store) -> &[FloatingAddress] {
+    view.cluster().map_or(&[], |it| &it.routing.addresses)
+}
+
+/// Whether the node holds a floating address.
+pub(super) fn is_holder(view: &Store, node: &NodeId) -> bool {
+    all(view).iter().any(|it| it.holder.as_ref() == Some(node))
+}
+
+impl Leader {
+    /// Probes the holders that are silent, and proposes the moves that are due.
+    pub(super) fn place_addresses(&mut self, step: &mut Step<'_>) {
+        let (view, now) = (step.view, step.now);
+        if !self.addresses.is_settled {
+            self.watch_holders(step);
+        }
+        for node in self.addresses.holders.due_probes(now) {
+            // The end of a holder's absence limit is noticed at these times too.
+            self.addresses.reconsider();
+            if let Some(addr) = view.node(&node).and_then(|it| Liveness::kernel_of(it)) {
+                let target = ProbeTarget::Kernel;
+                step.out.push(Output::ProbeHost { node, addr, target });
+            }
+        }
+        self.addresses.is_settled &= !self.addresses.holders.find_lost(now);
+        // No node is told anything during a recovery's wait.
+        let waits = crate::recovery::wait_until(view).is_some();
+        if self.addresses.is_settled || !self.addresses.under_way.is_empty() || waits {
+            return;
+        }
+        self.addresses.is_settled = true;
+        let exists = |ip: &IpAddr| all(view).iter().any(|it| it.spec.address.addr() == *ip);
+        self.addresses.memory.retain(|ip, _| exists(ip));
+        let mut load = Load::of(view);
+        for address in all(view) {
+            self.note_refusal(address);
+            if let Some(changes) = self.decide_holder(step, address, &mut load) {
+                let proposal = Proposal {
+                    request: None,
+                    at: now,
+                    changes,
+                };
+                let token = self.propose(step, proposal);
+                let ip = address.spec.address.addr();
+                self.addresses.under_way.insert(token, ip);
+            }
+        }
+    }
+
+    /// Watches exactly the holders, but for this manager's own host.
+    fn watch_holders(&mut self, step: &Step<'_>) {
+        let (view, watches) = (step.view, &mut self.addresses.holders);
+        watches.retain(|node| is_holder(view, node));
+        let holders = all(view).iter().filter_map(|it| it.holder.as_ref());
+        let holders = holders.filter(|id| self.own.as_ref() != Some(id));
+        for node in holders.filter_map(|id| view.node(id)) {
+            let has_session = self.sessions.contains_key(&node.id);
+            let silence = has_session.then(|| liveness::silence(view, &self.limits));
+            watches.add(node, step.now, silence);
+        }
+    }
+
+    /// Remembers whether the holder can hold the address.
+    fn note_refusal(&mut self, address: &FloatingAddress) {
+        let ip = address.spec.address.addr();
+        let refused_by = &mut self.addresses.memory.entry(ip).or_default().refused_by;
+        refused_by.retain(|node, session| {
+            let is_current = self.sessions.get(node).is_some_and(|it| it.id == *session);
+            is_current && address.holder.as_ref() != Some(node)
+        });
+        if let Some(holder) = &address.holder
+            && let Some(session) = self.sessions.get(holder)
+            && (session.router_status.as_ref()).is_some_and(|it| it.refused.contains(&ip))
+        {
+            refused_by.insert(holder.clone(), session.id);
+        }
+    }
+
+    /// What a node has said on its session; `None` if it has none or is shutting down.
+    fn said(&self, address: &FloatingAddress, node: &NodeId) -> Option<Said> {
+        let session = self.sessions.get(node)?;
+        let memory = self.addresses.memory.get(&address.spec.address.addr());
+        let status = session.router_status.as_ref();
+        (!self.liveness.is_leaving(node)).then(|| Said {
+            has_reported: status.is_some(),
+            is_failing: status.is_some_and(|it| it.failing),
+            refuses: memory.is_some_and(|it| it.refused_by.contains_key(node)),
+        })
+    }
+
+    /// The changes that give the address a new holder or a new reason, if it needs one.
+    fn decide_holder(
+        &self,
+        step: &Step<'_>,
+        address: &FloatingAddress,
+        load: &mut Load,
+    ) -> Option<Vec<Change>> {
+        let (view, now) = (step.view, step.now);
+        let release = |reason: &str| {
+            let is_known = address.holder.is_none() && address.reason == reason;
+            (!is_known).then(|| moved(view, address, None, reason, now))
+        };
+        if view.cluster()?.routing.suspended {
+            return release(SUSPENDED);
+        }
+        let holder = address.holder.as_ref();
+        let cause = match holder.map(|id| view.node(id)) {
+            None => None,
+            Some(None) => Some(Cause::Barred("was removed")),
+            Some(Some(node)) => Some(self.cause(view, address, node, now)?),
+        };
+        let said = |id: &NodeId| {
+            let is_candidate = Some(id) != holder && !self.liveness.quiet().contains(id);
+            self.said(address, id).filter(|_| is_candidate)
+        };
+        let (to, what) = match (rank::best(view, address, load, said), cause) {
+            (None, None | Some(Cause::Barred(_))) => return release(rank::why_none(view, address)),
+            (None, Some(_)) => return None,
+            (Some((to, _)), None) => (to, ""),
+            (Some((to, _)), Some(Cause::Barred(what) | Cause::Lost(what))) => (to, what),
+            (Some((to, grade)), Some(Cause::Lesser(own))) if grade < own => (to, own.flaw()),
+            (Some(_), Some(Cause::Lesser(_))) => return None,
+        };
+        let reason = match holder {
+            Some(id) => {
+                let name = view.node(id).map_or(id.as_str(), |node| node.hostname());
+                format!("node {name} {what}")
+            }
+            None => "no node held it".to_owned(),
+        };
+        load.shift(holder, &to);
+        let memory = self.addresses.memory.get(&address.spec.address.addr());
+        Some(
+            match memory.is_some_and(|it| it.failures >= ATTEMPTS_WITH_JOB) {
+                true => change::moved_without_job(view, address, to, &reason, now),
+                false => moved(view, address, Some(to), &reason, now),
+            },
+        )
+    }
+
+    /// Why the address should leave `holder`, if it should.
+    fn cause(
+        &self,
+        view: &Store,
+        address: &FloatingAddress,
+        holder: &Node,
+        now: Timestamp,
+    ) -> Option<Cause> {
+        let (status, said) = (&holder.status, self.said(address, &holder.id));
+        if !holder.has(Feature::Addresses) {
+            return Some(Cause::Barred("runs a version without floating addresses"));
+        }
+        if !address.admits(holder) {
+            return Some(Cause::Barred("no longer matches the constraints"));
+        }
+        // The status of a node that has just come back is about to be corrected.
+        if said.is_none() {
+            if status.state == NodeState::Down {
+                return Some(Cause::Barred("is down"));
+            }
+            if status.away == Away::Host {
+                return Some(Cause::Barred("is shutting down"));
+            }
+            // The host then ends its router and drops the address, some time before it is declared down.
+            let limit = status.absence_limit.filter(|_| status.away == Away::Daemon);
+            if limit.is_some_and(|limit| status.since + limit <= now) {
+                return Some(Cause::Lost("has had no daemon for its absence limit"));
+            }
+        }
+        if self.addresses.holders.is_lost(&holder.id) {
+            return Some(Cause::Lost("does not answer"));
+        }
+        let grade = rank::grade(view, holder, said.unwrap_or_default());
+        (grade > Grade::Paused).then_some(Cause::Lesser(grade))
+    }
+}
