@@ -65,6 +65,7 @@ package_of() {
     dockerd) echo docker.io ;;
     go) echo golang-go ;;
     go-gelf) echo golang-github-graylog2-go-gelf-dev ;;
+    h2load) echo nghttp2-client ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
     prlimit) echo util-linux ;;
