@@ -8,7 +8,11 @@ use rustls::sign::CertifiedKey;
 use std::net::IpAddr;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// What the first certificate of a chain says, once its key is known to match.
+/// The certificates of a chain that a router accepts. Real ones have up to four.
+const MAX_CHAIN: usize = 16;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// What the certificate of the key says. Like a router, this finds it anywhere in the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bundle {
     /// The start of its validity.
@@ -22,9 +26,9 @@ pub struct Bundle {
 /// Why a chain and a key cannot be served. The text never contains a part of either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnusableBundle {
-    /// It lacks a certificate.
-    #[error("it has no certificate in PEM format")]
-    NoCertificate,
+    /// It lacks a certificate, or has too many.
+    #[error("it needs from 1 to {MAX_CHAIN} certificates in PEM format")]
+    NoChain,
     /// A certificate or a PEM block cannot be parsed.
     #[error("it has a damaged certificate or PEM block")]
     Damaged,
@@ -35,7 +39,7 @@ pub enum UnusableBundle {
     #[error("its key is not RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")]
     UnsupportedKey,
     /// The key is that of another certificate.
-    #[error("its key does not belong to its first certificate")]
+    #[error("its key does not belong to any of its certificates")]
     OtherKey,
 }
 
@@ -45,30 +49,30 @@ impl Bundle {
     /// # Errors
     /// Names what a router could not use.
     pub fn read(chain: &[u8], key: &[u8]) -> Result<Bundle, UnusableBundle> {
-        // Each of the files that were joined may have begun with a byte-order mark.
-        let [chain, key] =
-            [chain, key].map(|it| String::from_utf8_lossy(it).replace('\u{feff}', ""));
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
+        let [chain, key] = [chain, key].map(|it| it.strip_prefix(BYTE_ORDER_MARK).unwrap_or(it));
+        let chain = CertificateDer::pem_slice_iter(chain).take(MAX_CHAIN + 1);
+        let chain: Result<Vec<_>, _> = chain.collect();
         let chain = chain.map_err(|_| UnusableBundle::Damaged)?;
+        if !(1..=MAX_CHAIN).contains(&chain.len()) {
+            return Err(UnusableBundle::NoChain);
+        }
         let parsed = chain.iter().map(|der| X509Certificate::from_der(der));
         let parsed: Result<Vec<_>, _> = parsed.collect();
         let parsed = parsed.map_err(|_| UnusableBundle::Damaged)?;
-        let (_, first) = parsed.first().ok_or(UnusableBundle::NoCertificate)?;
-        let key = key.map_err(|_| UnusableBundle::NoKey)?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| UnusableBundle::NoKey)?;
         let key = provider().key_provider.load_private_key(key);
         let key = key.map_err(|_| UnusableBundle::UnsupportedKey)?;
-        match CertifiedKey::new(chain.clone(), key).keys_match() {
-            Ok(()) => {}
-            Err(rustls::Error::InconsistentKeys(_)) => return Err(UnusableBundle::OtherKey),
-            Err(_) => return Err(UnusableBundle::Damaged),
-        }
-        let names = first.subject_alternative_name();
+        let own = chain.iter().position(|der| {
+            let pair = CertifiedKey::new(vec![der.clone()], key.clone());
+            pair.keys_match().is_ok()
+        });
+        let (_, own) = &parsed[own.ok_or(UnusableBundle::OtherKey)?];
+        let names = own.subject_alternative_name();
         let names = names.map_err(|_| UnusableBundle::Damaged)?;
         let names = names.iter().flat_map(|it| &it.value.general_names);
         Ok(Bundle {
-            not_before: timestamp(first.validity().not_before.timestamp()),
-            not_after: timestamp(first.validity().not_after.timestamp()),
+            not_before: timestamp(own.validity().not_before.timestamp()),
+            not_after: timestamp(own.validity().not_after.timestamp()),
             names: names.filter_map(host_name).collect(),
         })
     }

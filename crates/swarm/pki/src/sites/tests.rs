@@ -77,20 +77,21 @@ fn a_bundle_is_read_in_any_order_and_from_windows_and_its_faults_are_named() {
     let (leaf, key, root) = (chain_pem, key.0, ca.cert_pem);
     for text in [
         format!("{leaf}{root}{key}"),
+        format!("{root}{key}{leaf}"),
         format!("{key}subject=a.test\n{leaf}{root}"),
-        format!("\u{feff}{leaf}\u{feff}{key}").replace('\n', "\r\n"),
+        format!("\u{feff}{leaf}{key}").replace('\n', "\r\n"),
     ] {
         assert!(read(&text).unwrap().covers("a.test"));
     }
     let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     let encrypted = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
     for (text, fault) in [
-        (String::new(), UnusableBundle::NoCertificate),
-        (key.clone(), UnusableBundle::NoCertificate),
+        (String::new(), UnusableBundle::NoChain),
+        (key.clone(), UnusableBundle::NoChain),
         (leaf.clone(), UnusableBundle::NoKey),
         (format!("{leaf}{encrypted}"), UnusableBundle::NoKey),
         (format!("{leaf}{}", ca.key_pem), UnusableBundle::OtherKey),
-        (format!("{root}{leaf}{key}"), UnusableBundle::OtherKey),
+        (root.repeat(16) + &leaf + &key, UnusableBundle::NoChain),
         (format!("{leaf}{damaged}{key}"), UnusableBundle::Damaged),
     ] {
         assert_eq!(read(&text), Err(fault));

@@ -121,7 +121,7 @@ fn the_faults_of_a_secret_are_named() {
         ("a.shop.com", Some(&*good), 91, "has expired"),
         ("shop.com", Some(&*good), 0, "does not cover shop.com"),
         ("a.shop.com", Some(&*mismatched), 0, "does not belong"),
-        ("a.shop.com", Some("text"), 0, "has no certificate"),
+        ("a.shop.com", Some("text"), 0, "needs from 1 to 16"),
         ("a.shop.com", None, 0, "secret own does not exist"),
     ] {
         let secret = data.map(|data| SecretOrConfig {
