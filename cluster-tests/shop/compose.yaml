@@ -32,5 +32,7 @@ services:
         condition: service_completed_successfully
     deploy:
       replicas: ${REPLICAS:-1}
+      labels:
+        starling.route: https://shop.example.com,port=8000
       update_config:
         order: start-first

@@ -27,7 +27,7 @@ prepare() {
     ip link set lo up
     mount -t tmpfs tmpfs /run
     cd /run
-    echo "127.0.0.1 localhost $site" >hosts
+    echo "127.0.0.1 localhost plain $site" >hosts
     mount --bind hosts /etc/hosts
     # shellcheck disable=SC3045 # dash and bash have it
     ulimit -n "$(ulimit -Hn)"
@@ -35,13 +35,13 @@ prepare() {
     unset http_proxy https_proxy HTTP_PROXY HTTPS_PROXY
     export HOME=/run XDG_DATA_HOME=/run XDG_CONFIG_HOME=/run SSL_CERT_FILE=/run/cert.pem
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=sites \
-        -addext 'subjectAltName=DNS:*.example.com' -keyout key.pem -out cert.pem 2>/dev/null
+        -addext 'subjectAltName=DNS:*.example.com,DNS:localhost' -keyout key.pem -out cert.pem 2>/dev/null
     cat cert.pem key.pem >bundle.pem
 }
 
-# start_proxy NAME SITES [PREFIX...]  Starts it for the hosts siteN.example.com, waits until it answers, and sets $proxy to its pid.
+# start_proxy NAME SITES [PREFIX...]  Starts it for localhost and siteN.example.com, waits until it answers, and sets $proxy to its pid.
 start_proxy() {
-    name=$1 sites=$(seq -f 'site%g.example.com' 0 $(($2 - 1)))
+    name=$1 sites="localhost $(seq -f 'site%g.example.com' 0 $(($2 - 1)))"
     shift 2
     "configure_$name" >"$name.yml"
     case $name in
@@ -68,7 +68,7 @@ stop_proxy() {
 
 configure_starling() {
     for host in $sites; do echo "https://$host,port=8000 127.0.0.1 127.0.0.2"; done
-    echo "http://localhost,port=8000 127.0.0.1 127.0.0.2"
+    echo "http://plain,port=8000 127.0.0.1 127.0.0.2"
 }
 
 configure_nginx() {
@@ -112,12 +112,12 @@ END
 }
 
 configure_caddy() {
-    printf '{\n admin off\n auto_https off\n servers {\n protocols h1 h2 h2c\n }\n}\n'
+    printf '{\n admin off\n auto_https off\n servers {\n protocols h1 h2\n }\n}\n'
     for host in $sites; do
         printf '%s {\n tls cert.pem key.pem\n reverse_proxy 127.0.0.1:8000 127.0.0.2:8000 {\n' "https://$host"
         printf ' transport http {\n keepalive_idle_conns_per_host 200\n }\n }\n}\n'
     done
-    printf 'http://localhost {\n reverse_proxy 127.0.0.1:8000 127.0.0.2:8000\n}\n'
+    printf 'http://plain {\n reverse_proxy 127.0.0.1:8000 127.0.0.2:8000\n}\n'
 }
 
 configure_traefik() {
