@@ -101,6 +101,8 @@ impl Catalog {
                 self.with_secrets.remove(&service.id);
                 if !is_replaced {
                     changes.services.push((service.id.clone(), None));
+                    // The daemon reports the tasks of routed services only.
+                    changes.tasks.insert(service.id.clone(), Vec::new());
                 }
                 return Some(Box::new(move |keys| keys.remove(&service)));
             }

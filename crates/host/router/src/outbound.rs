@@ -32,6 +32,10 @@ pub(crate) struct Origin {
     pub(crate) is_secure: bool,
 }
 
+#[allow(
+    clippy::large_enum_variant,
+    reason = "the large variant is the usual one"
+)]
 pub(crate) enum Message {
     Http1(Http1Request),
     Http2(Box<Http2Request>),

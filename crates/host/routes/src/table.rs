@@ -4,12 +4,14 @@ use crate::host;
 use crate::path::{self, Readings};
 use std::collections::BTreeMap;
 
+/// Each host's paths and values, with the longest path first.
+type Hosts<T> = BTreeMap<String, Vec<(String, T)>>;
+
 /// Values by host and path.
 pub struct Table<T> {
-    /// Each host's values, with the longest path first.
-    exact: BTreeMap<String, Vec<(String, T)>>,
-    /// The same for wildcards, by what follows `*.`.
-    wildcards: BTreeMap<String, Vec<(String, T)>>,
+    exact: Hosts<T>,
+    /// By what follows `*.`.
+    wildcards: Hosts<T>,
 }
 
 /// Why a request has no route.
@@ -50,10 +52,7 @@ impl<T> Table<T> {
         }
     }
 
-    fn hosts_of<'a>(
-        &mut self,
-        host: &'a str,
-    ) -> (&mut BTreeMap<String, Vec<(String, T)>>, &'a str) {
+    fn hosts_of<'a>(&mut self, host: &'a str) -> (&mut Hosts<T>, &'a str) {
         match host.strip_prefix("*.") {
             Some(parent) => (&mut self.wildcards, parent),
             None => (&mut self.exact, host),

@@ -124,3 +124,21 @@ fn a_log_that_cannot_be_written_drops_lines() {
     let lines = std::io::read_to_string(reader).unwrap().lines().count();
     assert!((QUEUE_LINES..2 * QUEUE_LINES).contains(&lines), "{lines}");
 }
+
+#[tokio::test]
+async fn a_removed_service_loses_its_tasks() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    let mut update = web(&["http://a.test"], &[&task], &[]);
+    router.server.apply(update.clone());
+    let mut removal = RouterUpdate::default();
+    removal
+        .routing
+        .removed
+        .push(RoutingKey::Service("web".into()));
+    router.server.apply(removal);
+    assert_eq!(router.ask(POST).await.status(), 404);
+    update.backends.clear();
+    router.server.apply(update);
+    assert_eq!(router.ask(POST).await.status(), 503);
+}
