@@ -198,9 +198,12 @@ impl Leader {
             Some(None) => Some(Cause::Barred("was removed")),
             Some(Some(node)) => Some(self.cause(view, address, node, now)?),
         };
+        // A node that has not reported yet may be worse than the holder, and the address would come back.
+        let can_wait = matches!(cause, Some(Cause::Lesser(_)));
         let said = |id: &NodeId| {
             let is_candidate = Some(id) != holder && !self.liveness.quiet().contains(id);
-            self.said(address, id).filter(|_| is_candidate)
+            self.said(address, id)
+                .filter(|it| is_candidate && (it.has_reported || !can_wait))
         };
         let (to, what) = match (rank::best(view, address, load, said), cause) {
             (None, None | Some(Cause::Barred(_))) => return release(rank::why_none(view, address)),

@@ -270,6 +270,19 @@ fn it_needs_a_working_router_while_there_are_routes() {
 }
 
 #[test]
+fn a_drained_holder_keeps_it_until_another_node_has_reported() {
+    let mut h = held();
+    elect(&mut h);
+    h.connect(&"a".into());
+    agent(&mut h, "b").stuck = true;
+    h.connect(&"b".into());
+    edit_node(&mut h, "a", |spec| spec.availability = Availability::Drain);
+    assert_eq!(holder(&h), "a");
+    report_router(&mut h, "b");
+    assert_eq!(holder(&h), "b");
+}
+
+#[test]
 fn an_address_that_no_node_can_hold_tries_each_once() {
     let mut h = current(&["a", "b", "c"]);
     h.agents.values_mut().for_each(|it| it.refuses = true);
