@@ -161,6 +161,10 @@ impl Updates {
             let Some(service) = step.view.service(id) else {
                 return false;
             };
+            // The leader may have decided under the order of the previous spec.
+            if step.is_fresh(service.spec_version) {
+                return true;
+            }
             let leaves_gently = |task: &Arc<Task>| {
                 let node = task.node.as_ref().and_then(|id| step.view.node(id));
                 node.is_some_and(|node| is_drained_start_first(node))
