@@ -1,0 +1,86 @@
+//! Starts `starling router` so that it outlives the daemon.
+
+use super::untrusted;
+use crate::protocol::{Program, READY};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::process::Child;
+
+/// How long a router may take to listen on its control socket. It takes milliseconds, unless systemd is busy.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// The bytes that are read of what a starting router prints.
+const MAX_START_OUTPUT: u64 = 4 << 10;
+
+/// Starts a router, and waits until it listens on the socket `name` in `dir`.
+pub(super) async fn launch(dir: &Path, name: &str) -> io::Result<Child> {
+    let (program, dir) = (own_executable()?, std::path::absolute(dir)?);
+    if let Some(scoped) = in_own_scope(&program, name) {
+        match spawn(scoped, &dir, name).await {
+            Ok(child) => return Ok(child),
+            Err(error) => {
+                tracing::warn!(%error, "systemd-run cannot create a scope for the router: it stays in the daemon's unit");
+            }
+        }
+    }
+    let mut direct = Command::new(program);
+    direct.env_clear();
+    spawn(direct, &dir, name).await
+}
+
+/// A path to this daemon's executable. A package upgrade may have put another one in its place.
+fn own_executable() -> io::Result<PathBuf> {
+    let (path, own) = (std::env::current_exe()?, Program::own()?);
+    Ok(match Program::at(&path).is_ok_and(|found| found == own) {
+        true => path,
+        false => format!("/proc/{}/exe", std::process::id()).into(),
+    })
+}
+
+/// If the daemon is a systemd service, returns a command that executes `program` in a new scope, so that operations on
+/// the service do not affect it.
+fn in_own_scope(program: &Path, name: &str) -> Option<Command> {
+    if std::env::var_os("INVOCATION_ID").is_none()
+        || std::os::unix::process::parent_id() != 1
+        || !Path::new("/run/systemd/system").exists()
+    {
+        return None;
+    }
+    let mut command = Command::new("systemd-run");
+    command.env_clear();
+    command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    command.args(["--scope", "--quiet", "--collect"]);
+    let name = name.trim_end_matches(super::SOCKET_SUFFIX);
+    command.arg(format!("--unit=starling-{name}.scope"));
+    command.arg("--description=Starling's HTTP router");
+    // Units stop in reverse order, so at shutdown the daemon stops first and lets the router drain.
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let mut units = groups.lines().flat_map(|line| line.rsplit('/'));
+    let service = units.find(|unit| unit.ends_with(".service"));
+    command.args(service.map(|unit| format!("--property=Before={unit}")));
+    command.arg("--").arg(program);
+    Some(command)
+}
+
+async fn spawn(mut command: Command, dir: &Path, name: &str) -> io::Result<Child> {
+    command.arg("router").arg(dir).arg(name);
+    let mut child = tokio::process::Command::from(command)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()?;
+    let output = child.stdout.take().expect("standard output is a pipe");
+    let (mut output, mut printed) = (output.take(MAX_START_OUTPUT), String::new());
+    let read = tokio::time::timeout(START_TIMEOUT, output.read_to_string(&mut printed)).await;
+    let reason = match (read, printed.trim()) {
+        (Ok(Ok(_)), READY) => return Ok(child),
+        (Err(_), _) => format!("it is not ready after {} s", START_TIMEOUT.as_secs()),
+        (_, "") => "it exited without a message".into(),
+        (_, words) => untrusted(words),
+    };
+    // It may have exited already. Tokio reaps it.
+    let _ = child.start_kill();
+    Err(io::Error::other(reason))
+}

@@ -1,0 +1,54 @@
+//! The nftables rules that confine routers. A file marks them, so that a host without routes never touches nftables.
+
+use network::RouterRules;
+use notation::error::with_causes;
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub(super) struct Rules {
+    /// Exists whenever the rules may. Both end with a reboot.
+    mark: PathBuf,
+    /// Whether the rules of this or an earlier daemon may have to be removed.
+    may_exist: bool,
+    rules: Option<RouterRules>,
+}
+
+impl Rules {
+    pub(super) fn new(dir: &Path) -> Rules {
+        Rules {
+            mark: dir.join("rules"),
+            may_exist: true,
+            rules: None,
+        }
+    }
+
+    fn open(&mut self) -> io::Result<&mut RouterRules> {
+        let rules = self.rules.take().map_or_else(RouterRules::new, Ok);
+        Ok(self.rules.insert(rules.map_err(failure)?))
+    }
+
+    /// Puts the rules in force and keeps them so. A repeated call costs little.
+    pub(super) async fn install(&mut self) -> io::Result<()> {
+        self.may_exist = true;
+        std::fs::File::create(&self.mark)?;
+        self.open()?.install().await.map_err(failure)
+    }
+
+    /// Removes the rules. After a failure they stay for the next daemon, and affect nothing but routers.
+    pub(super) async fn remove(&mut self) {
+        if !std::mem::take(&mut self.may_exist) || !self.mark.exists() {
+            return;
+        }
+        let removed = async {
+            self.open()?.remove().await.map_err(failure)?;
+            std::fs::remove_file(&self.mark)
+        };
+        if let Err(error) = removed.await {
+            tracing::warn!(%error, "the router's nftables rules cannot be removed");
+        }
+    }
+}
+
+fn failure(error: impl std::error::Error + 'static) -> io::Error {
+    io::Error::other(with_causes(&error))
+}

@@ -1,0 +1,90 @@
+//! The daemon's requests and the router's answers. Each request has one answer: [`DONE`] or [`FAILED`].
+//!
+//! A daemon also talks to routers of other versions, so kinds and fields are only added.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The first request: [`Setup`], with the listeners and then the files of the access log.
+pub(crate) const SETUP: u8 = 1;
+/// Has the absence limit as a `Duration`, and is answered with [`Hello`].
+pub(crate) const HELLO: u8 = 2;
+/// Is answered with the listeners.
+pub(crate) const LISTENERS: u8 = 3;
+/// Has a `RouterUpdate`. When that is in force, it is answered with the texts about unusable items.
+pub(crate) const UPDATE: u8 = 4;
+/// Is answered with the counters of all routes.
+pub(crate) const COUNTERS: u8 = 5;
+/// Has a `Duration`. The router closes its listeners, and exits when it is idle or that time has passed.
+pub(crate) const DRAIN: u8 = 6;
+/// The router exits now.
+pub(crate) const EXIT: u8 = 7;
+/// The answer to a request that has succeeded.
+pub(crate) const DONE: u8 = 128;
+/// The answer to a request that has failed, with the reason as text.
+pub(crate) const FAILED: u8 = 129;
+
+/// The largest request in bytes. A complete update has certificates and secrets, and is smaller than a swarm's state.
+pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 30;
+/// The largest answer in bytes. The counters of a route need about 100.
+pub(crate) const MAX_ANSWER_BYTES: usize = 4 << 20;
+/// What a new router prints once it listens on its control socket.
+pub(crate) const READY: &str = "ready";
+/// How long running requests may take once a node no longer routes. Their tasks or their host are about to stop.
+pub(crate) const SHORT_DRAIN: Duration = Duration::from_secs(3);
+
+/// The content of [`SETUP`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Setup {
+    /// How many of the descriptors are listeners.
+    pub(crate) listeners: usize,
+    /// How long the router runs without a daemon.
+    pub(crate) absence_limit: Duration,
+}
+
+/// What a router says about itself.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Hello {
+    /// Its executable.
+    pub(crate) program: Program,
+    /// Whether it has had a complete update.
+    pub(crate) has_table: bool,
+    /// Whether it has closed its listeners.
+    pub(crate) drains: bool,
+}
+
+/// Identifies an executable by its device, inode and modification time. Some file systems reuse inodes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Program(u64, u64, i64, i64);
+
+impl Program {
+    pub(crate) fn at(path: &Path) -> io::Result<Program> {
+        let it = std::fs::metadata(path)?;
+        Ok(Program(it.dev(), it.ino(), it.mtime(), it.mtime_nsec()))
+    }
+
+    /// The executable of this process, even if its file was replaced.
+    pub(crate) fn own() -> io::Result<Program> {
+        Program::at(Path::new("/proc/self/exe"))
+    }
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("messages have only plain fields")
+}
+
+/// The error does not quote the content, which the daemon does not trust.
+pub(crate) fn decode<T: DeserializeOwned>(content: &[u8]) -> io::Result<T> {
+    serde_json::from_slice(content).map_err(|_| crate::frame::invalid("a message is malformed"))
+}
+
+/// A path to the socket `name` in an open directory that fits the 108 bytes of a socket address.
+pub(crate) fn short_path(dir: &std::fs::File, name: &str) -> PathBuf {
+    format!("/proc/self/fd/{}/{name}", dir.as_raw_fd()).into()
+}
