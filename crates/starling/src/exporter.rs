@@ -68,6 +68,7 @@ pub(crate) fn start(address: (String, u16), host: &Host, engine: Engine, swarm: 
     ]);
     let (cpus, memory) = (info.ncpu, info.mem_total);
     let disk_space = host.disk_space.clone();
+    let routing = host.routing.clone();
     let collect = move |page: &mut metrics::Page| {
         let mut info = page.gauges("engine_daemon_engine_info", "The daemon and its host");
         info.add(&about, 1);
@@ -86,6 +87,7 @@ pub(crate) fn start(address: (String, u16), host: &Host, engine: Engine, swarm: 
         page.gauge("machine_memory_bytes", "The host's memory", memory);
         disk_space.write_metrics(page);
         swarm.write_metrics(page);
+        routing.write_metrics(page);
         engine.write_metrics(page, &SHOWN_LABELS);
     };
     isolation::plain::spawn(async move { metrics::serve(listen(address).await, collect).await });

@@ -9,9 +9,10 @@ use api_types::system::{
 use async_trait::async_trait;
 use engine::host;
 use model::NodeDescription;
+use model::routing::RouteCounters;
 use model::task::GenericResource;
 use nix::sys::utsname::uname;
-use node::{DiskSpace, HostSettings, unix_nanos};
+use node::{DiskSpace, HostSettings, Routing, unix_nanos};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, RwLock};
@@ -27,6 +28,7 @@ pub(crate) struct Host {
     network_warnings: RwLock<Vec<String>>,
     pub(crate) devices: crate::devices::Devices,
     pub(crate) disk_space: DiskSpace,
+    pub(crate) routing: Routing,
 }
 
 impl Host {
@@ -36,6 +38,7 @@ impl Host {
             id,
             devices: crate::devices::Devices::new(config.defaults.cdi.clone()),
             disk_space: DiskSpace::of(config.data_root.clone()),
+            routing: Routing::new(&config.data_root, &config.exec_root),
             config: RwLock::new(Arc::new(config)),
             network_warnings: RwLock::default(),
         }
@@ -76,6 +79,10 @@ impl node::Host for Host {
 
     fn disk_space(&self) -> &DiskSpace {
         &self.disk_space
+    }
+
+    fn routing(&self) -> &Routing {
+        &self.routing
     }
 
     fn set_network_warnings(&self, warnings: Vec<String>) {
@@ -281,6 +288,18 @@ impl api::backend::Host for Host {
 
     fn bind_warning(&self, source: &Path) -> Option<String> {
         crate::dockerd::bind_warning(source, &self.config().data_root)
+    }
+
+    async fn route_counters(&self) -> Vec<RouteCounters> {
+        self.routing.counters().await
+    }
+
+    async fn access_log(
+        &self,
+        count: usize,
+        wanted: api::backend::WantedLine,
+    ) -> Result<Vec<String>, api::backend::Error> {
+        self.routing.access_log(count, wanted).await
     }
 
     fn version(&self) -> VersionInfo {

@@ -90,6 +90,7 @@ fn filter(level: &str) -> EnvFilter {
         "network",
         "node",
         "peers",
+        "router_process",
         "sandbox",
         "starling",
     ];

@@ -1,4 +1,4 @@
-//! The one binary: `starling daemon`, the supervisor that it starts, and the command line.
+//! The one binary: `starling daemon`, the supervisor and the router that it starts, and the command line.
 
 #![forbid(unsafe_code)]
 
@@ -31,6 +31,7 @@ fn main() -> ExitCode {
     let code = match args.get(1).and_then(|arg| arg.to_str()) {
         Some("daemon") => daemon::main(&args[1..]),
         Some("supervisor") => sandbox::supervisor_main(args.into_iter().skip(2)),
+        Some("router") => router_process::main(&args[2..]),
         _ => cli::run(args, config::command),
     };
     ExitCode::from(u8::try_from(code).unwrap_or(1))

@@ -35,6 +35,8 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("agent", &["model", "notation", "wire"]),
+    ("routes", &[]),
+    ("router", &["notation", "model", "routes"]),
     ("rooted", &[]),
     ("sandbox", &["disk", "notation", "rooted"]),
     ("registry", &["notation"]),
@@ -201,9 +203,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "network",
             "engine",
             "executor",
+            "router-process",
             "api-types",
             "backend",
         ],
+    ),
+    (
+        "router-process",
+        &["notation", "model", "wire", "sandbox", "network", "router"],
     ),
 ];
 
@@ -218,6 +225,7 @@ const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
+    "routes",
     "lifecycle",
     "leader",
     "access",

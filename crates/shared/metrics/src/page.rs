@@ -56,6 +56,17 @@ impl Page {
         self.family(name, "counter", help)
     }
 
+    /// Begins a family of histograms whose buckets have these upper bounds.
+    pub fn histograms<'a>(&'a mut self, name: &str, help: &str, bounds: &[f64]) -> Histograms<'a> {
+        self.family(name, "histogram", help);
+        let bounds = bounds.iter().map(f64::to_string);
+        Histograms {
+            text: &mut self.0,
+            names: ["bucket", "sum", "count"].map(|suffix| format!("{name}_{suffix}")),
+            bounds: bounds.chain(["+Inf".into()]).collect(),
+        }
+    }
+
     /// Writes a gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.gauges(name, help).add(Labels::NONE, value);
@@ -102,6 +113,32 @@ impl Family<'_> {
             self.text.push('}');
         }
         let _ = writeln!(self.text, " {value}");
+    }
+}
+
+/// The histograms of one name.
+#[derive(Debug)]
+pub struct Histograms<'a> {
+    text: &'a mut String,
+    /// The names of the buckets, the sum and the count.
+    names: [String; 3],
+    bounds: Vec<String>,
+}
+
+impl Histograms<'_> {
+    /// Adds a histogram. `counts` is not cumulative, and has one more bucket than there are bounds.
+    pub fn add(&mut self, labels: &Labels, counts: &[u64], sum: f64) {
+        let (text, [bucket, sum_name, count_name]) = (&mut *self.text, &self.names);
+        let mut total = 0_u64;
+        let mut family = Family { text, name: bucket };
+        for (bound, count) in self.bounds.iter().zip(counts) {
+            total = total.saturating_add(*count);
+            family.add_with(labels, Some(("le", bound)), total);
+        }
+        family.name = sum_name;
+        family.add(labels, sum);
+        family.name = count_name;
+        family.add(labels, total);
     }
 }
 

@@ -89,7 +89,7 @@ fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_types::events::
         Event::Network(Changed { old, new, .. }) => {
             of_network(old.as_deref(), new.as_deref(), index, now)
         }
-        Event::Task(_) | Event::Cluster(_) | Event::Claim(_) => None,
+        Event::Task(_) | Event::Cluster(_) | Event::Claim(_) | Event::SiteCertificate(_) => None,
     }
 }
 

@@ -18,6 +18,7 @@ use model::assignment::AssignedTask;
 use model::doctor::{Examination, Symptoms};
 use model::logs::LogOptions;
 use model::network::Facts;
+use model::routing::{RouterStatus, RoutingUpdate};
 use model::{NodeDescription, NodeId, TaskId};
 use std::io;
 use std::sync::Arc;
@@ -91,6 +92,14 @@ impl Executor for EngineExecutor {
 
     fn follows(&self) -> Option<watch::Receiver<u64>> {
         Some(self.networks.follows())
+    }
+
+    fn route(&self, update: RoutingUpdate) {
+        self.host.routing().route(update);
+    }
+
+    fn router_status(&self) -> Option<watch::Receiver<RouterStatus>> {
+        Some(self.host.routing().status())
     }
 
     async fn examine(&self, examination: Examination) -> Option<Symptoms> {

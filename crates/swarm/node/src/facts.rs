@@ -70,7 +70,7 @@ impl KnownFacts {
             .is_some_and(|network| network.spec.internal)
     }
 
-    /// The target TCP ports of a service's published ports.
+    /// The target TCP ports of a service's published ports and of its routes.
     pub(super) fn published(&self, service: &ServiceId) -> BTreeSet<u16> {
         // Keys of networks come first.
         let keys = self.facts.keys().map_while(|key| match key {
@@ -81,9 +81,15 @@ impl KnownFacts {
             Fact::Service(fact) => Some(fact),
             _ => None,
         });
-        let ports = services.flat_map(|service| &service.ports);
-        let ports = ports.filter(|port| port.protocol == Protocol::Tcp);
-        ports.map(|port| port.target).collect()
+        let ports = services.flat_map(|service| {
+            let tcp = service
+                .ports
+                .iter()
+                .filter(|it| it.protocol == Protocol::Tcp);
+            let routed = service.routed_ports.iter().copied();
+            tcp.map(|port| port.target).chain(routed)
+        });
+        ports.collect()
     }
 }
 
@@ -166,6 +172,7 @@ mod tests {
                 mode: Default::default(),
                 addresses: Vec::new(),
                 ports: Vec::new(),
+                routed_ports: Vec::new(),
             }))
         };
         for index in 1..=200 {

@@ -15,6 +15,8 @@ pub trait Host: Send + Sync {
     fn describe(&self) -> NodeDescription;
     /// The free space of the data root.
     fn disk_space(&self) -> &crate::DiskSpace;
+    /// This node's router and floating addresses.
+    fn routing(&self) -> &crate::Routing;
     /// Replaces the network warnings that `info` shows.
     fn set_network_warnings(&self, warnings: Vec<String>);
 }

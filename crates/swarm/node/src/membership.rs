@@ -15,6 +15,7 @@ use crate::table::Table;
 use crate::transfers::Transfers;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
 use async_trait::async_trait;
+use backend::LocalState;
 use backend::events::{EventHub, of_leader};
 use engine::{Engine, Phase};
 use executor::{TaskContainer, Tasks};
@@ -135,9 +136,15 @@ impl Running {
 /// for tasks to stop before the tasks are certain to stop.
 async fn announce_shutdown(parts: &Parts, agent: Option<&AgentHandle>) {
     if parts.host_ends.load(Ordering::Acquire) {
-        if let Some(agent) = agent {
-            agent.leave(Leave::Host).await;
-        }
+        let tell = async {
+            if let Some(agent) = agent {
+                agent.leave(Leave::Host).await;
+            }
+        };
+        let routing = parts.host.routing();
+        tokio::join!(routing.release(), tell);
+        // Running requests need this host's tasks.
+        routing.ended().await;
         parts.engine.stop_with_host().await;
     } else {
         parts.engine.leave().await;
@@ -184,8 +191,15 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut membership = parts.swarm.membership();
         let mut running: Option<Running> = None;
+        let routing = parts.host.routing();
+        routing.start(&parts.engine);
         loop {
             let now = membership.borrow_and_update().clone();
+            // An earlier daemon may have died while it left. A node that is locked or cannot start is still a member.
+            let is_outside = || parts.swarm.info().state == LocalState::Inactive;
+            if now.is_none() && (routing.has_joined() || is_outside()) {
+                routing.release().await;
+            }
             if let Some(running) = running.take() {
                 let removed = now.is_none() && running.agent.status().borrow().refused;
                 if now.is_none() {
@@ -209,6 +223,7 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
                 parts.events.end();
             }
             if let Some(membership) = now {
+                routing.join();
                 match start(&parts, membership).await {
                     Ok(started) => {
                         running = Some(started);
@@ -243,6 +258,13 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
 
 /// Removes all of a cluster's tasks and networks from this host.
 pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
+    let routing = host.routing();
+    if !routing.has_joined() {
+        // A node without an agent has not done this yet.
+        routing.release().await;
+        // Running requests need the tasks and the ingress network.
+        routing.ended().await;
+    }
     tasks.remove_all().await;
     let engine = tasks.engine();
     engine.images().set_pinned(Default::default());

@@ -32,7 +32,7 @@ use tokio::time::{Instant, error::Elapsed, timeout};
 
 /// A task that has waited this long for its networks reports that. It takes milliseconds on a host that is not busy.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
-/// A task with published ports counts as running once it listens on them, or at the latest this long after its start,
+/// A task with published or routed ports counts as running once it listens on them, or at the latest this long after its start,
 /// since it may open them only on demand. A health check can wait longer.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping task may finish in-flight requests before its stop signal, unless its service overrides this. It
@@ -188,7 +188,7 @@ impl Networks {
         (known.came > 0).then(|| known.all())
     }
 
-    /// The log index of the newest facts that were applied to the kernel.
+    /// The log index of the newest facts that the kernel and the routers have.
     pub(crate) fn follows(&self) -> watch::Receiver<u64> {
         self.follows.clone()
     }
@@ -281,7 +281,8 @@ impl Networks {
             .map_err(|error| ExecError::transient(format!("cannot join its networks: {error}")))
     }
 
-    /// Waits until a task that has just started accepts connections on its published ports, or the wait times out.
+    /// Waits until a task that has just started accepts connections on its published and routed ports, or the wait
+    /// times out.
     pub(crate) async fn reachable(&self, task: &TaskId) {
         let Some(networking) = self.networking(task) else {
             return;
@@ -389,12 +390,15 @@ impl Follower {
             if let Err(error) = saved.save(&self.dir, &news, || lock(&self.known).all()) {
                 tracing::warn!(%error, "a new daemon will know this host's networks only from the managers");
             }
-            let applied = self.plane.apply(news).await;
+            let applied = self.plane.apply(news.clone()).await;
             let pause = (began.elapsed() * BATCH_INTERVAL_FACTOR).min(MAX_BATCH_INTERVAL);
             next = (began + BATCH_INTERVAL).max(Instant::now() + pause);
             // A failure affects one network or container, and must not delay the others.
             self.done.send_replace(came);
-            if self.plane.follows().await {
+            // Routers learn of a task after the kernel, and forget it before the leader is told.
+            let (follows, egress) = (self.plane.follows().await, self.plane.egress().await);
+            self.host.routing().inform(news, follows, egress).await;
+            if follows {
                 self.follows.send_replace(index);
             }
             if warned.is_none_or(|warned| warned.elapsed() >= WARNINGS_PERIOD) {

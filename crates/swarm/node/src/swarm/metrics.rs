@@ -1,6 +1,7 @@
-//! The metrics of this node as a member of a swarm, from local information only.
+//! The metrics of this node as a member of a swarm.
 
 mod cluster;
+mod routes;
 
 use super::{Phase, Swarm};
 use manager::Manager;
@@ -8,7 +9,8 @@ use metrics::{Labels, Page};
 use pki::Identity;
 
 impl Swarm {
-    /// Writes this node's metrics and, on the leader, those of the cluster.
+    /// Writes this node's metrics and, on the leader, those of the cluster. This function blocks, and must run on a
+    /// blocking thread of Tokio.
     pub fn write_metrics(&self, page: &mut Page) {
         let state = Labels::of([("state", self.info().state.name())]);
         let help = "1 for this node's state in its swarm";

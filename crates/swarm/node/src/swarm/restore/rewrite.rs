@@ -47,6 +47,7 @@ pub(super) fn rewrite(
         secrets_and_configs,
         mut networks,
         mut claims,
+        mut site_certificates,
         mut audit,
         requests: _,
         failures: _,
@@ -82,6 +83,10 @@ pub(super) fn rewrite(
         for network in networks.iter_mut().map(Arc::make_mut) {
             network.hosts.clear();
             network.standalone_containers.clear();
+        }
+        // The original swarm finishes its orders.
+        for certificate in site_certificates.iter_mut().map(Arc::make_mut) {
+            (certificate.order, certificate.renew) = (None, false);
         }
     }
     claims
@@ -134,6 +139,7 @@ pub(super) fn rewrite(
         secrets_and_configs,
         networks,
         claims,
+        site_certificates,
         audit,
         requests: Vec::new(),
         failures: Vec::new(),
@@ -162,6 +168,7 @@ fn rewrite_cluster(
         mut users,
         mut trust,
         backups,
+        mut routing,
         // A token may have been rotated since the backup because it had leaked.
         worker_token: _,
         manager_token: _,
@@ -170,6 +177,11 @@ fn rewrite_cluster(
     if target.clone {
         // Nothing that opens the original opens the clone, and the clone does not reveal the original's unlock key.
         (users, trust, spec.unlock_key, spec.api_port) = Default::default();
+        routing.suspended = true;
+        for address in &mut routing.addresses {
+            (address.holder, address.moved_at) = (None, target.now);
+            address.reason = "this swarm is a clone".into();
+        }
     }
     let mut secret = || JoinSecret(id::encode(ids.next_id()));
     for token in &mut tokens {
@@ -198,6 +210,7 @@ fn rewrite_cluster(
             predates_root: false,
             recovery: Some(recovery),
         },
+        routing,
         worker_token: secret(),
         manager_token: secret(),
         tokens,
@@ -272,6 +285,10 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
         (Some(_), None) => notes.push("Autolock is off in a clone.".into()),
         (None, None) => {}
     }
+    let has_routes = state.services.iter().any(|it| !it.spec.routes.is_empty());
+    if cluster.routing.suspended && (has_routes || !cluster.routing.addresses.is_empty()) {
+        notes.push("A clone orders no certificate and announces no floating address until `starling route resume`.".into());
+    }
     if cluster.trust.rotation.is_some() {
         notes.push("A rotation of the CA is under way, and waits for the former managers until they are removed.".into());
     }
@@ -327,6 +344,7 @@ mod tests {
                 schedule: Some(Schedule::default()),
                 ..Backups::default()
             },
+            routing: Default::default(),
             worker_token: JoinSecret("old".into()),
             manager_token: JoinSecret("old".into()),
             tokens: Vec::new(),
@@ -460,6 +478,46 @@ mod tests {
             "{notes}"
         );
         assert!(notes.contains("`user renew`: ann."), "{notes}");
+    }
+
+    #[test]
+    fn only_a_clone_gives_up_addresses_and_orders() {
+        use model::site_certificate::SiteCertificate;
+        for clone in [false, true] {
+            let mut saved = restored(false, 1).snapshot();
+            saved.site_certificates.push(Arc::new(SiteCertificate {
+                host: "a.test".into(),
+                issued: Some(Default::default()),
+                order: Some(Default::default()),
+                ..SiteCertificate::default()
+            }));
+            let mut cluster = Cluster::clone(saved.cluster.as_ref().unwrap());
+            cluster
+                .routing
+                .addresses
+                .push(model::address::FloatingAddress {
+                    holder: Some("w1".into()),
+                    ..Default::default()
+                });
+            let target = Target {
+                clone,
+                cluster: cluster.id.clone(),
+                ca: cluster.ca.clone(),
+                node: node("newer", Role::Manager),
+                key: String::new(),
+                now: Timestamp(2_000_000_000),
+                node_wait: Duration::ZERO,
+            };
+            let backup = wire::log::encode_snapshot(&saved);
+            let saved = wire::log::decode_snapshot(&backup).unwrap();
+            let store = Store::restore(rewrite(saved, &cluster, target, &mut OsIds));
+            let routing = &store.cluster().unwrap().routing;
+            assert_eq!(routing.suspended, clone);
+            assert_eq!(routing.addresses[0].holder.is_none(), clone);
+            let certificate = store.site_certificate("a.test").unwrap();
+            assert!(certificate.issued.is_some());
+            assert_eq!(certificate.order.is_none(), clone);
+        }
     }
 
     #[test]

@@ -1,0 +1,104 @@
+//! The task that holds the floating addresses that the leader has given this node.
+
+use super::Shared;
+use engine::Engine;
+use isolation::lock;
+use model::address::HeldAddress;
+use network::floating::{Floating, FloatingError};
+use notation::error::with_causes;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The directory in the exec root from which the next daemon learns the addresses.
+const DIR: &str = "floating";
+/// The delay before the kernel's network is opened again. It may fail for lack of descriptors.
+const RETRY: Duration = Duration::from_secs(1);
+
+type Refused = BTreeMap<IpAddr, String>;
+
+/// The addresses of this host, once it has had any.
+struct Holder {
+    floating: Floating,
+    changes: watch::Receiver<Vec<IpAddr>>,
+    /// What it was last told to hold; `None` if it has to be asked again.
+    held: Option<Vec<HeldAddress>>,
+}
+
+impl Holder {
+    /// Returns the refused addresses, unless nothing has changed.
+    async fn hold(&mut self, wanted: Vec<HeldAddress>) -> Option<Refused> {
+        if self.held.as_ref() == Some(&wanted) {
+            return None;
+        }
+        self.held = Some(wanted.clone());
+        let refused = self.floating.hold(wanted).await.into_iter();
+        Some(
+            refused
+                .map(|(at, error)| (at, with_causes(&error)))
+                .collect(),
+        )
+    }
+
+    /// Completes when other addresses are refused, as when a device goes down.
+    async fn changed(&mut self) {
+        match self.changes.changed().await {
+            Ok(()) => self.held = None,
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
+    let (dir, mut asked) = (shared.exec_root.join(DIR), shared.asked.subscribe());
+    // `shared` has the sender.
+    drop(asked.wait_for(|asked| asked.round > 0).await);
+    // The addresses of an earlier daemon are renewed even without a leader.
+    let mut is_needed = dir.try_exists().unwrap_or(true);
+    let mut holder: Option<Holder> = None;
+    loop {
+        let now = *asked.borrow_and_update();
+        let wanted = lock(&shared.known).table.addresses();
+        is_needed |= wanted.as_ref().is_some_and(|wanted| !wanted.is_empty());
+        let mut refused = None;
+        if is_needed && holder.is_none() {
+            match Floating::open(&dir, engine.absence_limit()).await {
+                Ok(floating) => {
+                    holder = Some(Holder {
+                        changes: floating.refused(),
+                        floating,
+                        held: None,
+                    });
+                }
+                Err(error) => refused = Some(refuse_all(wanted.iter().flatten(), &error)),
+            }
+        }
+        if let Some((holder, wanted)) = holder.as_mut().zip(wanted) {
+            refused = holder.hold(wanted).await;
+        }
+        shared.progress.send_modify(|progress| {
+            progress.addresses = now;
+            if let Some(refused) = refused {
+                progress.refused = refused;
+            }
+        });
+        let event = async {
+            match &mut holder {
+                Some(holder) => holder.changed().await,
+                None if is_needed => tokio::time::sleep(RETRY).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            _ = asked.changed() => {}
+            () = event => {}
+        }
+    }
+}
+
+fn refuse_all<'a>(wanted: impl Iterator<Item = &'a HeldAddress>, error: &FloatingError) -> Refused {
+    let refused = wanted.map(|held| (held.address.addr(), with_causes(error)));
+    refused.collect()
+}

@@ -1,0 +1,221 @@
+//! This node's router and floating addresses. They outlive its agents and sessions, and for a while its daemon.
+//!
+//! The router, the addresses and the status each have a task, so that none waits for the slow work of another.
+
+mod addresses;
+mod metrics;
+mod routers;
+mod status;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use engine::Engine;
+use isolation::lock;
+use model::doctor::Problem;
+use model::network::Facts;
+use model::routing::{Egress, RouteCounters, RouterStatus, RoutingUpdate};
+use status::{Asked, Progress};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use table::RouterTable;
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+
+/// How long facts wait for routers before they are confirmed anyway. It is well below the time that the leader waits
+/// for hosts before it stops a task.
+const CONFIRM_LIMIT: Duration = Duration::from_secs(2);
+/// How long a reader waits for counters. A router that is being started or hangs delays them.
+const COUNTERS_LIMIT: Duration = Duration::from_secs(2);
+/// How long a node that leaves or shuts down waits for its addresses to be released, and then for its routers to exit.
+const RELEASE_LIMIT: Duration = Duration::from_secs(2);
+const EXIT_LIMIT: Duration = Duration::from_secs(6);
+/// The directory in the exec root, and the one in the data root.
+const DIR: &str = "router";
+
+/// This node's router and floating addresses. Cheap to clone.
+#[derive(Clone)]
+pub struct Routing(Arc<Shared>);
+
+struct Shared {
+    exec_root: PathBuf,
+    access_log: PathBuf,
+    known: Mutex<Known>,
+    /// What the tasks are to do. It changes while `known` is locked.
+    asked: watch::Sender<Asked>,
+    progress: watch::Sender<Progress>,
+    status: watch::Sender<RouterStatus>,
+    /// Those who wait for counters.
+    readers: Mutex<Vec<oneshot::Sender<Vec<RouteCounters>>>>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// Whether the leader's messages count. An agent that hands over its tasks still gets some.
+    is_member: bool,
+    table: RouterTable,
+}
+
+impl Routing {
+    /// Touches nothing on the host.
+    pub fn new(data_root: &Path, exec_root: &Path) -> Routing {
+        Routing(Arc::new(Shared {
+            exec_root: exec_root.to_owned(),
+            access_log: data_root.join(DIR),
+            known: Mutex::default(),
+            asked: watch::Sender::default(),
+            progress: watch::Sender::default(),
+            status: watch::Sender::default(),
+            readers: Mutex::default(),
+        }))
+    }
+
+    /// Starts the tasks. They leave the host alone until [`Routing::join`] or [`Routing::release`], so that the router
+    /// and the addresses of a daemon that has no agent end with the absence limit.
+    pub(crate) fn start(&self, engine: &Engine) {
+        isolation::plain::spawn(routers::run(Arc::clone(&self.0), engine.clone()));
+        isolation::plain::spawn(addresses::run(Arc::clone(&self.0), engine.clone()));
+        isolation::plain::spawn(status::run(Arc::clone(&self.0)));
+    }
+
+    /// Takes over what an earlier daemon has left, and keeps it until the leader says otherwise.
+    pub(crate) fn join(&self) {
+        let mut known = lock(&self.0.known);
+        if !known.is_member {
+            known.table = RouterTable::default();
+            known.is_member = true;
+            self.0.ask(|_| {});
+        }
+    }
+
+    /// Whether [`Routing::join`] was called after the last [`Routing::release`].
+    pub(crate) fn has_joined(&self) -> bool {
+        lock(&self.0.known).is_member
+    }
+
+    /// Releases the addresses and closes the ports. The routers finish their requests in the background.
+    pub(crate) async fn release(&self) {
+        let round = {
+            let mut known = lock(&self.0.known);
+            *known = Known::default();
+            known.table.take_items(RoutingUpdate {
+                complete: true,
+                ..RoutingUpdate::default()
+            });
+            self.0.ask(|_| {})
+        };
+        let is_released = |it: &Progress| it.addresses.round >= round && !it.health.listens;
+        self.0.wait(RELEASE_LIMIT, is_released).await;
+    }
+
+    /// Waits until no router runs and its rules are removed, after [`Routing::release`].
+    pub(crate) async fn ended(&self) {
+        let round = self.0.asked.borrow().round;
+        let has_ended = |it: &Progress| it.routers.round >= round && !it.health.has_processes;
+        self.0.wait(EXIT_LIMIT, has_ended).await;
+    }
+
+    /// Takes a message of the leader.
+    pub(crate) fn route(&self, update: RoutingUpdate) {
+        let mut known = lock(&self.0.known);
+        if known.is_member {
+            let index = update.index;
+            known.table.take_items(update);
+            self.0.ask(|asked| {
+                (asked.updates, asked.index) = (asked.updates + 1, index);
+            });
+        }
+    }
+
+    /// Takes facts that were given to the data plane, and waits until routers have them.
+    pub(crate) async fn inform(&self, news: Vec<Facts>, is_applied: bool, egress: Option<Egress>) {
+        let round = {
+            let mut known = lock(&self.0.known);
+            if !known.is_member {
+                return;
+            }
+            let was_wanted = known.table.is_wanted();
+            known.table.take_facts(news, is_applied, egress);
+            if !known.table.has_changes() && was_wanted == known.table.is_wanted() {
+                return;
+            }
+            self.0.ask(|_| {})
+        };
+        let has_them = |it: &Progress| it.forwarded >= round;
+        self.0.wait(CONFIRM_LIMIT, has_them).await;
+    }
+
+    /// Follows what the leader is to be told.
+    pub(crate) fn status(&self) -> watch::Receiver<RouterStatus> {
+        self.0.status.subscribe()
+    }
+
+    /// The problems with the router and the addresses.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let progress = self.0.progress.borrow();
+        let refused = progress.refused.iter().map(|(address, cause)| {
+            let problem = format!("this node cannot hold the floating address {address}");
+            Problem::severe("addresses", problem, cause)
+        });
+        let of_router = progress.health.problems.iter().cloned();
+        of_router.chain(refused).collect()
+    }
+
+    /// What this node's routers have counted; empty if none runs or answers.
+    pub async fn counters(&self) -> Vec<RouteCounters> {
+        if !self.0.progress.borrow().health.has_processes {
+            return Vec::new();
+        }
+        let (reader, counters) = oneshot::channel();
+        {
+            let mut readers = lock(&self.0.readers);
+            readers.retain(|reader| !reader.is_closed());
+            readers.push(reader);
+        }
+        self.0.asked.send_modify(|_| {});
+        let counters = timeout(COUNTERS_LIMIT, counters).await;
+        counters.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// The last `count` lines of the access log that `wanted` selects, oldest first.
+    ///
+    /// # Errors
+    /// Fails if the log exists but cannot be read.
+    pub async fn access_log(
+        &self,
+        count: usize,
+        wanted: backend::WantedLine,
+    ) -> Result<Vec<String>, backend::Error> {
+        /// A reader has a file of the log in memory.
+        static READING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+        let dir = self.0.access_log.clone();
+        let read = move || router_process::last_lines(&dir, count, &*wanted);
+        isolation::run_limited(&READING, read)
+            .await
+            .map_err(|error| {
+                let text = format!(
+                    "cannot read the access log in {}: {error}",
+                    self.0.access_log.display()
+                );
+                backend::Error::Status(http::StatusCode::INTERNAL_SERVER_ERROR, text)
+            })
+    }
+}
+
+impl Shared {
+    /// Begins a new round of the tasks, and returns its number.
+    fn ask(&self, change: impl FnOnce(&mut Asked)) -> u64 {
+        self.asked.send_modify(|asked| {
+            asked.round += 1;
+            change(asked);
+        });
+        self.asked.borrow().round
+    }
+
+    async fn wait(&self, limit: Duration, is_done: impl FnMut(&Progress) -> bool) {
+        let mut progress = self.progress.subscribe();
+        // What is late is reported as a problem, and must not hold up the node.
+        let _ = timeout(limit, progress.wait_for(is_done)).await;
+    }
+}

@@ -1,0 +1,68 @@
+//! The task that keeps this host's routers as the table requires.
+
+use super::{DIR, Shared};
+use engine::Engine;
+use isolation::lock;
+use model::routing::RouterUpdate;
+use router_process::{Routers, Source};
+use std::sync::Arc;
+use std::time::Duration;
+
+struct NodeSource {
+    shared: Arc<Shared>,
+    engine: Engine,
+}
+
+impl Source for NodeSource {
+    fn is_wanted(&self) -> Option<bool> {
+        lock(&self.shared.known).table.is_wanted()
+    }
+
+    fn changes(&self) -> Option<RouterUpdate> {
+        lock(&self.shared.known).table.changes()
+    }
+
+    fn all(&self) -> Option<RouterUpdate> {
+        lock(&self.shared.known).table.all()
+    }
+
+    fn absence_limit(&self) -> Duration {
+        self.engine.absence_limit()
+    }
+}
+
+pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
+    let mut routers = Routers::new(shared.exec_root.join(DIR), shared.access_log.clone());
+    let mut asked = shared.asked.subscribe();
+    let source = NodeSource { shared, engine };
+    let shared = &source.shared;
+    // `shared` has the sender.
+    drop(asked.wait_for(|asked| asked.round > 0).await);
+    loop {
+        let now = *asked.borrow_and_update();
+        routers.forward(&source).await;
+        shared.progress.send_modify(|progress| {
+            progress.forwarded = now.round;
+            let has_processes = progress.health.has_processes;
+            progress.health = routers.health();
+            // The last router is gone only once its rules are.
+            progress.health.has_processes |= has_processes;
+        });
+        routers.maintain(&source).await;
+        shared.progress.send_modify(|progress| {
+            (progress.routers, progress.health) = (now, routers.health());
+        });
+        let readers = std::mem::take(&mut *lock(&shared.readers));
+        if !readers.is_empty() {
+            let counters = routers.counters().await;
+            for reader in readers {
+                // The reader may have given up.
+                drop(reader.send(counters.clone()));
+            }
+        }
+        tokio::select! {
+            _ = asked.changed() => {}
+            () = routers.needs_attention() => {}
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! What the leader is told about this node's router and addresses.
+
+use super::Shared;
+use model::routing::RouterStatus;
+use router_process::Health;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// How long a node may lack its router before the leader moves its addresses. A restart takes a fraction of that.
+const FAILING_AFTER: Duration = Duration::from_secs(3);
+
+/// A point in the sequence of changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Asked {
+    /// The number of changes of any kind.
+    pub(super) round: u64,
+    /// The number of the leader's updates among them.
+    pub(super) updates: u64,
+    /// The log index of the last of those.
+    pub(super) index: u64,
+}
+
+/// What the tasks have done.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The last round whose changes the running routers have.
+    pub(super) forwarded: u64,
+    /// The last round for which routers were also started or stopped.
+    pub(super) routers: Asked,
+    pub(super) health: Health,
+    /// The last round whose addresses are held.
+    pub(super) addresses: Asked,
+    /// The addresses that cannot be held, with the causes.
+    pub(super) refused: BTreeMap<IpAddr, String>,
+}
+
+/// Decides when a status is sent.
+#[derive(Default)]
+pub(super) struct Reporter {
+    /// When the router that is missing counts as failing.
+    failing_at: Option<Instant>,
+    updates: u64,
+    last: RouterStatus,
+}
+
+impl Reporter {
+    /// Returns the status if it has changed, or if another update is in force.
+    pub(super) fn next(&mut self, progress: &Progress, now: Instant) -> Option<RouterStatus> {
+        let is_missing = progress.health.is_wanted && !progress.health.listens;
+        self.failing_at = is_missing.then(|| self.failing_at.unwrap_or(now + FAILING_AFTER));
+        let failing = self.failing_at.is_some_and(|at| at <= now);
+        let mut status = RouterStatus {
+            index: self.last.index,
+            failing,
+            refused: progress.refused.keys().copied().collect(),
+        };
+        let mut is_news = false;
+        // An ACME server may be sent to this host as soon as the leader has the index.
+        if !is_missing || failing {
+            let done = progress.routers.min(progress.addresses);
+            is_news = done.updates != self.updates;
+            (self.updates, status.index) = (done.updates, done.index);
+        }
+        (is_news || status != self.last).then(|| {
+            self.last = status.clone();
+            status
+        })
+    }
+}
+
+pub(super) async fn run(shared: Arc<Shared>) {
+    let (mut progress, mut reporter) = (shared.progress.subscribe(), Reporter::default());
+    loop {
+        let now = Instant::now();
+        let status = reporter.next(&progress.borrow_and_update(), now);
+        if let Some(status) = status {
+            shared.status.send_replace(status);
+        }
+        // `shared` has the sender.
+        match reporter.failing_at.filter(|at| *at > now) {
+            Some(at) => drop(timeout_at(at, progress.changed()).await),
+            None => drop(progress.changed().await),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Joins the leader's items with the facts of the ingress network into updates for routers. Pure.
+//!
+//! The cost of a message follows the services that it changes.
+
+use model::address::HeldAddress;
+use model::network::{Fact, FactKey, Facts, MemberFact};
+use model::routing::{Backends, Egress, RouterUpdate, RoutingItem, RoutingKey, RoutingUpdate};
+use model::{NetworkId, ServiceId, TaskId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// What this node's routers are to know, and what of it they have not been told.
+#[derive(Default)]
+pub(super) struct RouterTable {
+    /// `None` until the leader has sent them. A router of an earlier daemon keeps its own until then.
+    items: Option<BTreeMap<RoutingKey, RoutingItem>>,
+    index: u64,
+    has_facts: bool,
+    /// The facts of the ingress network.
+    facts: BTreeMap<FactKey, Fact>,
+    /// The tasks that serve and that the kernel reaches.
+    ready: BTreeMap<ServiceId, BTreeMap<TaskId, IpAddr>>,
+    /// The tasks that serve, but that the kernel may not reach yet.
+    waiting: BTreeMap<TaskId, (ServiceId, IpAddr)>,
+    egress: Egress,
+    /// Whether routers have had a complete update, and every change of items since.
+    has_sent_all: bool,
+    changed_items: BTreeSet<RoutingKey>,
+    changed_services: BTreeSet<ServiceId>,
+    has_egress_changed: bool,
+}
+
+impl RouterTable {
+    /// Takes a message of the leader. Only differences count, so a new session costs routers nothing.
+    pub(super) fn take_items(&mut self, update: RoutingUpdate) {
+        let items = match update.complete {
+            true => self.items.get_or_insert_default(),
+            false => match &mut self.items {
+                Some(items) => items,
+                None => return,
+            },
+        };
+        self.index = update.index;
+        let mut removed = update.removed;
+        if update.complete {
+            let kept = BTreeSet::from_iter(update.put.iter().map(RoutingItem::key));
+            removed = Vec::from_iter(items.keys().filter(|key| !kept.contains(key)).cloned());
+        }
+        removed.retain(|key| items.remove(key).is_some());
+        let mut changed = removed;
+        for item in update.put {
+            let key = item.key();
+            if items.get(&key) != Some(&item) {
+                items.insert(key.clone(), item);
+                changed.push(key);
+            }
+        }
+        for key in changed {
+            match &key {
+                RoutingKey::Address(_) => continue,
+                RoutingKey::Service(id) => drop(self.changed_services.insert(id.clone())),
+                _ => {}
+            }
+            self.changed_items.insert(key);
+        }
+    }
+
+    /// Takes facts that were given to the data plane. `is_applied` says whether the kernel follows all facts so far.
+    pub(super) fn take_facts(
+        &mut self,
+        news: Vec<Facts>,
+        is_applied: bool,
+        egress: Option<Egress>,
+    ) {
+        // Holding back the first facts would take all tasks away from a router that an earlier daemon has left.
+        let is_first = !self.has_facts;
+        for facts in news {
+            self.has_facts |= facts.complete;
+            for (key, old) in self.of_ingress(facts).update(&mut self.facts) {
+                self.note_change(&key, old);
+            }
+        }
+        if is_applied || is_first {
+            for (task, (service, address)) in take(&mut self.waiting) {
+                let tasks = self.ready.entry(service.clone()).or_default();
+                tasks.insert(task, address);
+                self.note_tasks_of(service);
+            }
+        }
+        if let Some(egress) = egress.filter(|egress| *egress != self.egress) {
+            (self.egress, self.has_egress_changed) = (egress, true);
+        }
+    }
+
+    fn of_ingress(&self, mut facts: Facts) -> Facts {
+        // Keys of networks come first.
+        let known = self.facts.values();
+        let known = known.take_while(|fact| matches!(fact, Fact::Network(_)));
+        let ingress = known.chain(&facts.put).filter_map(|fact| match fact {
+            Fact::Network(network) if network.spec.ingress => Some(network.id.clone()),
+            _ => None,
+        });
+        let ingress: BTreeSet<NetworkId> = ingress.collect();
+        facts.put.retain(|it| ingress.contains(it.key().network()));
+        facts.removed.retain(|key| ingress.contains(key.network()));
+        facts
+    }
+
+    fn note_change(&mut self, key: &FactKey, old: Option<Fact>) {
+        let (old, new) = (backend(old.as_ref()), backend(self.facts.get(key)));
+        match key {
+            // The router of an earlier daemon may still have tasks of a service that has none now.
+            FactKey::Service(_, service) if self.items.is_none() => {
+                self.note_tasks_of(service.clone())
+            }
+            FactKey::Member(_, task) if old != new => {
+                self.waiting.remove(task);
+                self.waiting.extend(new.map(|new| (task.clone(), new)));
+                if let Some((service, _)) = old
+                    && let Some(tasks) = self.ready.get_mut(&service)
+                    && tasks.remove(task).is_some()
+                {
+                    if tasks.is_empty() {
+                        self.ready.remove(&service);
+                    }
+                    self.note_tasks_of(service);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_tasks_of(&mut self, service: ServiceId) {
+        // Without its own items, this daemon does not know which services a router has.
+        let key = RoutingKey::Service(service.clone());
+        if self.routed().is_none_or(|items| items.contains_key(&key)) {
+            self.changed_services.insert(service);
+        }
+    }
+
+    /// The items, if they are those of a router.
+    fn routed(&self) -> Option<&BTreeMap<RoutingKey, RoutingItem>> {
+        let items = self.items.as_ref().filter(|_| self.has_facts);
+        items.filter(|items| items.contains_key(&RoutingKey::Router))
+    }
+
+    /// Whether this node is to run a router; `None` while that, or what it needs, is unknown.
+    pub(super) fn is_wanted(&self) -> Option<bool> {
+        let is_wanted = self.items.as_ref()?.contains_key(&RoutingKey::Router);
+        (!is_wanted || self.has_facts).then_some(is_wanted)
+    }
+
+    /// The floating addresses that this node is to hold; `None` until the leader has said so.
+    pub(super) fn addresses(&self) -> Option<Vec<HeldAddress>> {
+        let first = RoutingKey::Address(Ipv4Addr::UNSPECIFIED.into());
+        let held = self.items.as_ref()?.range(first..);
+        let held = held.filter_map(|(_, item)| match item {
+            RoutingItem::Address(held) => Some(held.clone()),
+            _ => None,
+        });
+        Some(held.collect())
+    }
+
+    /// Whether [`RouterTable::changes`] may have something.
+    pub(super) fn has_changes(&self) -> bool {
+        let has_items = !self.changed_items.is_empty();
+        has_items || !self.changed_services.is_empty() || self.has_egress_changed
+    }
+
+    /// Takes the changes. A router that is to stop keeps its routes, and only learns of tasks.
+    pub(super) fn changes(&mut self) -> Option<RouterUpdate> {
+        if !self.has_facts || !self.has_changes() {
+            return None;
+        }
+        self.has_egress_changed = false;
+        let (keys, services) = (
+            take(&mut self.changed_items),
+            take(&mut self.changed_services),
+        );
+        let had_all = self.has_sent_all;
+        self.has_sent_all = self.routed().is_some();
+        let Some(items) = self.routed() else {
+            return Some(self.update(services.iter()));
+        };
+        if !had_all {
+            return self.all();
+        }
+        let is_routed = |id: &&ServiceId| items.contains_key(&RoutingKey::Service((*id).clone()));
+        let mut update = self.update(services.iter().filter(is_routed));
+        for key in keys {
+            match items.get(&key) {
+                Some(item) => update.routing.put.push(item.clone()),
+                None => update.routing.removed.push(key),
+            }
+        }
+        Some(update)
+    }
+
+    /// A complete update, if a router is wanted and everything is known.
+    pub(super) fn all(&self) -> Option<RouterUpdate> {
+        let items = self.routed()?;
+        let mut update = self.update(items.keys().filter_map(|key| match key {
+            RoutingKey::Service(id) => Some(id),
+            _ => None,
+        }));
+        let items = items.values();
+        let put = items.filter(|item| !matches!(item, RoutingItem::Address(_)));
+        (update.routing.put, update.routing.complete) = (put.cloned().collect(), true);
+        Some(update)
+    }
+
+    /// An update with only the tasks of `services`.
+    fn update<'a>(&self, services: impl Iterator<Item = &'a ServiceId>) -> RouterUpdate {
+        let backends = services.map(|service| {
+            let tasks = self.ready.get(service).into_iter().flatten();
+            Backends {
+                service: service.clone(),
+                tasks: tasks.map(|(task, at)| (task.clone(), *at)).collect(),
+            }
+        });
+        RouterUpdate {
+            routing: RoutingUpdate {
+                index: self.index,
+                ..RoutingUpdate::default()
+            },
+            backends: backends.collect(),
+            egress: self.egress.clone(),
+        }
+    }
+}
+
+/// The service and the address of a task that serves.
+fn backend(fact: Option<&Fact>) -> Option<(ServiceId, IpAddr)> {
+    let member: &MemberFact = match fact? {
+        Fact::Member(member) if member.serves && !member.is_standalone_container() => member,
+        _ => return None,
+    };
+    let address = member.addresses.iter().min_by_key(|it| it.is_ipv6())?;
+    Some((member.service.clone(), *address))
+}
