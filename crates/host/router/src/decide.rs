@@ -64,7 +64,10 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
     {
         return Ok(Step::Answer(Box::new(page::text(answer.into()))));
     }
-    let served = state.table.find(&host, path).map_err(|miss| match miss {
+    let served = state.table.find(&host, path, |served| {
+        served.route().auth.is_some() || !served.route().allow.is_empty()
+    });
+    let served = served.map_err(|miss| match miss {
         Miss::Unknown => Failure::NoRoute,
         Miss::Ambiguous => Failure::Ambiguous,
     })?;

@@ -15,6 +15,12 @@ pub fn below<'a>(prefix: &str, path: &'a str) -> Option<&'a str> {
     (rest.is_empty() || rest.starts_with('/')).then_some(rest)
 }
 
+/// Whether `path` is below `prefix` for a task that ignores case.
+pub(crate) fn is_below_in_any_case(prefix: &str, path: &str) -> bool {
+    let start = path.get(..prefix.len());
+    start.is_some_and(|start| start.eq_ignore_ascii_case(prefix) && below(start, path).is_some())
+}
+
 /// The token, if `path` asks for an ACME challenge. Only base64url is echoed, so the answer cannot hold markup.
 pub fn challenge_token(path: &str) -> Option<&str> {
     let token = path.strip_prefix(CHALLENGE_PREFIX)?;
@@ -81,13 +87,14 @@ impl Readings {
     }
 
     /// Whether some reading lies below `prefix`, which is a route's path and so has no special characters.
-    pub(crate) fn may_be_below(&self, prefix: &str) -> bool {
+    pub(crate) fn may_be_below(&self, prefix: &str, in_any_case: bool) -> bool {
         // The next segment may match any piece from `first` up to the first required one at or after `last`.
         let (mut first, mut last) = (0, 0);
         for segment in prefix.split('/').filter(|it| !it.is_empty()) {
             let mut matches = None;
             for (at, piece) in self.pieces.iter().enumerate().skip(first) {
-                if self.name(piece) == segment.as_bytes() {
+                let (name, segment) = (self.name(piece), segment.as_bytes());
+                if name == segment || in_any_case && name.eq_ignore_ascii_case(segment) {
                     matches = Some((matches.map_or(at + 1, |(first, _)| first), at + 1));
                 }
                 if at >= last && !piece.optional {

@@ -83,8 +83,9 @@ impl<T> Table<T> {
     /// The value with the longest matching path among those of `host`, or else among those of its wildcard.
     ///
     /// # Errors
-    /// Fails unless all readings of `path` have the same value.
-    pub fn find(&self, host: &str, path: &str) -> Result<&T, Miss> {
+    /// Fails unless all readings of `path` have the same value. Many frameworks ignore case, so a path that differs only
+    /// in case from that of a value which `is_restricted` fails too.
+    pub fn find(&self, host: &str, path: &str, is_restricted: fn(&T) -> bool) -> Result<&T, Miss> {
         let readings = (!path::is_plain(path)).then(|| Readings::of(path));
         if !path.starts_with('/') || readings.as_ref().is_some_and(Readings::has_dot_segment) {
             return Err(Miss::Ambiguous);
@@ -96,10 +97,11 @@ impl<T> Table<T> {
                 if path::below(prefix, path).is_some() {
                     return Some(Ok(value));
                 }
-                readings
-                    .as_ref()?
-                    .may_be_below(prefix)
-                    .then_some(Err(Miss::Ambiguous))
+                let is_ambiguous = match &readings {
+                    Some(readings) => readings.may_be_below(prefix, is_restricted(value)),
+                    None => path::is_below_in_any_case(prefix, path) && is_restricted(value),
+                };
+                is_ambiguous.then_some(Err(Miss::Ambiguous))
             })
         };
         let found = self.exact.get(host).and_then(search);

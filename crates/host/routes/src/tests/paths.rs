@@ -12,6 +12,10 @@ fn table(keys: &[&'static str]) -> Table<&'static str> {
     table
 }
 
+fn is_admin(key: &&str) -> bool {
+    key.ends_with("admin")
+}
+
 #[test]
 fn the_exact_host_comes_before_its_wildcard_and_the_longest_path_first() {
     let mut table = table(&["a.x/api", "a.x/api/v2", "*.x/", "*.x/api/v2/long", "b.x/"]);
@@ -26,30 +30,34 @@ fn the_exact_host_comes_before_its_wildcard_and_the_longest_path_first() {
         (".x", "/", Err(Miss::Unknown)),
         ("x", "/", Err(Miss::Unknown)),
     ] {
-        assert_eq!(table.find(host, path), expected, "{host}{path}");
+        assert_eq!(table.find(host, path, is_admin), expected, "{host}{path}");
     }
     table.insert("b.x", "/", "newer");
-    assert_eq!(table.find("b.x", "/"), Ok(&"newer"));
+    assert_eq!(table.find("b.x", "/", is_admin), Ok(&"newer"));
     table.remove("b.x", |it| *it == "b.x/");
-    assert_eq!(table.find("b.x", "/"), Ok(&"newer"));
+    assert_eq!(table.find("b.x", "/", is_admin), Ok(&"newer"));
     table.remove("b.x", |_| true);
-    assert_eq!(table.find("b.x", "/"), Ok(&"*.x/"));
+    assert_eq!(table.find("b.x", "/", is_admin), Ok(&"*.x/"));
 }
 
 #[test]
 fn no_spelling_of_a_path_passes_by_its_route() {
-    let table = table(&["x/", "x/admin"]);
+    let table = table(&["x/", "x/admin", "x/open"]);
     let ambiguous = r"//admin /%61dmin /%2561dmin /;a%2fb/admin /;/admin /admin;x /admin%2fx /\admin /%5Cadmin
-        /a/../admin /a/%2e%2E/admin /a/..;/admin /a/..%2fadmin /./admin /admin/.. *";
+        /a/../admin /a/%2e%2E/admin /a/..;/admin /a/..%2fadmin /./admin /admin/.. * /ADMIN /Admin/x /%41dmin";
     for path in ambiguous.split_whitespace() {
-        assert_eq!(table.find("x", path), Err(Miss::Ambiguous), "{path}");
+        assert_eq!(
+            table.find("x", path, is_admin),
+            Err(Miss::Ambiguous),
+            "{path}"
+        );
     }
     for path in
-        "/a%2fb /a//b /a;b=c/admin /a%20b /.well-known/x /... /100% /a%2fadmin /é".split(' ')
+        "/a%2fb /a//b /a;b=c/admin /a%20b /.well-known/x /... /100% /a%2fadmin /é /OPEN /Admins /adminé".split(' ')
     {
-        assert_eq!(table.find("x", path), Ok(&"x/"), "{path}");
+        assert_eq!(table.find("x", path, is_admin), Ok(&"x/"), "{path}");
     }
-    assert_eq!(table.find("x", "/admin//a%2fb;c"), Ok(&"x/admin"));
+    assert_eq!(table.find("x", "/admin//a%2fb;c", is_admin), Ok(&"x/admin"));
 }
 
 /// All that results from the steps that servers take, in any order and number.
@@ -92,7 +100,7 @@ fn fuzz_all_readings_of_an_accepted_path_have_its_route() {
     ];
     test_support::fuzz(20_000, |seed| {
         let path = format!("/{}", Random(seed).text(&parts, 9));
-        let Ok(found) = table.find("x", &path) else {
+        let Ok(found) = table.find("x", &path, is_admin) else {
             assert!(
                 path.contains(['%', ';', '\\', '.']) || path.contains("//"),
                 "{path}"
