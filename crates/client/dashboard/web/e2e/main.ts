@@ -63,6 +63,7 @@ async function everyPage(page: Page) {
     [`stacks/${encodeURIComponent(HOSTILE)}`, HOSTILE, "2/2"],
     ["services", "Services", "picky"],
     ["jobs", "Jobs", "Succeeded"],
+    ["routes", "Routes", "starling.route="],
     ["nodes", "Nodes", "Leader"],
     ["nodes/m1", "m1", `note=${HOSTILE}`],
     ["networks", "Networks", "back"],
@@ -183,6 +184,23 @@ async function drain(page: Page) {
   await inspect(page, "overview after a drain");
 }
 
+async function routes(page: Page) {
+  const label = "starling.route=https://site.internal,port=80";
+  await starling(`service create -d --no-resolve-image --name site --label ${label}`, [IMAGE, "sh", "-c", PROGRAM]);
+  await go(page, "services/site");
+  await page.getByRole("link", { name: "https://site.internal" }).waitFor();
+  await page.getByRole("link", { name: "Details" }).click();
+  await shows(page.getByRole("table", { name: "Routes" }).getByRole("row"), /site\.internal.*1 task.*Swarm CA expires in \d+ days.*0\/s/);
+  await page.getByRole("img", { name: "Requests graph" }).locator("canvas").waitFor();
+  await button(page, "Renew site.internal").click();
+  await eventually(async () => {
+    await button(page.getByRole("dialog"), "Renew").click(ATTEMPT);
+    await shows(page.getByRole("dialog"), "The renewal is requested", ATTEMPT);
+  });
+  await button(page, "Done").click();
+  await inspect(page, "routes");
+}
+
 async function viewer() {
   // The command ends if the manager cannot confirm the user.
   const page = await open(await eventually(() => serve(["--context", "ann"]).address()));
@@ -194,10 +212,15 @@ async function viewer() {
     ["services/web/logs", "says"],
     ["services/web/terminal", "Your role does not allow this"],
     ["nodes/m1", "note="],
+    ["routes", "Swarm CA"],
   ] as const) {
     await go(page, path);
     await shows(page.getByRole("main"), text);
-    assert.equal(await button(page, /^(Scale|Change image|Force update|Roll back.*|Promote|Drain|Activate|Connect)$/).count(), 0, path);
+    assert.equal(
+      await button(page, /^(Scale|Change image|Force update|Roll back.*|Promote|Drain|Activate|Connect|Renew.*)$/).count(),
+      0,
+      path,
+    );
     await inspect(page, `viewer ${path}`);
   }
   const headers = { Authorization: `Bearer ${await page.evaluate((key) => localStorage.getItem(key) ?? "", TOKEN_KEY)}` };
@@ -249,6 +272,7 @@ await step("actions with their dry runs, seen live in a second browser", async (
   await map.close();
 });
 await step("a drain, and a slot that waits for its volume", () => drain(page));
+await step("a route, and the renewal of its certificate", () => routes(page));
 await page.close();
 await step("a viewer", viewer);
 await step("a lost leader", lostLeader);

@@ -13,6 +13,7 @@ import { ClusterMap } from "./pages/map.tsx";
 import { NodePage, Nodes } from "./pages/nodes.tsx";
 import { Overview } from "./pages/overview.tsx";
 import { Networks, Secrets, Volumes } from "./pages/resources.tsx";
+import { Routes } from "./pages/routes/page.tsx";
 import { ServicePage } from "./pages/service/page.tsx";
 import { Jobs, Services } from "./pages/services.tsx";
 import { StackPage, Stacks } from "./pages/stacks.tsx";
@@ -33,6 +34,14 @@ function pageOf([section = "", name, tab]: string[], cluster: Cluster): Componen
       return name ? <ServicePage cluster={cluster} name={name} tab={tab} /> : <Services cluster={cluster} />;
     case "jobs":
       return <Jobs cluster={cluster} />;
+    case "routes":
+      return (
+        <Page title="Routes" summary="The host names of services, with their certificates and their requests since this page was opened.">
+          <Needs right="inspect">
+            <Routes />
+          </Needs>
+        </Page>
+      );
     case "nodes":
       return name ? <NodePage cluster={cluster} name={name} /> : <Nodes cluster={cluster} />;
     case "networks":

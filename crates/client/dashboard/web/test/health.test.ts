@@ -73,3 +73,10 @@ test("the problems are ordered by severity, causes first", () => {
     ["bad: 2 of 3 managers are reachable", "bad: Host m3 is down", "bad: db.1 waits for a volume", "warn: The update of api is paused"],
   );
 });
+
+test("an unready task is shown as such, and does not count as ready", () => {
+  const sick = task("web", 2, "w1", "running/running", "unready: the check failed");
+  sick.Status.Unready = true;
+  assert.equal(clusterOf(NODES, [service("web", 2)], [sick]).services[0]?.tasks[0]?.phase, "unready");
+  assert.equal(health(service("web", 2), task("web", 1, "w1"), sick), "Degraded 1/2 web.2: unready: the check failed");
+});

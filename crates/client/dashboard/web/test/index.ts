@@ -3,3 +3,4 @@ import "./mirror.test.ts";
 import "./specs.test.ts";
 import "./streams.test.ts";
 import "./text.test.ts";
+import "./traffic.test.ts";

@@ -67,7 +67,14 @@ export interface ApiTask extends Stored {
   NodeID?: string;
   DesiredState?: string;
   JobIteration?: { Index?: number };
-  Status: { Timestamp: string; State?: string; Err?: string; Reason?: string; ContainerStatus?: { ContainerID: string } };
+  Status: {
+    Timestamp: string;
+    State?: string;
+    Err?: string;
+    Reason?: string;
+    Unready?: boolean;
+    ContainerStatus?: { ContainerID: string };
+  };
 }
 
 export interface NodeSpec {
@@ -188,4 +195,33 @@ export interface Stats {
   cpu_stats: { cpu_usage: { total_usage: number } };
   precpu_stats: { cpu_usage: { total_usage: number } };
   memory_stats: { usage?: number; stats?: Record<string, number> };
+}
+
+export interface HttpRoute {
+  URL: string;
+  Key: string;
+  Host: string;
+  ServiceID: string;
+  ServiceName: string;
+  Stack?: string;
+  Options: { Redirect?: string };
+  Ready: number;
+  Certificate?: { Source: string; ExpiresAt?: string; Problem?: string; RetryAt?: string };
+}
+
+export interface Traffic {
+  Since: string;
+  Time: string;
+  LatencyBounds: number[];
+  Routes: { ServiceName: string; Route: string; Responses: number[]; Latency: number[] }[] | null;
+  Unanswered?: { ID: string; Hostname: string; Reason: string }[];
+}
+
+export interface FloatingAddress {
+  Spec: { Address: string };
+  NodeID?: string;
+  Hostname?: string;
+  Since?: string;
+  Reason?: string;
+  Suspended?: boolean;
 }

@@ -2,7 +2,7 @@ import { capital } from "../model/format.ts";
 
 export const GROUPS = [
   ["overview", "map", "events"],
-  ["stacks", "services", "jobs"],
+  ["stacks", "services", "jobs", "routes"],
   ["nodes", "networks", "volumes", "secrets"],
 ] as const;
 

@@ -93,7 +93,7 @@ export function join({ nodes, services, tasks }: Objects): Cluster {
   return { services: shown, hosts, unplaced: ofNode.get("") ?? [] };
 }
 
-export const isServing = (task: ShownTask) => ["running", "outdated", "unhealthy"].includes(task.phase);
+export const isServing = (task: ShownTask) => ["running", "outdated", "unhealthy", "unready"].includes(task.phase);
 
 export const portsOf = (service: Service) =>
   (service.Endpoint?.Ports ?? []).map(

@@ -1,13 +1,13 @@
 // What the roles of docs/reference/roles.md may do. This only decides what the page offers: the daemon checks every request.
 
 const ROLES = {
-  /** History, logs, usage, secrets' names and volumes. */
+  /** History, logs, usage, routes, secrets' names and volumes. */
   inspect: ["viewer", "deployer", "admin"],
   /** Change services, and run commands in their tasks. */
   deploy: ["deployer", "admin"],
-  /** Run the doctor and see the backups. */
+  /** Run the doctor and see the backups and the floating addresses. */
   examine: ["viewer", "admin"],
-  /** Change nodes. */
+  /** Change nodes, and renew certificates. */
   administer: ["admin"],
 };
 

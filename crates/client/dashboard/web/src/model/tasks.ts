@@ -13,6 +13,8 @@ export interface Task {
   error: string;
   /** Why it waits, as the API names it. */
   reason: string;
+  /** It runs, but gets no requests until its health check passes again. */
+  isUnready: boolean;
   image: string;
   container: string;
   created: number;
@@ -38,6 +40,7 @@ export const slim = (task: ApiTask): Task => ({
   desired: task.DesiredState ?? "",
   error: task.Status.Err ?? "",
   reason: task.Status.Reason ?? taskReason(task.Status.Err ?? ""),
+  isUnready: task.Status.Unready ?? false,
   image: task.Spec.ContainerSpec?.Image ?? "",
   container: task.Status.ContainerStatus?.ContainerID ?? "",
   created: Date.parse(task.CreatedAt),
@@ -65,6 +68,7 @@ export const PHASES = {
   starting: { label: "Starting", tone: "busy" },
   waiting: { label: "Waiting", tone: "warn" },
   unhealthy: { label: "Unhealthy", tone: "warn" },
+  unready: { label: "Unready", tone: "warn" },
   stopping: { label: "Stopping", tone: "idle" },
   lost: { label: "Host down", tone: "bad" },
   failed: { label: "Failed", tone: "bad" },
@@ -80,6 +84,7 @@ export function phaseOf(task: Task, nodeState: string | undefined, isOutdated: b
   if (nodeState === "down") return "lost";
   if (!isWanted(task)) return task.node ? "stopping" : "stopped";
   if (task.state !== "running") return task.error ? "waiting" : "starting";
+  if (task.isUnready) return "unready";
   // While only the node's daemon is away, its tasks run on, and their error says so.
   if (task.error && nodeState !== "disconnected") return "unhealthy";
   return isOutdated ? "outdated" : "running";

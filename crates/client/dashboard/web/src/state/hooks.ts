@@ -115,12 +115,14 @@ export function useEvents(types: string[]): Loaded<ShownEvent[]> {
   return state;
 }
 
-/** A number that changes each minute, for reading what has no events. */
-export function useMinutes(): number {
-  const [minutes, setMinutes] = useState(0);
+/** A number that changes every so many milliseconds, for reading what has no events. */
+export function useTicks(interval: number): number {
+  const [ticks, setTicks] = useState(0);
   useEffect(() => {
-    const timer = setInterval(() => document.hidden || setMinutes((old) => old + 1), 60_000);
+    const timer = setInterval(() => document.hidden || setTicks((old) => old + 1), interval);
     return () => clearInterval(timer);
-  }, []);
-  return minutes;
+  }, [interval]);
+  return ticks;
 }
+
+export const useMinutes = () => useTicks(60_000);

@@ -16,6 +16,7 @@ import { needHistory } from "../../state/cluster.ts";
 import { useGet } from "../../state/hooks.ts";
 import { route } from "../../state/route.ts";
 import { useRight } from "../../state/session.ts";
+import { ServiceRoutes, mayHaveRoutes } from "../routes/links.tsx";
 import { scheduleOf } from "../services.tsx";
 import { UpdateProgress } from "../updates.tsx";
 import { History } from "./history.tsx";
@@ -76,6 +77,7 @@ function Summary({ service: shown }: Props) {
   const { Resources: resources, Placement: placement } = service.Spec.TaskTemplate;
   const { State: state, Message: message } = service.UpdateStatus ?? {};
   const isInUpdate = isUpdating(service) && !isJob(service);
+  const showsRoutes = useRight("inspect") && mayHaveRoutes(service);
   const next = service.Starling?.Schedule?.NextRun;
   return (
     <>
@@ -97,6 +99,7 @@ function Summary({ service: shown }: Props) {
           Mode: capital(modeOf(service)),
           Stack: stack && <StackLink name={stack} />,
           Ports: portsOf(service).join(", "),
+          Routes: showsRoutes && <ServiceRoutes service={service} />,
           Schedule: scheduleOf(shown),
           "Next run": next && <Time at={next} />,
           Limits: amounts(resources?.Limits),
