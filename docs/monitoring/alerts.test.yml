@@ -9,7 +9,7 @@ tests:
       - {series: 'starling_raft_leader_changes_total{instance="m1"}', values: 1 1 2x7}
       - {series: 'starling_raft_leader_changes_total{instance="m2"}', values: 0x3 1+2x5}
     promql_expr_test:
-      - expr: &firing count by (alertname, instance, service, node, user) (ALERTS{alertstate="firing"})
+      - expr: &firing count by (alertname, instance, service, node, user, route, host, address) (ALERTS{alertstate="firing"})
         eval_time: 3m
         exp_samples: []
       - expr: *firing
@@ -275,3 +275,73 @@ tests:
           - {labels: '{alertname="StarlingRootExpires"}', value: 1}
           - {labels: '{alertname="StarlingUserCertificateExpires", user="ci"}', value: 1}
           - {labels: '{alertname="StarlingRotationSlow"}', value: 1}
+  - name: errors count over all routers, and a few do not
+    interval: 1m
+    input_series:
+      - {series: 'starling_route_requests_total{instance="m1", service="web", route="bad", code="2xx"}', values: 0+600x20}
+      - {series: 'starling_route_requests_total{instance="m2", service="web", route="bad", code="5xx"}', values: 0+60x20}
+      - {series: 'starling_route_requests_total{instance="m1", service="web", route="good", code="2xx"}', values: 0+6000x20}
+      - {series: 'starling_route_requests_total{instance="m2", service="web", route="good", code="5xx"}', values: 0+60x20}
+      - {series: 'starling_route_requests_total{instance="m1", service="web", route="quiet", code="5xx"}', values: 0x2 1x2 2x2 3x2 4x2 5x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="StarlingRouteErrors", service="web", route="bad"}', value: 1}
+  - name: a route lacks tasks only if its service wants some
+    interval: 1m
+    input_series:
+      - {series: 'starling_route_ready_tasks{instance="m1", service="web", route="shop"}', values: 2x4 0x5}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="web", mode="replicated", stack="shop"}', values: 2x10}
+      - {series: 'starling_route_ready_tasks{instance="m1", service="off", route="old"}', values: 0x10}
+      - {series: 'starling_service_desired_replicas{instance="m1", service="off", mode="replicated"}', values: 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="StarlingRouteWithoutTasks", service="web", route="shop"}', value: 1}
+  - name: certificates of routes are missing, not renewed or near their end, and ACME may be off
+    interval: 1m
+    input_series:
+      - {series: 'starling_route_certificate_missing{instance="m1", host="new"}', values: 1x70}
+      - {series: 'starling_route_certificate_problem{instance="m1", host="new", source="acme"}', values: 1x70}
+      - {series: 'starling_route_certificate_missing{instance="m1", host="old"}', values: 0x70}
+      - {series: 'starling_route_certificate_problem{instance="m1", host="old", source="acme"}', values: 1x70}
+      - {series: 'starling_route_certificate_expiry_timestamp_seconds{instance="m1", host="old"}', values: 606600x70}
+      - {series: 'starling_route_certificate_missing{instance="m1", host="private"}', values: 0x70}
+      - {series: 'starling_route_certificate_problem{instance="m1", host="private", source="internal"}', values: 1x70}
+      - {series: 'starling_route_certificate_expiry_timestamp_seconds{instance="m1", host="private"}', values: 7776000x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="StarlingRouteCertificateMissing", host="new"}', value: 1}
+      - expr: *firing
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{alertname="StarlingRouteCertificateMissing", host="new"}', value: 1}
+          - {labels: '{alertname="StarlingRouteCertificateNotRenewed", host="old"}', value: 1}
+          - {labels: '{alertname="StarlingRouteCertificateExpires", host="old"}', value: 1}
+  - name: a router may restart, and an address may move
+    interval: 1m
+    input_series:
+      - {series: 'starling_router_up{instance="w1"}', values: 1 0 1 1 0x5}
+      - {series: 'starling_address_held{instance="m1", address="192.0.2.10"}', values: 1 0 1 1 0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="StarlingRouterDown", instance="w1"}', value: 1}
+          - {labels: '{alertname="StarlingAddressWithoutHolder", address="192.0.2.10"}', value: 1}

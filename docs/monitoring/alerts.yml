@@ -184,3 +184,50 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of user {{ $labels.user }} expires within 14 days."
+  - name: starling-routes
+    rules:
+      # Up to three errors in five minutes are ignored, so that a route with few requests stays quiet.
+      - alert: StarlingRouteErrors
+        expr: (sum without (instance, code) (rate(starling_route_requests_total{code="5xx"}[5m])) > 0.01) / sum without (instance, code) (rate(starling_route_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5% of the responses of {{ $labels.route }} are server errors."
+      - alert: StarlingRouteWithoutTasks
+        expr: max without (instance) (starling_route_ready_tasks == 0 and ignoring (route, mode, stack) starling_service_desired_replicas > 0)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No task of service {{ $labels.service }} is ready for {{ $labels.route }}."
+      - alert: StarlingRouteCertificateMissing
+        expr: max without (instance) (starling_route_certificate_missing) == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.host }} has no certificate. `starling route ls` tells why."
+      # The problem of a certificate from the swarm's CA is only that browsers do not trust it.
+      - alert: StarlingRouteCertificateNotRenewed
+        expr: max without (instance, source) (starling_route_certificate_problem{source!="internal"} == 1 unless ignoring (source) starling_route_certificate_missing == 1)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.host }} needs a new certificate, and has not got it. `starling route ls` tells why."
+      # If your certificates last less than a month, lower this to a quarter of their lifetime.
+      - alert: StarlingRouteCertificateExpires
+        expr: min without (instance) (starling_route_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} expires within 7 days."
+      - alert: StarlingRouterDown
+        expr: starling_router_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The router of {{ $labels.instance }} accepts no connections. `starling doctor` tells why."
+      - alert: StarlingAddressWithoutHolder
+        expr: max without (instance) (starling_address_held) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node holds {{ $labels.address }}. `starling address ls` tells why."

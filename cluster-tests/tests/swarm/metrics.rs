@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::{refuses, says, serve, sh};
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::service::{self, Service, settled};
+use cluster_tests::hosts::web::{self, Browser};
 use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, eventually};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -15,6 +16,8 @@ use test_support::DEADLINE;
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 const PROMETHEUS_PORT: u16 = 9090;
+/// The name is not public, so the swarm signs its certificate.
+const SITE: &str = "https://site.internal";
 /// The prefixes of all metric names.
 const PREFIXES: [&str; 6] = [
     "container_",
@@ -141,6 +144,21 @@ fn create_services(host: &Host) -> Result<()> {
     service::force_update(&api, "web")
 }
 
+/// Creates a service with a route and a floating address. Returns a client that has made a request at `host`.
+fn create_site<'a>(cluster: &'a Cluster, host: &Host) -> Result<Browser<'a>> {
+    let labels = json!({"starling.route": format!("{SITE},port=8000")});
+    web::echo("site", labels)?.create(&host.api())?;
+    let address = format!("{}/24", web::spare_address(cluster));
+    host.cli(&["address", "add", &address])?;
+    let browser = Browser {
+        cluster,
+        address: host.address().into(),
+        roots: web::route_ca(cluster, host)?,
+    };
+    browser.soon(SITE, &[], 200)?;
+    Ok(browser)
+}
+
 #[test]
 fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     let cluster = Cluster::builder()
@@ -151,6 +169,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     let (leader, follower, worker) = (cluster.leader()?, cluster.follower()?, cluster.host("w1"));
     let _prometheus = start_prometheus(follower)?;
     create_services(leader)?;
+    let browser = create_site(&cluster, leader)?;
     let upkeep = "age-keygen -o key; mkdir backups
         starling swarm backup schedule set $PWD/backups --every 1h --recipient $(age-keygen -y key)
         starling swarm update --api-port 2376
@@ -198,6 +217,11 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
             ("starling_backup_last_run_failed", "", 0),
             ("starling_ca_rotation_in_progress", "", 0),
             ("starling_raft_quorum", "", 2),
+            ("starling_router_up", "", 1),
+            ("starling_route_ready_tasks", r#"route="site.internal""#, 1),
+            ("starling_route_certificate_missing", "site.internal", 0),
+            ("starling_route_certificate_problem", "site.internal", 0),
+            ("starling_address_held", "", 1),
             ("starling_raft_reachable_voters", "", 3),
         ],
     )?;
@@ -251,6 +275,7 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
         r#"sum(up{job="starling", instance=~"m[123]|w1"}) == 4"#,
         r#"sum(starling_service_running_replicas{service="web"}) == 2"#,
         r#"sum(container_health_state{id=~"/docker/.*", container_label_com_docker_swarm_service_name="web"}) == 2"#,
+        r#"starling_route_requests_total{route="site.internal", code="2xx"} > 0"#,
     ] {
         returns_data(follower, query)?;
     }
@@ -261,6 +286,10 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     let queries = strings(&dashboard, "expr");
     ensure!(queries.len() > 20, "{queries:?}");
     for query in queries {
+        // Shares and percentiles need a recent request, made after Prometheus has first seen the series.
+        if query.contains("starling_route_") {
+            browser.soon(SITE, &[], 200)?;
+        }
         let query = query.replace("$__rate_interval", "1m");
         returns_data(
             follower,
