@@ -28,7 +28,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
-    let mut limits = Limits::default();
+    // The default keeps a descriptor for a task's connection beside each client's, which idle clients do not need.
+    let mut limits = Limits {
+        connections: usize::try_from(most)?,
+        ..Limits::default()
+    };
     if let Some(threads) = threads.first() {
         limits.threads = threads.parse()?;
     }

@@ -34,7 +34,7 @@ const LAYOUT: Layout = Layout {
         ("Hosts", "HOSTS"),
         ("Expires", "EXPIRES"),
     ],
-    table: r"{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Ports}}\t{{.Hosts}}\t{{.Expires}}",
+    table: r"{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Ports}}\t{{.Expires}}",
 };
 
 /// The subcommands for users.
