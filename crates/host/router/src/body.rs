@@ -9,7 +9,9 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use routes::fields::{self, Passes};
+use std::cell::Cell;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,6 +26,7 @@ pub(crate) struct Upload {
     /// How long it may be quiet.
     limit: Option<Duration>,
     stall: Stall,
+    failure: Option<Rc<Cell<Option<Failure>>>>,
 }
 
 impl Upload {
@@ -32,7 +35,13 @@ impl Upload {
             body: Some(body),
             limit,
             stall: Stall::default(),
+            failure: None,
         }
+    }
+
+    /// Where its failure will be found. hyper's HTTP/2 client reports only that the stream was reset.
+    pub(crate) fn failure(&mut self) -> Rc<Cell<Option<Failure>>> {
+        self.failure.get_or_insert_default().clone()
     }
 }
 
@@ -53,6 +62,9 @@ impl Body for Upload {
             }
             None => ready!(poll),
         };
+        if let (Some(Err(failure)), Some(noted)) = (&next, &self.failure) {
+            noted.set(Some(*failure));
+        }
         // Some servers merge trailers into the headers.
         if let Some(Ok(frame)) = &mut next
             && let Some(trailers) = frame.trailers_mut()

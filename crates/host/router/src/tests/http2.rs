@@ -225,3 +225,14 @@ async fn a_stream_without_a_window_frees_its_task() {
     assert!(server.is_closed().await);
     assert!(in_time("a reset", response.collect()).await.is_err());
 }
+
+#[tokio::test]
+async fn a_stalled_or_broken_upload_is_the_fault_of_the_client() {
+    // The task accepts nothing, so it never answers.
+    let (router, [task]) = (Router::with(|it| it.stall = SHORT), tasks());
+    router.serve(&["http://a.test,protocol=h2c"], &[&task]);
+    let stalled = POST.strip_suffix("ta").unwrap();
+    assert_eq!(router.ask(stalled).await.status(), 408);
+    let broken = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\nz\r\n";
+    assert_eq!(router.ask(broken).await.status(), 400);
+}

@@ -153,6 +153,7 @@ impl Http2Request {
             link,
             _lease: lease,
         };
+        let upload_failure = self.upload.as_mut().map(Upload::failure);
         let mut request = Request::new(self.upload.take().unwrap_or_default());
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
@@ -160,6 +161,9 @@ impl Http2Request {
         let mut response = match stream.link.sender.clone().try_send_request(request).await {
             Ok(response) => response,
             Err(mut error) => {
+                if let Some(failure) = upload_failure.and_then(|it| it.get()) {
+                    return Err(Failed::Finally(failure));
+                }
                 stream.link.has_failed.set(true);
                 self.upload = error.take_message().map(Request::into_body);
                 return Err(if self.upload.is_some() {
