@@ -25,15 +25,17 @@ pub(crate) struct Upload {
     body: Option<Incoming>,
     /// How long it may be quiet.
     limit: Option<Duration>,
+    is_http2: bool,
     stall: Stall,
     failure: Option<Rc<Cell<Option<Failure>>>>,
 }
 
 impl Upload {
-    pub(crate) fn new(body: Incoming, limit: Option<Duration>) -> Upload {
+    pub(crate) fn new(body: Incoming, limit: Option<Duration>, is_http2: bool) -> Upload {
         Upload {
             body: Some(body),
             limit,
+            is_http2,
             stall: Stall::default(),
             failure: None,
         }
@@ -62,6 +64,10 @@ impl Body for Upload {
             }
             None => ready!(poll),
         };
+        if next.is_none() && self.is_http2 && !self.is_end_stream() {
+            // hyper reports a reset with NO_ERROR as the end of the body.
+            next = Some(Err(Failure::BrokenBody));
+        }
         if let (Some(Err(failure)), Some(noted)) = (&next, &self.failure) {
             noted.set(Some(*failure));
         }
@@ -98,9 +104,14 @@ impl Content {
             Content::Fixed(bytes) if bytes.is_empty() => Poll::Ready(None),
             Content::Fixed(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
             Content::Http1(body) => body.poll(cx).map_err(Into::into),
-            Content::Http2(body) => Pin::new(&mut body.incoming)
-                .poll_frame(cx)
-                .map_err(Into::into),
+            Content::Http2(body) => {
+                let next = ready!(Pin::new(&mut body.incoming).poll_frame(cx));
+                // hyper reports a reset with NO_ERROR as the end of the body.
+                if next.is_none() && !body.incoming.is_end_stream() {
+                    return Poll::Ready(Some(Err(Failure::BadGateway.into())));
+                }
+                Poll::Ready(next).map_err(Into::into)
+            }
             Content::Gzip(body) => body.poll(cx),
         }
     }

@@ -135,8 +135,8 @@ impl Outbound {
         let is_grpc = route.h2c
             && values(&headers, &CONTENT_TYPE)
                 .any(|it| fields::begins_with(it, "application/grpc"));
-        let upload =
-            has_body.then(|| Upload::new(body, (!is_grpc).then_some(client.limits().stall)));
+        let limit = (!is_grpc).then_some(client.limits().stall);
+        let upload = has_body.then(|| Upload::new(body, limit, client.is_http2));
         let message = if route.h2c && !head.is_websocket {
             Message::Http2(Box::new(
                 Http2Request::new(&head, upload).ok_or(Failure::Ambiguous)?,

@@ -10,6 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use isolation::plain::spawn;
 use std::convert::Infallible;
 use test_support::{eventually, in_time};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
@@ -235,4 +236,67 @@ async fn a_stalled_or_broken_upload_is_the_fault_of_the_client() {
     assert_eq!(router.ask(stalled).await.status(), 408);
     let broken = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\nz\r\n";
     assert_eq!(router.ask(broken).await.status(), 400);
+}
+
+const PREFACE: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// The type, flags and stream of a frame.
+type Kind = [u8; 3];
+const DATA: Kind = [0, 0, 1];
+const HEADERS: Kind = [1, 4, 1];
+const RESET: Kind = [3, 0, 1];
+const SETTINGS: Kind = [4, 0, 0];
+const NO_ERROR: &[u8] = &[0; 4];
+
+async fn send_frame<S: AsyncRead + AsyncWrite + Unpin>(
+    peer: &mut Peer<S>,
+    [kind, flags, stream]: Kind,
+    payload: &[u8],
+) {
+    let head = [0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream];
+    let frame = [&head[..], payload].concat();
+    peer.0.write_all(&frame).await.unwrap();
+    peer.0.flush().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_upload_that_is_reset_without_an_error_stays_incomplete() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["https://a.test"], &[&task]);
+    router.certify("a.test");
+    let mut client = Peer::new(router.tls("a.test", "h2").await.unwrap());
+    client.send(PREFACE).await;
+    send_frame(&mut client, SETTINGS, b"").await;
+    // POST https://a.test/
+    send_frame(&mut client, HEADERS, b"\x83\x87\x84\x01\x06a.test").await;
+    send_frame(&mut client, DATA, b"half").await;
+    let mut server = task.accept().await;
+    server.head().await;
+    assert_eq!(server.chunk().await, b"half");
+    send_frame(&mut client, RESET, NO_ERROR).await;
+    assert!(server.is_closed().await, "there is no last chunk");
+}
+
+#[tokio::test]
+async fn a_response_that_is_reset_without_an_error_stays_incomplete() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test,protocol=h2c"], &[&task]);
+    let mut client = router.send(&get("/", "")).await;
+    let mut server = task.accept().await;
+    server.bytes(PREFACE.len()).await;
+    send_frame(&mut server, SETTINGS, b"").await;
+    loop {
+        let head = server.bytes(9).await;
+        let length = u16::from_be_bytes([head[1], head[2]]);
+        server.bytes(usize::from(length)).await;
+        if head[3] == HEADERS[0] {
+            break;
+        }
+    }
+    // Status 200.
+    send_frame(&mut server, HEADERS, b"\x88").await;
+    send_frame(&mut server, DATA, b"half").await;
+    assert_eq!(client.head().await.status(), 200);
+    assert_eq!(client.chunk().await, b"half");
+    send_frame(&mut server, RESET, NO_ERROR).await;
+    assert!(client.is_closed().await, "there is no last chunk");
 }
