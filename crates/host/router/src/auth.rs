@@ -4,13 +4,16 @@ use crate::page::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::hmac;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Semaphore;
 
 /// The allowed costs of a hash. At 14 one check takes about a second, and anybody can request one.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=14;
-/// The checks that may wait or run. One browser can begin a hundred at once.
+/// The checks of one client that may wait or run. One browser can begin a hundred at once.
 const MAX_WAITING: usize = 128;
+/// The clients that may wait. A new one waits for one check of each.
+const MAX_CLIENTS: usize = 128;
 
 struct User {
     hash: String,
@@ -108,30 +111,45 @@ impl Users {
     }
 }
 
-/// Runs bcrypt away from the threads that serve connections, and on at most half as many.
+/// Runs bcrypt away from the threads that serve connections, and on at most half as many. Clients take turns.
 pub(crate) struct Verifier {
-    waiting: Semaphore,
+    queues: Mutex<BTreeMap<IpAddr, Weak<Semaphore>>>,
     running: Arc<Semaphore>,
 }
 
 impl Verifier {
     pub(crate) fn new(threads: usize) -> Verifier {
         Verifier {
-            waiting: Semaphore::new(MAX_WAITING),
+            queues: Mutex::default(),
             running: Arc::new(Semaphore::new(threads.div_ceil(2))),
         }
+    }
+
+    /// A place in the queue of `client`, which lets one check pass at a time.
+    fn enqueue(&self, client: IpAddr) -> Option<Arc<Semaphore>> {
+        let client = routes::admission::client(client);
+        let mut queues = isolation::lock(&self.queues);
+        if let Some(queue) = queues.get(&client).and_then(Weak::upgrade) {
+            return (Arc::strong_count(&queue) <= MAX_WAITING).then_some(queue);
+        }
+        queues.retain(|_, it| it.strong_count() > 0);
+        if queues.len() >= MAX_CLIENTS {
+            return None;
+        }
+        let queue = Arc::new(Semaphore::new(1));
+        queues.insert(client, Arc::downgrade(&queue));
+        Some(queue)
     }
 
     /// The user's name, if the password is right.
     pub(crate) async fn verify(
         &self,
+        client: IpAddr,
         users: Arc<Users>,
         given: Credentials,
     ) -> Result<String, Failure> {
-        let _waiting = self
-            .waiting
-            .try_acquire()
-            .map_err(|_| Failure::TooManyLogins)?;
+        let queue = self.enqueue(client).ok_or(Failure::TooManyLogins)?;
+        let turn = queue.acquire_owned().await.map_err(|_| Failure::NoUsers)?;
         let running = self
             .running
             .clone()
@@ -139,13 +157,30 @@ impl Verifier {
             .await
             .map_err(|_| Failure::NoUsers)?;
         let check = isolation::spawn_blocking(move || {
-            // The check goes on if the client leaves, so it holds the permit.
-            let _running = running;
+            // The check goes on if the client leaves, so it holds the permits.
+            let _permits = (turn, running);
             (users.remembers(&given) || users.verify(&given)).then_some(given.user)
         });
         check
             .await
             .map_err(|_| Failure::NoUsers)?
             .ok_or(Failure::Unauthorized)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_fills_only_its_own_queue() {
+        let verifier = Verifier::new(1);
+        let enqueue = |number: usize| verifier.enqueue(IpAddr::from([10, 0, 0, number as u8]));
+        let mut places = Vec::from_iter((0..MAX_WAITING).map(|_| enqueue(0).unwrap()));
+        assert!(enqueue(0).is_none());
+        places.extend((1..MAX_CLIENTS).map(|number| enqueue(number).unwrap()));
+        assert!(enqueue(MAX_CLIENTS).is_none());
+        places.clear();
+        assert!(enqueue(MAX_CLIENTS).is_some() && enqueue(0).is_some());
     }
 }

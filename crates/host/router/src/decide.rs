@@ -42,7 +42,8 @@ pub(crate) struct Login {
 impl Login {
     pub(crate) async fn verify(self: Box<Self>, exchange: &Exchange) -> Result<Step, Failure> {
         let verifier = &exchange.client.worker.shared.verifier;
-        let user = verifier.verify(self.users, self.given).await?;
+        let client = self.origin.address.unwrap_or(exchange.client.peer);
+        let user = verifier.verify(client, self.users, self.given).await?;
         admitted(
             exchange,
             self.served,

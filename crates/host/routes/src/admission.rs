@@ -54,8 +54,8 @@ impl Admission {
     }
 }
 
-/// An IPv6 client can use any address of its /64.
-fn client(peer: IpAddr) -> IpAddr {
+/// The address under which `peer` is counted. An IPv6 client can use any address of its /64.
+pub fn client(peer: IpAddr) -> IpAddr {
     match peer {
         IpAddr::V4(_) => peer,
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
