@@ -3,6 +3,7 @@
 mod balancing;
 mod http2;
 mod options;
+mod panics;
 mod requests;
 mod slow;
 mod support;
