@@ -73,6 +73,18 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
                 spec.on_move
             ));
         };
+        // A move replaces the job's run, so of two addresses that move together only one would be assigned.
+        let has_job = |other: &&FloatingAddress| {
+            let theirs = view.service_by_name(&other.spec.on_move);
+            theirs.is_some_and(|it| it.id == job.id)
+        };
+        if let Some(other) = state.addresses.iter().find(has_job) {
+            return invalid(format!(
+                "the job {} already runs for floating address {}: create another job for {ip}",
+                job.spec.name,
+                other.spec.address.addr()
+            ));
+        }
         spec.on_move.clone_from(&job.spec.name);
     }
     let address = FloatingAddress {

@@ -57,6 +57,14 @@ fn routing(write: RoutingWrite) -> Write {
     Write::Routing(Box::new(write))
 }
 
+fn add_address(text: &str, on_move: &str) -> Write {
+    routing(RoutingWrite::AddAddress(AddressSpec {
+        address: text.parse().unwrap(),
+        on_move: on_move.into(),
+        ..AddressSpec::default()
+    }))
+}
+
 fn secret(h: &mut Harness, name: &str, data: &str) -> SecretOrConfigId {
     let spec = Arc::new(SecretOrConfigSpec {
         name: name.into(),
@@ -354,14 +362,6 @@ fn a_renewal_is_recorded_for_a_host_with_an_https_route() {
 fn an_address_is_added_moved_and_removed() {
     let mut h = swarm();
     let address = [192, 0, 2, 10].into();
-    let add = |text: &str, on_move: &str| {
-        let (address, on_move) = (text.parse().unwrap(), on_move.into());
-        routing(RoutingWrite::AddAddress(AddressSpec {
-            address,
-            on_move,
-            ..AddressSpec::default()
-        }))
-    };
     let relocate = |to: Option<&str>| {
         routing(RoutingWrite::MoveAddress {
             address,
@@ -370,11 +370,11 @@ fn an_address_is_added_moved_and_removed() {
     };
     let holder = |h: &Harness| h.store.cluster()?.routing.address(address)?.holder.clone();
     h.create(web(&[]));
-    refused(&mut h, add("192.0.2.0/24", ""), "of its network");
-    refused(&mut h, add("192.0.2.10/24", "web"), "no job web");
-    h.execute(add("192.0.2.10/24", "")).unwrap();
+    refused(&mut h, add_address("192.0.2.0/24", ""), "of its network");
+    refused(&mut h, add_address("192.0.2.10/24", "web"), "no job web");
+    h.execute(add_address("192.0.2.10/24", "")).unwrap();
     assert_eq!(holder(&h), Some("a".into()));
-    refused(&mut h, add("192.0.2.10/25", ""), "already exists");
+    refused(&mut h, add_address("192.0.2.10/25", ""), "already exists");
     refused(
         &mut h,
         relocate(Some("old")),
@@ -390,4 +390,17 @@ fn an_address_is_added_moved_and_removed() {
     assert_eq!(holder(&h), None);
     assert_eq!(h.store.audit_records().last().unwrap().object, "192.0.2.10");
     refused(&mut h, relocate(None), "not found");
+}
+
+#[test]
+fn a_job_runs_for_one_address_only() {
+    let mut h = swarm();
+    h.create(spec("one", Mode::GlobalJob));
+    h.create(spec("two", Mode::GlobalJob));
+    h.settle();
+    h.execute(add_address("192.0.2.9/24", "")).unwrap();
+    h.execute(add_address("192.0.2.10/24", "one")).unwrap();
+    let why = "already runs for floating address 192.0.2.10";
+    refused(&mut h, add_address("192.0.2.11/24", "one"), why);
+    h.execute(add_address("192.0.2.11/24", "two")).unwrap();
 }
