@@ -89,6 +89,8 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
     }
     let address = FloatingAddress {
         spec,
+        // A generation rises at most once in an entry, so this is above that of any holder from before a removal.
+        generation: view.index(),
         moved_at: context.now,
         ..FloatingAddress::default()
     };

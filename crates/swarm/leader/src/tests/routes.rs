@@ -404,3 +404,20 @@ fn a_job_runs_for_one_address_only() {
     refused(&mut h, add_address("192.0.2.11/24", "one"), why);
     h.execute(add_address("192.0.2.11/24", "two")).unwrap();
 }
+
+#[test]
+fn an_address_that_is_added_again_has_a_higher_generation() {
+    let mut h = swarm();
+    let address = [192, 0, 2, 10].into();
+    let generation = |h: &Harness| h.store.cluster().unwrap().routing.addresses[0].generation;
+    h.execute(add_address("192.0.2.10/24", "")).unwrap();
+    for _ in 0..3 {
+        let relocate = RoutingWrite::MoveAddress { address, to: None };
+        h.execute(routing(relocate)).unwrap();
+    }
+    let before = generation(&h);
+    h.execute(routing(RoutingWrite::RemoveAddress(address)))
+        .unwrap();
+    h.execute(add_address("192.0.2.10/24", "")).unwrap();
+    assert!(generation(&h) > before);
+}
