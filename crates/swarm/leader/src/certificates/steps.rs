@@ -160,6 +160,14 @@ impl Attempt {
             && sources(view).get(self.host.as_str()) == Some(&Source::Acme(&self.order.directory))
     }
 
+    /// The log index from which a router answers the challenge, for which it needs only the route and the account.
+    /// That entry has changed an object, so [`crate::Output::RoutersFollow`] reaches it, unlike one that was refused.
+    pub fn answered_from(&self, view: &Store) -> u64 {
+        let routes = view.services_at(&self.host).map(|it| it.meta.changed);
+        let account = view.cluster().map(|it| it.meta.changed);
+        routes.chain(account).max().unwrap_or_default()
+    }
+
     /// Records the order's URL.
     pub fn placed(&self, view: &Store, url: String) -> Option<CertificateChange> {
         let mut site = self.site(view)?;

@@ -172,7 +172,7 @@ async fn fail(
 
 /// Waits until every router answers the attempt's challenge, because the server may ask any of them.
 async fn routers_ready(here: &LocalControl, attempt: &Attempt) -> Result<(), Failure> {
-    let index = here.machine.view().index();
+    let index = attempt.answered_from(&here.machine.view());
     let mut followed = here.driver.routers_follow();
     let reached = followed.wait_for(|at| *at >= index).map(|it| it.is_ok());
     let reason = if timeout(ROUTERS_WAIT, reached).await != Ok(true) {

@@ -73,6 +73,25 @@ fn a_swarm_without_routes_does_nothing_and_other_commits_do_not_matter() {
 }
 
 #[test]
+fn a_challenge_waits_only_for_its_route_and_the_account() {
+    let mut w = shop();
+    let attempt = Attempt {
+        host: SHOP.into(),
+        order: Default::default(),
+        account: AcmeAccount::default(),
+        roots_pem: String::new(),
+        is_requested: false,
+    };
+    assert_eq!(attempt.answered_from(&w.store), w.store.index());
+    w.commit(CertificateChange::SetAccount(AcmeAccount::default()));
+    let index = w.store.index();
+    w.route(&["other.com"]);
+    assert_eq!(attempt.answered_from(&w.store), index);
+    w.route(&["shop.com/api"]);
+    assert_eq!(attempt.answered_from(&w.store), w.store.index());
+}
+
+#[test]
 fn certificates_are_renewed_after_two_thirds_and_on_request() {
     for email in ["", EMAIL] {
         let mut w = World::new(email);
