@@ -126,7 +126,7 @@ pub struct UpdateArgs {
         value_delimiter = ','
     )]
     host_add: Vec<String>,
-    /// Remove a host name, written as 'user ls' shows it
+    /// Remove a host name, written as 'user inspect' shows it
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     host_rm: Vec<String>,
 }
@@ -240,7 +240,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     ] {
         if let Some(missing) = removed.iter().find(|item| !list.contains(item)) {
             return Err(Error::Failed(format!(
-                "user {} has no {what} {missing}: 'starling user ls' shows its rights",
+                "user {} has no {what} {missing}: 'starling user inspect' shows its rights",
                 args.name
             )));
         }
