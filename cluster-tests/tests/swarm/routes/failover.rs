@@ -19,9 +19,9 @@ use super::{SHOP, SHOP_ROUTE, SHOP_URL, add_address, lists, move_address};
 fn open_shop<'a>(cluster: &'a Cluster, flags: &str) -> Result<Browser<'a>> {
     let leader = cluster.leader()?;
     let shop = echo("shop", json!({"starling.route": SHOP_ROUTE}))?;
-    shop.with("/Mode", json!({"Global": {}}))
-        .create(&leader.api())?;
-    settled(&leader.api(), "shop", cluster.hosts().count(), DEADLINE)?;
+    let hosts = cluster.hosts().count();
+    shop.replicas(hosts as u64).create(&leader.api())?;
+    settled(&leader.api(), "shop", hosts, DEADLINE)?;
     Ok(Browser {
         cluster,
         address: add_address(cluster, flags)?.into(),

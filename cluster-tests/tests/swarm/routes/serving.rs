@@ -70,7 +70,7 @@ fn a_label_puts_a_service_on_every_host() -> Result<()> {
         roots: route_ca(&cluster, manager)?,
     };
     story.step("a port in use is reported until it is free", || {
-        lists(worker, "info", &["443", "in use"])?;
+        lists(worker, "info", &["router cannot listen", "443"])?;
         drop(squatter);
         Ok(())
     })?;
