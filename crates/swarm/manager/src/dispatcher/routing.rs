@@ -32,6 +32,11 @@ impl UnsentRouting {
         self.changes.len()
     }
 
+    /// Whether it is the full set, which may be large.
+    pub(super) fn is_complete(&self) -> bool {
+        self.complete
+    }
+
     pub(super) fn into_update(self) -> RoutingUpdate {
         let mut update = RoutingUpdate {
             index: self.index,

@@ -319,8 +319,12 @@ impl Inner {
                 }
                 Output::Facts(session, facts) => {
                     self.send_facts(session, facts);
-                    // The facts may list a task as ready that the routes mark as a canary.
-                    self.send_routing(session);
+                    // The facts may list a task as ready that the routes mark as a canary. A full set waits for its
+                    // round, because all sessions need one after an election.
+                    let unsent = self.open.get(&session).and_then(|it| it.routing.as_ref());
+                    if unsent.is_some_and(|it| !it.is_complete()) {
+                        self.send_routing(session);
+                    }
                 }
                 Output::RepeatAt(at) => repeat_at = Some(at),
             }
@@ -544,6 +548,22 @@ mod tests {
         assert_eq!(sent[2], routing(1), "the first does not wait");
         assert_eq!(sessions.send_routes(now), None);
         assert_eq!(read(), [routing(last)]);
+    }
+
+    #[test]
+    fn a_full_set_of_routes_waits_for_its_round() {
+        let sessions = Sessions::default();
+        let agent = open(&sessions, Swarm::default());
+        let update = RoutingUpdate {
+            complete: true,
+            ..RoutingUpdate::default()
+        };
+        sessions.route(agent.id, update);
+        sessions.inform(agent.id, Facts::default());
+        sessions.lock().step(Input::Flush(agent.id));
+        assert_eq!(agent.outbound.len(), 2, "the welcome and the facts");
+        sessions.send_routes(Instant::now());
+        assert_eq!(agent.outbound.len(), 3);
     }
 
     #[test]
