@@ -146,14 +146,16 @@ fn is_confined(cluster: &Cluster) -> Result<()> {
     }
     ensure!(fs::read_dir(format!("/proc/{pid}/root"))?.count() == 0);
     let managers = cluster.host("m1").cluster_address().replace(':', "/");
-    let connect = format!("timeout 1 bash -c '</dev/tcp/{managers}' 2>/dev/null && echo yes || echo no");
+    let connect =
+        format!("timeout 1 bash -c '</dev/tcp/{managers}' 2>/dev/null && echo yes || echo no");
     let as_router = "setpriv --reuid 65521 --regid 65521 --clear-groups";
     ensure!(sh(worker, &connect)? == "yes");
     ensure!(sh(worker, &format!("{as_router} {connect}"))? == "no");
 
     let own = insides(worker)?.remove(0);
     let other = insides(cluster.host("m1"))?.remove(0);
-    for address in own.addresses()? {
+    // Each host has its own bridge with the same subnet.
+    for &address in own.addresses()?.difference(&other.addresses()?) {
         let address = SocketAddr::new(address, 8000);
         let reached = other.run(|| {
             Ok(TcpStream::connect_timeout(

@@ -56,37 +56,12 @@ pub fn secrets(labels: &Texts) -> impl Iterator<Item = &str> {
 }
 
 /// Replaces the name of each secret of the routes among `labels`. `None` removes the option.
-pub(crate) fn rename_secrets(labels: &mut Texts, rename: impl Fn(&str) -> Option<String>) {
+pub fn rename_secrets(labels: &mut Texts, rename: impl Fn(&str) -> Option<String>) {
     for (_, text) in labels.iter_mut().filter(|it| route_name(it.0).is_some()) {
         let renamed = fields(text).into_iter().filter_map(|it| match secret(it) {
             Some((option, name)) => Some(format!("{option}={}", rename(name)?)),
             None => Some(it.to_owned()),
         });
         *text = Vec::from_iter(renamed).join(",");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_has_neither_the_scheme_nor_the_spelling() {
-        for text in ["https://Shop.example./api/,port=1", "shop.example/api"] {
-            assert_eq!(key(text), "shop.example/api");
-        }
-        assert_eq!(key("http://a.example/,redirect=https://b/"), "a.example");
-    }
-
-    #[test]
-    fn only_options_of_routes_are_renamed() {
-        let text = r#"https://a,"header=X:""b"",auth=c",header=Y:",auth=users,"cert=tls""#;
-        let mut labels =
-            Texts::from(["starling.route.a", "other"].map(|it| (it.into(), text.into())));
-        assert_eq!(Vec::from_iter(secrets(&labels)), ["users", "tls"]);
-        rename_secrets(&mut labels, |name| (name == "users").then(|| "v2".into()));
-        let renamed = r#"https://a,"header=X:""b"",auth=c",header=Y:",auth=v2"#;
-        assert_eq!(labels["starling.route.a"], renamed);
-        assert_eq!(labels["other"], text);
     }
 }

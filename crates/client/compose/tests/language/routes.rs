@@ -1,8 +1,10 @@
 //! Routes in stacks, and the secrets that they name.
 
 use api_types::service::Service;
+use compose::routes;
 use compose::stack::{self, Found, Kind, Stack};
 use compose::{Project, Texts};
+use std::collections::BTreeMap;
 
 const LABEL: &str = "starling.route";
 
@@ -96,4 +98,28 @@ fn compose_warns_that_routes_need_a_stack() {
     compose::containers::templates(&project, &Texts::new(), &mut warnings).unwrap();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].message.contains("routes need a stack"));
+}
+
+#[test]
+fn a_key_has_neither_the_scheme_nor_the_spelling() {
+    for text in ["https://Shop.example./api/,port=1", "shop.example/api"] {
+        assert_eq!(routes::key(text), "shop.example/api");
+    }
+    assert_eq!(
+        routes::key("http://a.example/,redirect=https://b/"),
+        "a.example"
+    );
+}
+
+#[test]
+fn only_options_of_routes_are_renamed() {
+    let text = r#"https://a,"header=X:""b"",auth=c",header=Y:",auth=users,"cert=tls""#;
+    let mut labels = BTreeMap::<String, String>::from(
+        ["starling.route.a", "other"].map(|it| (it.into(), text.into())),
+    );
+    assert_eq!(Vec::from_iter(routes::secrets(&labels)), ["users", "tls"]);
+    routes::rename_secrets(&mut labels, |name| (name == "users").then(|| "v2".into()));
+    let renamed = r#"https://a,"header=X:""b"",auth=c",header=Y:",auth=v2"#;
+    assert_eq!(labels["starling.route.a"], renamed);
+    assert_eq!(labels["other"], text);
 }

@@ -47,7 +47,7 @@ test("counters that begin again, and a clock that is set back, leave a gap", () 
   assert.deepEqual(rates(FIRST, reading(9, grown)), GAP);
 });
 
-test("a silent node leaves the others' rates, and its return is no burst", () => {
+test("a silent node leaves the others' rates, and its return causes no burst", () => {
   const silent = { Unanswered: [{ ID: "w1", Hostname: "w1", Reason: "timed out" }] };
   const [second, third] = [reading(11, { a: [101, 50, 1, 0, 150] }, silent), reading(12, { a: [103, 50, 3, 0, 150] }, silent)];
   assert.deepEqual([rates(FIRST, second).perSecond, rates(second, third).perSecond], [1, 2]);

@@ -11,7 +11,7 @@ const MOST_LINKS = 4;
 
 export const useRoutes = () => useGet<HttpRoute[]>("/routes", [generations.use().service, useTicks(REFRESH)].join());
 
-/** A wildcard is no address that a browser could open. */
+/** A browser cannot open a wildcard. */
 export const RouteLink = ({ route: { URL: url } }: { route: HttpRoute }) =>
   /^https?:\/\/[^*]/.test(url) ? (
     <a class="name" href={url} target="_blank" rel="noreferrer">
