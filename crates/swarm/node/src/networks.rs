@@ -397,7 +397,7 @@ impl Follower {
             self.done.send_replace(came);
             // Routers learn of a task after the kernel, and forget it before the leader is told.
             let (follows, egress) = (self.plane.follows().await, self.plane.egress().await);
-            self.host.routing().inform(news, follows, egress).await;
+            self.host.routing().inform(news, egress).await;
             if follows {
                 self.follows.send_replace(index);
             }

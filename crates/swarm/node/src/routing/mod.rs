@@ -129,14 +129,14 @@ impl Routing {
     }
 
     /// Takes facts that were given to the data plane, and waits until routers have them.
-    pub(crate) async fn inform(&self, news: Vec<Facts>, is_applied: bool, egress: Option<Egress>) {
+    pub(crate) async fn inform(&self, news: Vec<Facts>, egress: Option<Egress>) {
         let round = {
             let mut known = lock(&self.0.known);
             if !known.is_member {
                 return;
             }
             let was_wanted = known.table.is_wanted();
-            known.table.take_facts(news, is_applied, egress);
+            known.table.take_facts(news, egress);
             if !known.table.has_changes() && was_wanted == known.table.is_wanted() {
                 return;
             }

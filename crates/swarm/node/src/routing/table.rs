@@ -19,10 +19,8 @@ pub(super) struct RouterTable {
     has_facts: bool,
     /// The facts of the ingress network.
     facts: BTreeMap<FactKey, Fact>,
-    /// The tasks that serve and that the kernel reaches.
+    /// The tasks that serve.
     ready: BTreeMap<ServiceId, BTreeMap<TaskId, IpAddr>>,
-    /// The tasks that serve, but that the kernel may not reach yet.
-    waiting: BTreeMap<TaskId, (ServiceId, IpAddr)>,
     egress: Egress,
     /// Whether routers have had a complete update, and every change of items since.
     has_sent_all: bool,
@@ -66,26 +64,13 @@ impl RouterTable {
         }
     }
 
-    /// Takes facts that were given to the data plane. `is_applied` says whether the kernel follows all facts so far.
-    pub(super) fn take_facts(
-        &mut self,
-        news: Vec<Facts>,
-        is_applied: bool,
-        egress: Option<Egress>,
-    ) {
-        // Holding back the first facts would take all tasks away from a router that an earlier daemon has left.
-        let is_first = !self.has_facts;
+    /// Takes facts that were given to the data plane, even if it has failed. Most failures do not concern routers, and a
+    /// router tries another task if it cannot connect.
+    pub(super) fn take_facts(&mut self, news: Vec<Facts>, egress: Option<Egress>) {
         for facts in news {
             self.has_facts |= facts.complete;
             for (key, old) in self.of_ingress(facts).update(&mut self.facts) {
                 self.note_change(&key, old);
-            }
-        }
-        if is_applied || is_first {
-            for (task, (service, address)) in take(&mut self.waiting) {
-                let tasks = self.ready.entry(service.clone()).or_default();
-                tasks.insert(task, address);
-                self.note_tasks_of(service);
             }
         }
         if let Some(egress) = egress.filter(|egress| *egress != self.egress) {
@@ -115,8 +100,6 @@ impl RouterTable {
                 self.note_tasks_of(service.clone())
             }
             FactKey::Member(_, task) if old != new => {
-                self.waiting.remove(task);
-                self.waiting.extend(new.map(|new| (task.clone(), new)));
                 if let Some((service, _)) = old
                     && let Some(tasks) = self.ready.get_mut(&service)
                     && tasks.remove(task).is_some()
@@ -124,6 +107,11 @@ impl RouterTable {
                     if tasks.is_empty() {
                         self.ready.remove(&service);
                     }
+                    self.note_tasks_of(service);
+                }
+                if let Some((service, address)) = new {
+                    let tasks = self.ready.entry(service.clone()).or_default();
+                    tasks.insert(task.clone(), address);
                     self.note_tasks_of(service);
                 }
             }

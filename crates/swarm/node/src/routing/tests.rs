@@ -89,7 +89,7 @@ fn restarted() -> RouterTable {
         network("ingress"),
         network("other"),
     ];
-    table.take_facts(facts(true, put), true, None);
+    table.take_facts(facts(true, put), None);
     table
 }
 
@@ -112,7 +112,7 @@ fn without_items_a_router_keeps_its_table_and_learns_of_tasks() {
         ["plain [10.0.0.3]", "web [10.0.0.1]"]
     );
     let stops = vec![member("ingress", "web", 1, false)];
-    table.take_facts(facts(false, stops), true, None);
+    table.take_facts(facts(false, stops), None);
     assert_eq!(backends(table.changes()), ["web []"]);
 }
 
@@ -122,7 +122,7 @@ fn without_facts_no_router_gets_a_table_but_addresses_are_held() {
     table.take_items(items(&["web"]));
     assert_eq!((table.is_wanted(), table.changes()), (None, None));
     assert_eq!(table.addresses(), Some(vec![HeldAddress::default()]));
-    table.take_facts(facts(true, Vec::new()), true, None);
+    table.take_facts(facts(true, Vec::new()), None);
     let update = table.changes().unwrap();
     assert!(update.routing.complete && update.routing.put.len() == 2);
     assert_eq!(table.is_wanted(), Some(true));
@@ -137,7 +137,7 @@ fn only_what_has_changed_for_routed_services_is_sent() {
         member("ingress", "plain", 5, true),
         member("other", "web", 6, true),
     ];
-    table.take_facts(facts(false, others), true, None);
+    table.take_facts(facts(false, others), None);
     assert_eq!(table.changes(), None);
 
     table.take_items(items(&["plain"]));
@@ -148,21 +148,19 @@ fn only_what_has_changed_for_routed_services_is_sent() {
 }
 
 #[test]
-fn a_task_is_added_only_once_the_kernel_reaches_it_but_removed_at_once() {
+fn a_task_and_its_replacement_change_in_one_update() {
     let mut table = routing();
     let swap = vec![
         member("ingress", "web", 1, false),
         member("ingress", "web", 2, true),
     ];
-    table.take_facts(facts(false, swap), false, None);
-    assert_eq!(backends(table.changes()), ["web []"]);
-    table.take_facts(Vec::new(), true, None);
+    table.take_facts(facts(false, swap), None);
     assert_eq!(backends(table.changes()), ["web [10.0.0.2]"]);
     let gone = Facts {
         removed: vec![network("ingress").key()],
         ..Facts::default()
     };
-    table.take_facts(vec![gone], true, None);
+    table.take_facts(vec![gone], None);
     assert_eq!(backends(table.changes()), ["web []"]);
 }
 
