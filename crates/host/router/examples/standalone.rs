@@ -31,6 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The default keeps a descriptor for a task's connection beside each client's, which idle clients do not need.
     let mut limits = Limits {
         connections: usize::try_from(most)?,
+        // A benchmark's clients all have one address.
+        client_requests: usize::MAX,
         ..Limits::default()
     };
     if let Some(threads) = threads.first() {

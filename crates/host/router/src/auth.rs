@@ -148,7 +148,7 @@ impl Verifier {
         users: Arc<Users>,
         given: Credentials,
     ) -> Result<String, Failure> {
-        let queue = self.enqueue(client).ok_or(Failure::TooManyLogins)?;
+        let queue = self.enqueue(client).ok_or(Failure::TooManyRequests)?;
         let turn = queue.acquire_owned().await.map_err(|_| Failure::NoUsers)?;
         let running = self
             .running

@@ -4,6 +4,7 @@ use crate::limits::Limits;
 use crate::stall::Stall;
 use crate::upstream::Tunnel;
 use crate::worker::Worker;
+use routes::admission;
 use routes::head::HeadScan;
 use std::cell::Cell;
 use std::io::{self, IoSlice};
@@ -23,6 +24,8 @@ pub(crate) struct Client {
     pub(crate) is_http2: bool,
     /// The requests in progress.
     pub(crate) active: Cell<usize>,
+    /// Those of all connections from its address to this thread.
+    pub(crate) active_of_address: Rc<Cell<usize>>,
     /// When the last request ended; `None` before the first.
     pub(crate) idle_since: Cell<Option<Instant>>,
     /// What has arrived of the next HTTP/1 request.
@@ -40,6 +43,12 @@ impl Client {
         server_name: Option<String>,
         is_http2: bool,
     ) -> Client {
+        let active_of_address = worker
+            .requests
+            .borrow_mut()
+            .entry(admission::client(peer))
+            .or_default()
+            .clone();
         Client {
             worker,
             peer,
@@ -47,6 +56,7 @@ impl Client {
             server_name,
             is_http2,
             active: Cell::new(0),
+            active_of_address,
             idle_since: Cell::new(None),
             scan: Cell::default(),
             gave_frame: Cell::new(None),
@@ -56,6 +66,16 @@ impl Client {
 
     pub(crate) fn limits(&self) -> &Limits {
         &self.worker.shared.limits
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        // The other reference is the thread's.
+        if Rc::strong_count(&self.active_of_address) == 2 {
+            let mut requests = self.worker.requests.borrow_mut();
+            requests.remove(&admission::client(self.peer));
+        }
     }
 }
 

@@ -99,6 +99,9 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
         origin.is_secure |= scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"https"));
     }
     exchange.set_route(served, &request, &host, origin);
+    if !origin.is_proxy && client.active_of_address.get() > client.limits().client_requests {
+        return Err(Failure::TooManyRequests);
+    }
     if !client::is_allowed(&route.allow, origin.address) {
         return Err(Failure::Forbidden);
     }

@@ -39,6 +39,9 @@ pub(crate) fn handle(
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<Reply>, Infallible>> + use<> {
     client.active.set(client.active.get() + 1);
+    client
+        .active_of_address
+        .set(client.active_of_address.get() + 1);
     let mut exchange = Exchange {
         client: client.clone(),
         started: Instant::now(),
@@ -138,7 +141,8 @@ impl Exchange {
         if let Some(served) = &self.served {
             served.set_headers(response.headers_mut(), self.is_secure);
             if served.route().compress {
-                response = gzip::apply(response, self.wants_gzip);
+                let encoders = &self.client.worker.shared.encoders;
+                response = gzip::apply(response, self.wants_gzip, encoders);
             }
             served.count(status.as_u16(), self.started.elapsed());
         }
@@ -161,6 +165,9 @@ impl Drop for Exchange {
     fn drop(&mut self) {
         let (client, now) = (&self.client, Instant::now());
         client.active.set(client.active.get() - 1);
+        client
+            .active_of_address
+            .set(client.active_of_address.get() - 1);
         client.idle_since.set(Some(now));
         if let Some(mut entry) = self.entry.take() {
             entry["bytes"] = self.sent.into();

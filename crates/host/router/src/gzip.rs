@@ -12,7 +12,9 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use http_body::Frame;
 use routes::{compress, fields};
 use std::io::Write;
+use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Higher levels save little, and take time from the other requests of the thread.
 const LEVEL: Compression = Compression::new(3);
@@ -24,8 +26,12 @@ pub(crate) fn is_wanted<B>(request: &Request<B>) -> bool {
         && accepted.any(|it| compress::accepts_gzip(it.as_bytes()))
 }
 
-/// Compresses `response` if that helps and the client wants it.
-pub(crate) fn apply(mut response: Response<Content>, is_wanted: bool) -> Response<Content> {
+/// Compresses `response` if that helps, the client wants it, and one of the `encoders` is free.
+pub(crate) fn apply(
+    mut response: Response<Content>,
+    is_wanted: bool,
+    encoders: &Arc<Semaphore>,
+) -> Response<Content> {
     let (status, known) = (response.status().as_u16(), response.body().length());
     let headers = response.headers_mut();
     let length = headers
@@ -48,6 +54,9 @@ pub(crate) fn apply(mut response: Response<Content>, is_wanted: bool) -> Respons
     if !is_wanted {
         return response;
     }
+    let Ok(permit) = encoders.clone().try_acquire_owned() else {
+        return response;
+    };
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.remove(CONTENT_LENGTH);
     headers.remove(ACCEPT_RANGES);
@@ -65,6 +74,7 @@ pub(crate) fn apply(mut response: Response<Content>, is_wanted: bool) -> Respons
             encoder,
             is_flushed: true,
             trailers: None,
+            _permit: permit,
         }))
     })
 }
@@ -75,6 +85,7 @@ pub(crate) struct Gzip {
     encoder: Option<GzEncoder<Vec<u8>>>,
     is_flushed: bool,
     trailers: Option<HeaderMap>,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Gzip {

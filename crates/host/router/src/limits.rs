@@ -18,6 +18,16 @@ pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 const RESERVED_DESCRIPTORS: u64 = 256;
 /// More threads would only repeat the table and the pools.
 const MAX_THREADS: usize = 32;
+/// The bytes of the host's memory for each connection. An idle one needs a fraction of that.
+const MEMORY_PER_CONNECTION: u64 = 64 << 10;
+/// The bytes of the host's memory for each request of one client. That is more than its window and buffers hold.
+const MEMORY_PER_REQUEST: u64 = 1 << 20;
+/// The bytes of the host's memory for each gzip encoder, which needs about a twentieth of that.
+const MEMORY_PER_ENCODER: u64 = 8 << 20;
+/// The bytes of memory that are assumed if the host has less, or does not tell.
+const LEAST_MEMORY: u64 = 1 << 30;
+/// The requests that one client may always have on a thread: those of a few full HTTP/2 connections.
+const LEAST_REQUESTS: usize = 3 * MAX_STREAMS as usize;
 
 /// The limits that tests and benchmarks change.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +36,11 @@ pub struct Limits {
     pub threads: usize,
     /// The maximum number of connections from clients.
     pub connections: usize,
+    /// The maximum requests in progress of one client address on each thread, unless it is a trusted proxy. Threads get
+    /// connections in turn, so they need no common count.
+    pub client_requests: usize,
+    /// The maximum number of responses that are being compressed. Others are sent as they are.
+    pub encoders: usize,
     /// The time for a TLS handshake.
     pub handshake: Duration,
     /// The time for the headers of a connection's first request, and for later ones in HTTP/1 from their first byte.
@@ -45,6 +60,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
+    /// Follows the host's cores and memory, which a process cannot read once it has dropped its privileges.
     fn default() -> Limits {
         use nix::sys::resource::{Resource, getrlimit};
         let descriptors = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
@@ -53,10 +69,19 @@ impl Default for Limits {
             .saturating_sub(RESERVED_DESCRIPTORS)
             .max(descriptors / 2)
             / 2;
+        let connections = usize::try_from(connections).unwrap_or(usize::MAX);
+        let memory = nix::sys::sysinfo::sysinfo().map_or(0, |it| it.ram_total());
+        let one_per =
+            |bytes: u64| usize::try_from(memory.max(LEAST_MEMORY) / bytes).unwrap_or(usize::MAX);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = cores.min(MAX_THREADS);
+        // One client leaves half of the descriptors for tasks to the others.
+        let requests = one_per(MEMORY_PER_REQUEST).min(connections / 2);
         Limits {
-            threads: cores.min(MAX_THREADS),
-            connections: usize::try_from(connections).unwrap_or(usize::MAX),
+            threads,
+            connections: connections.min(one_per(MEMORY_PER_CONNECTION)),
+            client_requests: (requests / threads).max(LEAST_REQUESTS),
+            encoders: one_per(MEMORY_PER_ENCODER),
             handshake: Duration::from_secs(10),
             head: Duration::from_secs(15),
             idle: Duration::from_secs(120),

@@ -17,7 +17,7 @@ pub(crate) enum Failure {
     SlowBody,
     LongUri,
     Misdirected,
-    TooManyLogins,
+    TooManyRequests,
     LargeHead,
     UnknownCoding,
     BadGateway,
@@ -47,7 +47,7 @@ impl Failure {
                 421,
                 "421 Misdirected Request: use a new connection for this host.\n",
             ),
-            Failure::TooManyLogins => (429, "429 Too Many Requests: try again in a moment.\n"),
+            Failure::TooManyRequests => (429, "429 Too Many Requests: try again in a moment.\n"),
             Failure::LargeHead => (431, "431 Request Header Fields Too Large\n"),
             Failure::UnknownCoding => (
                 501,
@@ -88,7 +88,7 @@ impl Failure {
                 WWW_AUTHENTICATE,
                 r#"Basic realm="Restricted", charset="UTF-8""#,
             ),
-            Failure::TooManyLogins => (RETRY_AFTER, "1"),
+            Failure::TooManyRequests => (RETRY_AFTER, "1"),
             _ => return response,
         };
         response

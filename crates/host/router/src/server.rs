@@ -14,6 +14,7 @@ use std::net::TcpListener;
 use std::rc::Rc;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// What all threads use.
@@ -22,6 +23,8 @@ pub(crate) struct Shared {
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) tls: tokio_rustls::TlsAcceptor,
     pub(crate) verifier: Verifier,
+    /// A permit for each gzip encoder.
+    pub(crate) encoders: Arc<Semaphore>,
     pub(crate) access_log: AccessLog,
     pub(crate) admission: Mutex<Admission>,
     /// Notified when the last connection ends.
@@ -46,18 +49,6 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the system has no threads or descriptors left.
-    pub fn start(
-        http: Vec<TcpListener>,
-        https: Vec<TcpListener>,
-        access_log: Box<dyn Write + Send>,
-    ) -> io::Result<Server> {
-        Server::with_limits(http, https, access_log, Limits::default())
-    }
-
-    /// Like [`Server::start`], with other limits.
-    ///
-    /// # Errors
-    /// As for [`Server::start`].
     pub fn with_limits(
         http: Vec<TcpListener>,
         https: Vec<TcpListener>,
@@ -70,6 +61,7 @@ impl Server {
             tls: tls::acceptor(certificates.clone()).map_err(io::Error::other)?,
             certificates,
             verifier: Verifier::new(count),
+            encoders: Arc::new(Semaphore::new(limits.encoders.min(Semaphore::MAX_PERMITS))),
             access_log: AccessLog::start(access_log)?,
             admission: Mutex::new(Admission::new(limits.connections)),
             drained: Condvar::new(),

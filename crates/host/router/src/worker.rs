@@ -11,6 +11,7 @@ use routes::table::Table;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
@@ -38,6 +39,8 @@ pub(crate) struct State {
 pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
     pub(crate) state: RefCell<State>,
+    /// The requests in progress of each client address that has a connection to this thread.
+    pub(crate) requests: RefCell<BTreeMap<IpAddr, Rc<Cell<usize>>>>,
     pub(crate) is_draining: Cell<bool>,
     /// Notified when `is_draining` is set.
     pub(crate) drain: Notify,
@@ -64,6 +67,7 @@ pub(crate) fn start(shared: Arc<Shared>) -> io::Result<mpsc::UnboundedSender<Job
             let worker = Rc::new(Worker {
                 shared,
                 state: RefCell::default(),
+                requests: RefCell::default(),
                 is_draining: Cell::new(false),
                 drain: Notify::new(),
                 acceptors: RefCell::default(),

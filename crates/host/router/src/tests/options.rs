@@ -271,3 +271,43 @@ async fn a_bundle_may_be_in_any_order_and_sessions_resume() {
         assert_eq!(Peer::new(stream).ask(&get("/", "")).await.status(), 503);
     }
 }
+
+#[tokio::test]
+async fn an_address_has_a_limit_on_requests_unless_it_is_a_trusted_proxy() {
+    let (router, [task]) = (Router::with(|it| it.client_requests = 1), tasks());
+    router.serve(
+        &[
+            "http://a.test",
+            "http://a.test/moved,redirect=http://b.test",
+        ],
+        &[&task],
+    );
+    let (mut first, mut other) = (router.send(&get("/", "")).await, router.connect().await);
+    let mut server = task.accept().await;
+    server.head().await;
+    assert_eq!(other.ask(&get("/moved", "")).await.status(), 429);
+    server.send(OK).await;
+    assert_eq!(first.message().await.status(), 200);
+    assert_eq!(other.ask(&get("/moved", "")).await.status(), 308);
+
+    router.trust_loopback();
+    first.send(&get("/", "")).await;
+    server.head().await;
+    assert_eq!(other.ask(&get("/moved", "")).await.status(), 308);
+}
+
+#[tokio::test]
+async fn without_a_free_encoder_a_response_is_not_compressed() {
+    let (router, [task]) = (Router::with(|it| it.encoders = 1), tasks());
+    router.serve(&["http://a.test,compress"], &[&task]);
+    let mut unfinished = Vec::new();
+    for expected in ["gzip", ""] {
+        let mut client = router.send(&get("/", "Accept-Encoding: gzip\r\n")).await;
+        let mut server = task.accept().await;
+        server.head().await;
+        let begun = "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 2000\r\n\r\na";
+        server.send(begun).await;
+        assert_eq!(client.head().await.field("content-encoding"), expected);
+        unfinished.push((client, server));
+    }
+}

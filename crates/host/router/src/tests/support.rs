@@ -45,6 +45,8 @@ impl Router {
         let mut limits = Limits {
             threads: 1,
             connections: 100,
+            client_requests: usize::MAX,
+            encoders: 100,
             handshake: NEVER,
             head: NEVER,
             idle: NEVER,

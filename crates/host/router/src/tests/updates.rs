@@ -57,10 +57,11 @@ async fn a_drain_closes_a_connection_only_after_its_next_response() {
 async fn a_successor_takes_over_the_listener() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let start = || {
-        crate::Server::start(
+        crate::Server::with_limits(
             vec![listener.try_clone().unwrap()],
             Vec::new(),
             Box::new(std::io::sink()),
+            crate::Limits::default(),
         )
         .unwrap()
     };

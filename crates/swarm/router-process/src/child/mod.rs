@@ -9,7 +9,7 @@ use crate::protocol::{
 };
 use model::route::{HTTPS_PORT, ROUTER_UID};
 use model::routing::Egress;
-use router::Server;
+use router::{Limits, Server};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Write};
@@ -116,9 +116,11 @@ impl Router {
                 _ => http.push(listener),
             }
         }
+        // The seccomp filter hides the size of the host's memory.
+        let limits = Limits::default();
         sandbox::drop_privileges(ROUTER_UID, &dir.join(crate::EMPTY_NAME))?;
         Ok(Router {
-            server: Arc::new(Server::start(http, https, log)?),
+            server: Arc::new(Server::with_limits(http, https, log, limits)?),
             listeners,
             hello: Hello::default(),
             absence_limit: setup.absence_limit,
