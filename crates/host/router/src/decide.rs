@@ -41,9 +41,13 @@ pub(crate) struct Login {
 
 impl Login {
     pub(crate) async fn verify(self: Box<Self>, exchange: &Exchange) -> Result<Step, Failure> {
-        let verifier = &exchange.client.worker.shared.verifier;
+        let shared = &exchange.client.worker.shared;
         let client = self.origin.address.unwrap_or(exchange.client.peer);
-        let user = verifier.verify(client, self.users, self.given).await?;
+        let user = shared
+            .verifier
+            .verify(client, self.users, self.given)
+            .await?;
+        isolation::lock(&shared.guesses).take_back(client);
         admitted(
             exchange,
             self.served,
@@ -120,9 +124,15 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
         .next()
         .and_then(Credentials::parse)
         .ok_or(Failure::Unauthorized)?;
+    let (address, now) = (origin.address.unwrap_or(client.peer), exchange.started);
+    let guesses = &client.worker.shared.guesses;
+    if isolation::lock(guesses).are_spent(address, client.limits().guesses, now) {
+        return Err(Failure::TooManyRequests);
+    }
     if users.remembers(&given) {
         return admitted(exchange, served.clone(), request, origin, Some(&given.user));
     }
+    isolation::lock(guesses).count(address, now);
     Ok(Step::Verify(Box::new(Login {
         users: users.clone(),
         given,

@@ -15,6 +15,7 @@ mod client;
 mod connection;
 mod decide;
 mod exchange;
+mod guesses;
 mod gzip;
 mod limits;
 mod outbound;

@@ -41,6 +41,9 @@ pub struct Limits {
     pub client_requests: usize,
     /// The maximum number of responses that are being compressed. Others are sent as they are.
     pub encoders: usize,
+    /// The password checks of one client address that may be failed, abandoned or in progress. One browser can begin a
+    /// hundred at once.
+    pub guesses: u32,
     /// The time for a TLS handshake.
     pub handshake: Duration,
     /// The time for the headers of a connection's first request, and for later ones in HTTP/1 from their first byte.
@@ -82,6 +85,7 @@ impl Default for Limits {
             connections: connections.min(one_per(MEMORY_PER_CONNECTION)),
             client_requests: (requests / threads).max(LEAST_REQUESTS),
             encoders: one_per(MEMORY_PER_ENCODER),
+            guesses: 128,
             handshake: Duration::from_secs(10),
             head: Duration::from_secs(15),
             idle: Duration::from_secs(120),

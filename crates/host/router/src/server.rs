@@ -4,6 +4,7 @@ use crate::accept::Listener;
 use crate::access_log::AccessLog;
 use crate::auth::Verifier;
 use crate::catalog::Catalog;
+use crate::guesses::Guesses;
 use crate::limits::Limits;
 use crate::tls::{self, Certificates};
 use crate::worker::{self, Job, Worker};
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) tls: tokio_rustls::TlsAcceptor,
     pub(crate) verifier: Verifier,
+    pub(crate) guesses: Mutex<Guesses>,
     /// A permit for each gzip encoder.
     pub(crate) encoders: Arc<Semaphore>,
     pub(crate) access_log: AccessLog,
@@ -61,6 +63,7 @@ impl Server {
             tls: tls::acceptor(certificates.clone()).map_err(io::Error::other)?,
             certificates,
             verifier: Verifier::new(count),
+            guesses: Mutex::default(),
             encoders: Arc::new(Semaphore::new(limits.encoders.min(Semaphore::MAX_PERMITS))),
             access_log: AccessLog::start(access_log)?,
             admission: Mutex::new(Admission::new(limits.connections)),

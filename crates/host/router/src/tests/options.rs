@@ -311,3 +311,36 @@ async fn without_a_free_encoder_a_response_is_not_compressed() {
         unfinished.push((client, server));
     }
 }
+
+#[tokio::test]
+async fn after_wrong_passwords_an_address_is_refused_even_with_a_remembered_one() {
+    let (router, [task]) = (Router::with(|it| it.guesses = 2), tasks());
+    task.echo();
+    router.trust_loopback();
+    router.serve(&["http://a.test,auth=users"], &[&task]);
+    router.secret(
+        "users",
+        &format!("ann:{}", bcrypt::hash("right", 4).unwrap()),
+    );
+    let login = |address: &str, pair: &str| {
+        let pair = BASE64_STANDARD.encode(pair);
+        get(
+            "/",
+            &format!("Authorization: Basic {pair}\r\nX-Forwarded-For: {address}\r\n"),
+        )
+    };
+    let (right, wrong) = (
+        login("192.0.2.1", "ann:right"),
+        login("192.0.2.1", "ann:wrong"),
+    );
+    assert_eq!(router.ask(&right).await.status(), 200);
+    // Guesses are forgotten meanwhile, so their number is not exact.
+    let mut tries = 0;
+    while router.ask(&right).await.status() != 429 {
+        tries += 1;
+        assert!(tries < 20);
+        router.ask(&wrong).await;
+    }
+    let other = login("192.0.2.2", "ann:right");
+    assert_eq!(router.ask(&other).await.status(), 200);
+}

@@ -47,6 +47,7 @@ impl Router {
             connections: 100,
             client_requests: usize::MAX,
             encoders: 100,
+            guesses: 100,
             handshake: NEVER,
             head: NEVER,
             idle: NEVER,
