@@ -140,6 +140,9 @@ impl Routers {
                 let limit = source.absence_limit();
                 let pings = self.processes.iter_mut().map(|it| it.hello(limit));
                 join_all(Vec::from_iter(pings)).await;
+                if self.rules.needs_renewal && !self.processes.is_empty() {
+                    self.rules.renew().await;
+                }
                 self.ping_at = Instant::now() + PING_PERIOD;
             }
             self.bury();
@@ -228,10 +231,8 @@ impl Routers {
         // A daemon may have died in the middle of an upgrade.
         self.drain_replaced().await;
         self.is_wanted = self.listens();
-        if !self.processes.is_empty()
-            && let Err(error) = self.rules.install().await
-        {
-            tracing::warn!(%error, "the router's firewall rules cannot be renewed");
+        if !self.processes.is_empty() {
+            self.rules.renew().await;
         }
         Ok(())
     }

@@ -10,6 +10,8 @@ pub(super) struct Rules {
     mark: PathBuf,
     /// Whether the rules of this or an earlier daemon may have to be removed.
     may_exist: bool,
+    /// Whether the last [`Rules::renew`] has failed.
+    pub(super) needs_renewal: bool,
     rules: Option<RouterRules>,
 }
 
@@ -18,6 +20,7 @@ impl Rules {
         Rules {
             mark: dir.join("rules"),
             may_exist: true,
+            needs_renewal: false,
             rules: None,
         }
     }
@@ -32,6 +35,15 @@ impl Rules {
         self.may_exist = true;
         std::fs::File::create(&self.mark)?;
         self.open()?.install().await.map_err(failure)
+    }
+
+    /// Installs the rules for routers that already run. Only the first failure in a row is logged.
+    pub(super) async fn renew(&mut self) {
+        let installed = self.install().await;
+        let had_failed = std::mem::replace(&mut self.needs_renewal, installed.is_err());
+        if !had_failed && let Err(error) = installed {
+            tracing::warn!(%error, "the router's firewall rules cannot be renewed; retrying");
+        }
     }
 
     /// Removes the rules. After a failure they stay for the next daemon, and affect nothing but routers.
