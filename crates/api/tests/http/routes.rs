@@ -158,7 +158,7 @@ async fn settings_survive_a_client_that_omits_them() {
     });
     assert_eq!(update(all.clone()).await, all);
     assert_eq!(update(Value::Null).await, all);
-    let cleared = json!({"ACMEDirectory": "", "ACMECACert": null, "TrustedProxies": [], "RouterConstraints": null});
+    let cleared = json!({"ACMEDirectory": "", "ACMECACert": "", "TrustedProxies": [], "RouterConstraints": []});
     assert_eq!(update(cleared).await, json!({"ACMEEmail": "a@example.com"}));
     for (wrong, flag) in [
         (json!({"ACMEEmail": "a"}), "--acme-email"),

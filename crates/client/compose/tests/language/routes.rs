@@ -4,7 +4,6 @@ use api_types::service::Service;
 use compose::routes;
 use compose::stack::{self, Found, Kind, Stack};
 use compose::{Project, Texts};
-use std::collections::BTreeMap;
 
 const LABEL: &str = "starling.route";
 
@@ -114,9 +113,7 @@ fn a_key_has_neither_the_scheme_nor_the_spelling() {
 #[test]
 fn only_options_of_routes_are_renamed() {
     let text = r#"https://a,"header=X:""b"",auth=c",header=Y:",auth=users,"cert=tls""#;
-    let mut labels = BTreeMap::<String, String>::from(
-        ["starling.route.a", "other"].map(|it| (it.into(), text.into())),
-    );
+    let mut labels = Texts::from(["starling.route.a", "other"].map(|it| (it.into(), text.into())));
     assert_eq!(Vec::from_iter(routes::secrets(&labels)), ["users", "tls"]);
     routes::rename_secrets(&mut labels, |name| (name == "users").then(|| "v2".into()));
     let renamed = r#"https://a,"header=X:""b"",auth=c",header=Y:",auth=v2"#;

@@ -28,7 +28,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// have started a thread or opened a file.
 pub fn main(args: &[OsString]) -> i32 {
     let [dir, name] = args else {
-        eprintln!("`starling router` is started by the daemon: see `starling route --help`");
+        eprintln!("the daemon starts the router: see `starling route --help`");
         return 2;
     };
     let Err(error) = run(Path::new(dir), &name.to_string_lossy()) else {
