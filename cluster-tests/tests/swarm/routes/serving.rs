@@ -256,7 +256,7 @@ fn counts_requests(browser: &Browser<'_>) -> Result<()> {
     let manager = browser.cluster.host("m1");
     let counted = |expected: f64| {
         eventually("the counter", DEADLINE, || {
-            let labels = r#"route="shop.example.com/lan",code="4xx""#;
+            let labels = r#"route="shop.example.com/lan",service="shop",code="4xx""#;
             let values = Scrape::of(manager)?.values("starling_route_requests_total", labels);
             ensure!(values.iter().sum::<f64>() == expected, "{values:?}");
             Ok(())
