@@ -57,8 +57,8 @@ start_proxy() {
     "$@" >"$name.log" 2>&1 &
     proxy=$!
     # Any answer will do, because not every backend has pages.
-    curl -s -o /dev/null --cacert cert.pem --retry 60 --retry-delay 1 --retry-all-errors "https://$site/" ||
-        die "$name does not answer: $(tail "$name.log")"
+    curl -sS -o /dev/null 2>curl.log --cacert cert.pem --retry 60 --retry-delay 1 --retry-all-errors "https://$site/" ||
+        die "$name does not answer: $(tail curl.log "$name.log")"
 }
 
 stop_proxy() {
@@ -73,7 +73,7 @@ configure_starling() {
 
 configure_nginx() {
     cat <<END
-daemon off; master_process off; pid nginx.pid;
+user root; daemon off; master_process off; pid nginx.pid;
 events { worker_connections 19000; }
 http {
     access_log off; keepalive_requests 1000000000; server_names_hash_max_size 4096;
@@ -132,7 +132,7 @@ configure_traefik() {
 # Serves a page of 1 KiB for any request, after PREFIX... such as taskset.
 start_backend() {
     cat >backend.conf <<END
-daemon off; master_process off; pid backend.pid;
+user root; daemon off; master_process off; pid backend.pid;
 events { worker_connections 19000; }
 http {
     access_log off; keepalive_requests 1000000000;
