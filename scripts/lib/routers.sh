@@ -43,21 +43,21 @@ prepare() {
 start_proxy() {
     name=$1 sites="localhost $(seq -f 'site%g.example.com' 0 $(($2 - 1)))"
     shift 2
-    "configure_$name" >"$name.yml"
+    "configure_$name" >"for-$name.yml"
     case $name in
-    starling) set -- "$@" "$STARLING_ROUTER" 80 443 bundle.pem starling.yml ;;
-    nginx) set -- "$@" nginx -e stderr -p /run -c /run/nginx.yml ;;
-    haproxy) set -- "$@" haproxy -f haproxy.yml ;;
-    caddy) set -- "$@" caddy run --adapter caddyfile --config caddy.yml ;;
+    starling) set -- "$@" "$STARLING_ROUTER" 80 443 bundle.pem for-starling.yml ;;
+    nginx) set -- "$@" nginx -e stderr -p /run -c /run/for-nginx.yml ;;
+    haproxy) set -- "$@" haproxy -f for-haproxy.yml ;;
+    caddy) set -- "$@" caddy run --adapter caddyfile --config for-caddy.yml ;;
     traefik)
-        set -- "$@" traefik --entrypoints.https.address=:443 --providers.file.filename=traefik.yml --global.checknewversion=false \
-            --configfile=/dev/null --serverstransport.maxidleconnsperhost=200
+        set -- "$@" traefik --entrypoints.https.address=:443 --providers.file.filename=for-traefik.yml --global.checknewversion=false \
+            --serverstransport.maxidleconnsperhost=200
         ;;
     esac
     "$@" >"$name.log" 2>&1 &
     proxy=$!
     # Any answer will do, because not every backend has pages.
-    curl -sS -o /dev/null 2>curl.log --cacert cert.pem --retry 60 --retry-delay 1 --retry-all-errors "https://$site/" ||
+    curl -sS -o /dev/null 2>curl.log --cacert cert.pem --retry 30 --retry-delay 1 --retry-all-errors "https://$site/" ||
         die "$name does not answer: $(tail curl.log "$name.log")"
 }
 
