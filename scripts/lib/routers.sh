@@ -56,8 +56,7 @@ start_proxy() {
     esac
     "$@" >"$name.log" 2>&1 &
     proxy=$!
-    # Any answer will do, because not every backend has pages.
-    curl -sS -o /dev/null 2>curl.log --cacert cert.pem --retry 30 --retry-delay 1 --retry-all-errors "https://$site/" ||
+    curl -sS >/dev/null 2>curl.log --cacert cert.pem --retry 30 --retry-delay 1 --retry-all-errors "https://$site/" ||
         die "$name does not answer: $(tail curl.log "$name.log")"
 }
 
