@@ -5,8 +5,10 @@
 
 mod error;
 pub mod events;
+mod volume_backups;
 
 pub use error::Error;
+pub use volume_backups::{OnProgress, StoredBackup, VolumeBackups};
 
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
