@@ -22,6 +22,7 @@ async fn findings_are_returned_as_json_with_remedies() {
         checked: vec!["clocks".into()],
         findings: vec![finding(true), finding(false)],
         unchecked: vec!["h3: older".into()],
+        notes: Vec::new(),
     });
     let response: Value = server.get("/swarm/doctor").await.expect(200).json();
     let finding = |severity: &str| json!({"Severity": severity, "Check": "tunnels", "From": ["h1"], "To": ["h2"], "Problem": "closed", "Remedy": "open it"});

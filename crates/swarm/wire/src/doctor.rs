@@ -131,7 +131,7 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
 
 messages! {
     Heard = pb::Heard { small, summed, large, stream }
-    Diagnosis = control::Diagnosis { hosts, checked, findings, unchecked }
+    Diagnosis = control::Diagnosis { hosts, checked, findings, unchecked, notes }
     Finding = control::Finding { severe, check, from, to, problem, remedy }
 }
 
@@ -212,6 +212,7 @@ mod tests {
                 remedy: "open it".into(),
             }],
             unchecked: vec!["h3".into()],
+            notes: Vec::new(),
         };
         let message = control::Diagnosis::from(&diagnosis);
         assert_eq!(Diagnosis::try_from(message), Ok(diagnosis));
