@@ -179,7 +179,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("lifecycle", &["model"]),
     ("pki", &["notation", "disk", "model"]),
     ("peers", &["model", "wire", "pki", "images"]),
-    ("backup", &["disk", "notation"]),
+    ("backup", &["disk", "notation", "model"]),
+    ("repository", &["backup", "disk", "notation", "model", "rooted"]),
     (
         "node",
         &[

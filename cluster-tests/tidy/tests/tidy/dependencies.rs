@@ -25,6 +25,9 @@ const LICENCES: &[&str] = &[
     "bzip2-1.0.6",
 ];
 
+/// Packages with another licence. MPL-2.0 asks that changes to the package's own files are published, and we make none.
+const EXCEPTIONS: &[(&str, &str)] = &[("option-ext", "MPL-2.0")];
+
 /// What Cargo's names of registries begin with; those of git repositories begin otherwise. No manifest and no setting of
 /// this repository names a registry, so the only one is Cargo's own.
 const REGISTRY: &str = "registry+";
@@ -41,7 +44,7 @@ fn every_licence_is_permissive() {
     let mut wrong = Vec::new();
     for package in list(&metadata, "packages") {
         let licence = text(package, "license");
-        if !permits(licence) {
+        if !permits(licence) && !EXCEPTIONS.contains(&(text(package, "name"), licence)) {
             wrong.push(format!(
                 "{} {}: \"{licence}\"",
                 text(package, "name"),
