@@ -322,6 +322,8 @@ pub enum Change {
     },
     /// A step of a move of claimed volumes.
     Move(crate::moves::MoveChange),
+    /// Changes the target, a policy or a run of the backups of volumes.
+    VolumeBackups(crate::volume_backup::VolumeBackupChange),
     /// Replaces the list of a node's copies of volumes. What was decided about a copy stays.
     SetNodeCopies {
         /// Which node.

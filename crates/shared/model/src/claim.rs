@@ -47,6 +47,8 @@ pub struct Claim {
     pub retired: Vec<Leftover>,
     /// The copies that the targets of failed moves may delete, newest first.
     pub discarded: Vec<Leftover>,
+    /// Its backups; absent until it has a policy or a request. Written by the steps of backups, and not sent to nodes.
+    pub backups: Option<Box<crate::volume_backup::ClaimBackups>>,
 }
 
 /// The known state of a claimed volume.
@@ -86,6 +88,7 @@ impl Claim {
             moved: None,
             retired: Vec::new(),
             discarded: Vec::new(),
+            backups: None,
         }
     }
 }

@@ -27,6 +27,8 @@ pub struct Cluster {
     pub trust: Trust,
     /// The schedule of backups, and the state of a recovery.
     pub backups: crate::backup::Backups,
+    /// The target of the backups of volumes, and the images that it has.
+    pub volume_backups: crate::volume_backup::VolumeBackups,
     /// The floating addresses, and what issues the certificates of routes.
     pub routing: crate::routing::RoutingState,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.

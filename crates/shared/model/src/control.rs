@@ -193,6 +193,8 @@ pub enum Write {
     },
     /// Cancels the move of the volume with this name. Answers [`Written::Done`].
     CancelMove(String),
+    /// Changes the target of the backups of volumes, or requests or cancels one. Answers [`Written::Done`].
+    VolumeBackups(crate::volume_backup::VolumeBackupChange),
     /// Changes floating addresses or certificates. Answers [`Written::Done`].
     Routing(Box<crate::routing::RoutingWrite>),
 }

@@ -4,6 +4,7 @@ use crate::backup::BackupChange;
 use crate::control::Write;
 use crate::routing::RoutingWrite;
 use crate::user::UserAction;
+use crate::volume_backup::VolumeBackupChange;
 use crate::{Feature, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
 use std::net::IpAddr;
 use std::slice::from_ref;
@@ -42,7 +43,7 @@ impl Write {
     /// Its name in the audit log, and the feature that it needs.
     #[rustfmt::skip]
     pub fn describe(&self) -> WriteDescription<'_> {
-        use Feature::{Addresses, Audit, Backups, CaRotation, Canaries, Claims, Copies, Moves, Networks, Routes, Users};
+        use Feature::{Addresses, Audit, Backups, CaRotation, Canaries, Claims, Copies, Moves, Networks, Routes, Users, VolumeBackups};
         use Target::{Address, Name, Network, Node, SecretOrConfig, Services, Tasks};
         let (kind, verb, target, feature) = match self {
             Write::CreateService(spec) => ("service", "create", Name(&spec.name), None),
@@ -90,6 +91,17 @@ impl Write {
                     }
                 };
                 ("swarm", verb, Name(""), Some(Backups))
+            }
+            Write::VolumeBackups(change) => {
+                let (verb, volume) = match change {
+                    VolumeBackupChange::SetTarget(_) => ("set_backup_target", ""),
+                    VolumeBackupChange::RemoveTarget => ("remove_backup_target", ""),
+                    VolumeBackupChange::Request(volume) => ("backup", volume.as_str()),
+                    VolumeBackupChange::Cancel(volume) => ("cancel_backup", volume.as_str()),
+                    // No client may send the others.
+                    _ => return WriteDescription { action: None, target: Name(""), feature: Some(VolumeBackups) },
+                };
+                ("volume", verb, Name(volume), Some(VolumeBackups))
             }
             Write::Routing(write) => match &**write {
                 RoutingWrite::AddAddress(spec) => ("address", "add", Address(spec.address.addr()), Some(Addresses)),

@@ -113,6 +113,7 @@ features! {
     Routes:           "routes",                               V0_4, Managers | OwnNode;
     Addresses:        "floating addresses",                   V0_4, Managers | OwnNode;
     Unready:          "tasks that are unready",               V0_4, Managers | OwnNode;
+    VolumeBackups:    "backups of volumes",                   V0_4, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -121,6 +121,15 @@ ids! {
     NetworkId;
     /// A move of claimed volumes.
     MoveId;
+    /// A run that backs up volumes or images.
+    BackupRunId;
+}
+
+/// The empty ID, which names no run.
+impl Default for BackupRunId {
+    fn default() -> Self {
+        "".into()
+    }
 }
 
 #[cfg(test)]

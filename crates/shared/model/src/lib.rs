@@ -45,6 +45,7 @@ pub mod time;
 pub mod trust;
 pub mod user;
 pub mod validate;
+pub mod volume_backup;
 
 pub use actor::Actor;
 pub use change::{Change, NewTask, Proposal, Refusal};
@@ -52,7 +53,10 @@ pub use claim::{Claim, ClaimState};
 pub use cluster::{Cluster, ClusterSpec};
 pub use container::ContainerSpec;
 pub use feature::{Feature, Features};
-pub use id::{ClusterId, IdSource, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
+pub use id::{
+    BackupRunId, ClusterId, IdSource, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
+    TaskId,
+};
 pub use network::{Network, NetworkSpec};
 pub use node::{Availability, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Role};
 pub use notation::reason;

@@ -150,8 +150,13 @@ impl Claim {
         self.moved.as_deref().filter(|it| it.is_under_way())
     }
 
-    /// Whether no task may use the volume, because of a move.
+    /// Whether no task may use the volume, because of a move or a backup.
     pub fn is_paused(&self) -> bool {
+        self.is_paused_for_move() || self.is_paused_for_backup()
+    }
+
+    /// Whether no task may use the volume, because of a move.
+    pub fn is_paused_for_move(&self) -> bool {
         self.moving().is_some_and(|it| it.phase >= Phase::Stopping)
     }
 
@@ -164,12 +169,19 @@ impl Claim {
     }
 
     /// Prepares a claim from a backup for a restored swarm. A move that was under way may have switched
-    /// since, so the target gets no order to delete its copy.
+    /// since, so the target gets no order to delete its copy. A backup of the volume is neither continued nor begun for
+    /// an old request.
     pub fn restore(&mut self) {
+        const WHY: &str = "the swarm was restored from a backup";
         self.discarded.clear();
+        if let Some(backups) = &mut self.backups {
+            let since = backups.run.as_ref().map(|it| it.since);
+            backups.end_run(None, WHY, since.unwrap_or_default());
+            backups.requested = None;
+        }
         if let Some(it) = self.moved.as_mut().filter(|it| it.is_under_way()) {
             it.phase = Phase::Failed;
-            it.error = "the swarm was restored from a backup".into();
+            it.error = WHY.into();
         }
     }
 }

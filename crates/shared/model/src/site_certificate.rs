@@ -70,7 +70,7 @@ pub struct OrderFailure {
     pub at: Timestamp,
     /// No order begins before this.
     pub retry_at: Timestamp,
-    /// The directory of the server that failed. A change of servers ends the wait.
+    /// The directory of the server that failed; empty for a failure of the account. A change of servers ends the wait.
     pub directory: String,
     /// The cause, for the user.
     pub reason: String,

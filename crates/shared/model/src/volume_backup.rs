@@ -4,8 +4,10 @@
 //! is part of the claim and names the claim's node, so there is one at a time. It ends when the claim leaves that node.
 
 mod policy;
+mod state;
 
 pub use policy::is_backup_label;
+pub use state::MAX_ERROR_CHARS;
 
 use crate::backup::S3Access;
 use crate::{BackupRunId, Claim, NodeId, Timestamp};
@@ -125,7 +127,7 @@ pub struct VolumeBackups {
 pub struct ClaimBackups {
     /// From the labels of the services that claim the volume. Written by the leader.
     pub policy: Policy,
-    /// Since when the policy has a schedule. A volume without any backup is overdue from then on.
+    /// Since when the policy has a schedule. The first backup is due from then on.
     pub scheduled_since: Option<Timestamp>,
     /// When a user asked for a backup that has not begun.
     pub requested: Option<Timestamp>,
@@ -146,6 +148,8 @@ pub struct Run {
     pub node: NodeId,
     /// When it began.
     pub began: Timestamp,
+    /// Whether it stops the tasks: it began in [`Phase::Preparing`]. A later change of the policy does not alter that.
+    pub stops: bool,
     /// How far it is.
     pub phase: Phase,
     /// How far the phase is.

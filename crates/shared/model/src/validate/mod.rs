@@ -34,7 +34,7 @@ pub use name::{MAX_NAME_LEN, secret_or_config_name, service_name};
 pub use network::network;
 pub(crate) use route::{invalid_route, route, routes};
 pub use secret_or_config::secret_or_config;
-pub use service::{MAX_DEPENDENCIES, MAX_REPLICAS, service};
+pub use service::{MAX_DEPENDENCIES, MAX_REPLICAS, backup_labels, service};
 pub use size::{MAX_COPIES, MAX_SPEC_BYTES, MAX_TASKS, allowed_bytes, not_held_back, size};
 pub use syslog::{LogAddress, LogFormat, SyslogFormat};
 pub use task::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};

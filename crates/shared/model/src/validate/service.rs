@@ -2,6 +2,7 @@
 
 use super::{Invalid, cluster, invalid, invalid_field, name, network, route, task};
 use crate::service::{Mode, ServiceSpec, UpdateConfig, validate_additions};
+use crate::volume_backup::{Policy, is_backup_label};
 use notation::reason::Field;
 use std::time::Duration;
 
@@ -30,6 +31,19 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
     route::of_service(spec)?;
     validate_additions(spec)
+}
+
+/// Validates the labels for backups that none of the `stored` specs has. Releases up to 0.3.0 accepted any label, and
+/// their services can still be scaled and updated.
+///
+/// # Errors
+/// Fails if a new or changed label is invalid.
+pub fn backup_labels(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), Invalid> {
+    let mut new = spec.labels.clone();
+    new.retain(|key, value| {
+        is_backup_label(key) && stored.iter().all(|it| it.labels.get(key) != Some(&*value))
+    });
+    Policy::of_labels(&new).map(drop).or_else(invalid)
 }
 
 fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {

@@ -1,0 +1,174 @@
+//! What follows from the stored state of backups: when a run is due, and what its end leaves.
+
+use super::{ClaimBackups, Failure, Phase, Run, Saved, Target, VolumeBackupChange, VolumeBackups};
+use crate::{BackupRunId, Claim, Timestamp};
+use std::time::Duration;
+
+/// The delay after the first failure. It doubles with each further one, since every attempt pauses the writers.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The longest delay after a failure, so that a target that was briefly away does not cost a daily backup.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
+/// The least time that a backup may be late before it is overdue. It covers a restart and the first retries.
+const MIN_GRACE: Duration = Duration::from_secs(300);
+/// The maximum characters of a stored error, which comes from a node and is part of each snapshot of the state.
+pub const MAX_ERROR_CHARS: usize = 1024;
+
+impl Phase {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Preparing => "preparing",
+            Phase::Stopping => "stopping",
+            Phase::Snapshot => "snapshot",
+            Phase::Saving => "saving",
+            Phase::Pruning => "pruning",
+        }
+    }
+}
+
+impl Target {
+    /// Whether both open the same repositories. New credentials for the same bucket do.
+    pub fn has_repositories_of(&self, other: &Target) -> bool {
+        let endpoints = [self, other].map(|it| it.location.s3.as_ref().map(|s3| &s3.endpoint));
+        self.location.destination == other.location.destination
+            && endpoints[0] == endpoints[1]
+            && self.key == other.key
+    }
+}
+
+impl VolumeBackups {
+    /// The target, if it may be written to.
+    pub fn active_target(&self) -> Option<&Target> {
+        self.target.as_ref().filter(|it| !it.paused)
+    }
+}
+
+impl VolumeBackupChange {
+    /// Whether a client may send it. The others are the leader's decisions.
+    pub fn is_for_clients(&self) -> bool {
+        matches!(
+            self,
+            Self::SetTarget(_) | Self::RemoveTarget | Self::Request(_) | Self::Cancel(_)
+        )
+    }
+}
+
+impl Failure {
+    /// The error of a run that a user has canceled.
+    pub const CANCELED: &str = "the backup was canceled";
+
+    /// The failure that follows `last`; `None` if `error` is empty.
+    pub fn after(
+        last: Option<&Failure>,
+        run: BackupRunId,
+        at: Timestamp,
+        error: &str,
+    ) -> Option<Failure> {
+        let printable = |it: char| if it.is_control() { ' ' } else { it };
+        (!error.is_empty()).then(|| Failure {
+            run,
+            at,
+            count: last.map_or(0, |it| it.count).saturating_add(1),
+            error: error.chars().take(MAX_ERROR_CHARS).map(printable).collect(),
+        })
+    }
+
+    /// How long the next attempt waits.
+    pub fn retry_delay(&self) -> Duration {
+        let factor = 2_u32.saturating_pow(self.count.saturating_sub(1));
+        (FIRST_RETRY_DELAY.saturating_mul(factor)).min(MAX_RETRY_DELAY)
+    }
+}
+
+impl ClaimBackups {
+    /// When the next run is to begin; `None` during a run, and without a request or a schedule. Only the schedule waits
+    /// after a failure, and never for more than its interval.
+    pub fn next_run(&self) -> Option<Timestamp> {
+        if self.run.is_some() {
+            return None;
+        }
+        let scheduled = self.due().map(|(due, every)| match &self.failure {
+            Some(it) => due.max(it.at + it.retry_delay().min(every)),
+            None => due,
+        });
+        self.requested.into_iter().chain(scheduled).min()
+    }
+
+    /// Whether a scheduled backup is missing a whole interval after it was due. A backup may take that long.
+    pub fn is_overdue(&self, now: Timestamp) -> bool {
+        (self.due()).is_some_and(|(due, every)| now > due + every.max(MIN_GRACE))
+    }
+
+    /// When the schedule wants the next backup, and its interval.
+    fn due(&self) -> Option<(Timestamp, Duration)> {
+        let every = self.policy.every?;
+        let next = self.last_good.as_ref().map(|it| it.at + every);
+        Some((next.max(self.scheduled_since)?, every))
+    }
+
+    /// Ends the run, if there is one. With both a backup and an error, pruning has failed.
+    pub fn end_run(&mut self, saved: Option<Saved>, error: &str, now: Timestamp) {
+        let Some(run) = self.run.take() else {
+            return;
+        };
+        if let Some(mut saved) = saved {
+            (saved.run, saved.at) = (run.id.clone(), run.began);
+            self.last_good = Some(saved);
+        }
+        self.failure = Failure::after(self.failure.as_ref(), run.id, now, error);
+    }
+}
+
+impl Claim {
+    /// Its backup in progress.
+    pub fn backup_run(&self) -> Option<&Run> {
+        self.backups.as_ref()?.run.as_ref()
+    }
+
+    /// Whether no task may use the volume, because of a backup with `mode=stop`.
+    pub fn is_paused_for_backup(&self) -> bool {
+        let pauses = |it: &Run| it.stops && matches!(it.phase, Phase::Stopping | Phase::Snapshot);
+        self.backup_run().is_some_and(pauses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn minute(minutes: i64) -> Timestamp {
+        Timestamp(minutes * 60_000_000_000)
+    }
+
+    fn every(minutes: u64) -> ClaimBackups {
+        let mut backups = ClaimBackups::default();
+        backups.policy.every = Some(Duration::from_secs(60 * minutes));
+        backups.scheduled_since = Some(minute(10));
+        backups
+    }
+
+    #[test]
+    fn the_schedule_counts_from_the_last_backup_and_is_overdue_an_interval_later() {
+        let mut backups = every(60);
+        assert_eq!(backups.next_run(), Some(minute(10)));
+        assert!(!backups.is_overdue(minute(70)) && backups.is_overdue(minute(71)));
+        backups.last_good.get_or_insert_default().at = minute(20);
+        assert_eq!(backups.next_run(), Some(minute(80)));
+        assert!(!backups.is_overdue(minute(140)) && backups.is_overdue(minute(141)));
+        backups.policy.every = None;
+        assert_eq!(backups.next_run(), None);
+        assert!(!backups.is_overdue(minute(9999)));
+    }
+
+    #[test]
+    fn failures_delay_the_schedule_ever_longer_but_not_a_request() {
+        for (interval, count, delay) in [(999, 1, 1), (999, 3, 4), (999, u32::MAX, 60), (5, 9, 5)] {
+            let mut backups = every(interval);
+            let failure = backups.failure.get_or_insert_default();
+            (failure.at, failure.count) = (minute(100), count);
+            assert_eq!(backups.next_run(), Some(minute(100 + delay)));
+            backups.requested = Some(minute(100));
+            assert_eq!(backups.next_run(), Some(minute(100)));
+        }
+    }
+}
