@@ -37,6 +37,7 @@ pub mod time;
 pub mod usage;
 pub mod user;
 pub mod volume;
+pub mod volume_backup;
 
 pub use decode::{DecodeError, from_json, from_value, parse_json};
 pub use filters::Filters;

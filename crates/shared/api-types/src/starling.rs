@@ -257,6 +257,7 @@ go_json! {
         retired: Vec<RetiredCopy> = "Retired" omitempty,
         /// The names of the services that mount the volume; only with `services=1`.
         services: Vec<String> = "Services" omitempty,
+        backups: Option<crate::volume_backup::State> = "Backups" omitempty,
     }
 
     /// A volume on some node that has or once had a claim.

@@ -3,6 +3,8 @@
 use crate::StringMap;
 use crate::macros::go_json;
 use crate::starling::StarlingVolumeList;
+use crate::volume_backup::State;
+use std::collections::BTreeMap;
 
 go_json! {
     /// A volume, as returned by `GET /volumes/{name}`. Docker prints `null` for unset maps.
@@ -32,6 +34,8 @@ go_json! {
         volumes: Option<Vec<Volume>> = "Volumes",
         warnings: Option<Vec<String>> = "Warnings",
         starling: Option<StarlingVolumeList> = "Starling" omitempty,
+        /// The backups of this host's volumes, by name. Present with `claims=1` if a target is set. A Starling extension.
+        backups: Option<BTreeMap<String, State>> = "StarlingBackups" omitempty,
     }
 
     /// Body of `POST /volumes/create`.

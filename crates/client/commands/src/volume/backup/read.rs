@@ -1,0 +1,136 @@
+//! `volume backup check` and `restore`, which follow a stream of progress.
+
+use super::{bytes_of, path, short, size, time, unless_older};
+use crate::volume::archive::report_import;
+use api_types::Timestamp;
+use api_types::volume_backup::Progress;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use client::{Error, Lines, Query, Result};
+use console::progress_lines::ProgressLines;
+use console::session::Session;
+use http::Method;
+use notation::units::human_duration;
+
+/// Flags of `volume backup check`.
+#[derive(Debug, Clone, Args)]
+pub struct CheckArgs {
+    /// Volume name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// Also download and verify all data
+    #[arg(long)]
+    read_data: bool,
+    /// Read the repository on this node (default: the node of the claim, or this host)
+    #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
+}
+
+/// Flags of `volume backup restore`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct RestoreArgs {
+    /// Name of the volume that was backed up
+    #[arg(value_name = "VOLUME")]
+    pub volume: String,
+    /// Take the newest backup at or before this time (2026-01-02T15:04:05Z) or this long ago (2h)
+    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
+    pub at: Option<String>,
+    /// Take the backup whose ID begins with this
+    #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = NonEmptyStringValueParser::new())]
+    pub id: Option<String>,
+    /// Restore into a volume of this name
+    #[arg(long = "as", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub name: Option<String>,
+    /// Restore on this node (default: the node of the claim, or this host)
+    #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
+    pub node: Option<String>,
+    /// Replace all files of a volume that is not empty, or the volume of a lost host
+    #[arg(short, long)]
+    pub force: bool,
+}
+
+pub(super) async fn check(session: &mut Session, args: &CheckArgs) -> Result<()> {
+    let volume = &args.volume;
+    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
+    query.extend(args.read_data.then_some(("readData", "1")));
+    follow(session, volume, "check", &query, "checking").await?;
+    session.console.line(match args.read_data {
+        true => format!("the backups of {volume} are intact"),
+        false => format!(
+            "the structure of the backups of {volume} is intact; --read-data also verifies their data"
+        ),
+    })
+}
+
+/// Restores a volume. Prints the backup that it takes and the progress to stderr, and then the volume's name.
+///
+/// # Errors
+/// Status 404 means that the repository, the backup or the node does not exist.
+pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) -> Result<()> {
+    let name = args.name.as_ref().unwrap_or(&args.volume);
+    let values = [
+        ("at", &args.at),
+        ("id", &args.id),
+        ("as", &args.name),
+        ("node", &args.node),
+    ];
+    let values = values.into_iter();
+    let mut query = Vec::from_iter(values.filter_map(|(key, it)| Some((key, it.as_deref()?))));
+    query.extend(args.force.then_some(("force", "1")));
+    let end = follow(session, &args.volume, "restore", &query, "restoring").await?;
+    report_import(session, name, &end.imported.unwrap_or_default())
+}
+
+/// Starts the `action` and shows its progress. Returns its last message, if that reports success.
+async fn follow(
+    session: &mut Session,
+    volume: &str,
+    action: &str,
+    query: Query<'_>,
+    doing: &str,
+) -> Result<Progress> {
+    let path = path(volume, action)?;
+    let mut aside = session.console.aside(false);
+    let (mut lines, mut shown) = (Lines::default(), ProgressLines::default());
+    let cut = |why: String| {
+        Error::Failed(format!(
+            "the {action} of volume {volume} ended without a result: {why}; run it again"
+        ))
+    };
+    let work = async {
+        let response = session.client.stream(Method::POST, &path, query).await;
+        let mut response = response.map_err(unless_older)?;
+        let mut is_named = false;
+        while let Some(bytes) = (response.next().await).map_err(|it| cut(it.to_string()))? {
+            for line in lines.push(&bytes) {
+                let message = api_types::from_json::<Progress>(&line);
+                let message = message.map_err(|it| cut(it.to_string()))?;
+                if let Some(backup) = message.backup.as_ref().filter(|_| !is_named) {
+                    is_named = true;
+                    let age = human_duration(Timestamp::now().since(backup.time)).to_lowercase();
+                    let (id, at, size) = (short(&backup.id), time(backup.time), size(backup.size));
+                    aside.line(format!(
+                        "{volume}: taking backup {id} of {at} ({age} old, {size})"
+                    ))?;
+                }
+                if !message.error.is_empty() {
+                    let why = message.error;
+                    return Err(Error::Failed(format!(
+                        "the {action} of volume {volume} failed: {why}"
+                    )));
+                }
+                if message.done {
+                    return Ok(message);
+                }
+                let text = format!("{doing}{}", bytes_of(message.bytes, message.total));
+                shown.set(&mut aside, volume, &text)?;
+            }
+        }
+        Err(cut("the daemon closed the connection".into()))
+    };
+    // After an earlier wait, the signal no longer ends the process by itself.
+    tokio::select! {
+        end = work => end,
+        _ = tokio::signal::ctrl_c() => Err(cut("it was interrupted".into())),
+    }
+}

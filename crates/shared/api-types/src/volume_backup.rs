@@ -1,0 +1,133 @@
+//! The bodies of `/volume-backups` and `/repositories`, which Docker lacks.
+
+use crate::backup::S3;
+use crate::macros::go_json;
+use crate::starling::VolumeImported;
+use crate::{StringMap, Timestamp};
+
+go_json! {
+    /// Where the repositories of volumes are. Responses contain neither the passphrase nor the keys for S3.
+    pub struct Target {
+        /// An absolute directory on each volume's host, or `s3://BUCKET/FOLDER`.
+        destination: String = "Destination",
+        s3: Option<S3> = "S3" omitempty,
+        /// Only in requests. It is not stored.
+        passphrase: String = "Passphrase" omitempty,
+        /// Only in responses: nothing is written, because the swarm is a clone.
+        paused: bool = "Paused" omitempty,
+    }
+
+    /// The target, and the state of each volume's backups.
+    pub struct Overview {
+        target: Option<Target> = "Target",
+        /// The claimed volumes of a swarm, or the volumes of a host without one.
+        volumes: Vec<VolumeStatus> = "Volumes",
+        /// The names of the volumes that have a repository in the target; only with `repositories=1`.
+        repositories: Vec<String> = "Repositories" omitempty,
+        /// Why the last attempt to save images failed, if it did.
+        images_error: String = "ImagesError" omitempty,
+        warnings: Vec<String> = "Warnings" omitempty,
+    }
+
+    /// A volume and its backups.
+    pub struct VolumeStatus {
+        name: String = "Name",
+        /// The host of its claim; empty without a swarm.
+        host: String = "Host" omitempty,
+        /// That node's status, as in a claim.
+        status: String = "Status" omitempty,
+        backups: State = "Backups",
+    }
+
+    /// The state of a volume's backups.
+    pub struct State {
+        /// The nanoseconds between two backups; absent if they are made only on request.
+        every: i64 = "Every" omitempty,
+        /// When a user asked for a backup that has not begun.
+        requested: Option<Timestamp> = "Requested" omitempty,
+        run: Option<Run> = "Run" omitempty,
+        last_good: Option<Saved> = "LastGood" omitempty,
+        /// Present if the last run failed. If `LastGood` has the same run, only pruning failed.
+        failure: Option<Failure> = "Failure" omitempty,
+        next_run: Option<Timestamp> = "NextRun" omitempty,
+        /// Whether the schedule has been missed.
+        overdue: bool = "Overdue" omitempty,
+    }
+
+    /// A backup in progress.
+    pub struct Run {
+        id: String = "ID",
+        began: Timestamp = "Began",
+        /// `preparing`, `stopping`, `snapshot`, `saving` or `pruning`.
+        phase: String = "Phase",
+        /// The bytes that the phase has read, of `Total` if that is known.
+        bytes: u64 = "Bytes",
+        total: u64 = "Total",
+    }
+
+    /// The result of a run that stored a backup.
+    pub struct Saved {
+        /// The run's ID.
+        run: String = "Run",
+        /// The ID of restic's snapshot.
+        id: String = "ID",
+        time: Timestamp = "Time",
+        /// The bytes of its files.
+        size: u64 = "Size",
+        /// The bytes by which the repository grew.
+        added: u64 = "Added",
+        /// The nanoseconds for which the writers were held.
+        pause: i64 = "Pause",
+    }
+
+    /// A run that has failed.
+    pub struct Failure {
+        /// The run's ID.
+        run: String = "Run",
+        time: Timestamp = "Time",
+        /// The number of failures in a row.
+        count: u32 = "Count",
+        error: String = "Error",
+    }
+
+    /// A backup in a repository.
+    pub struct Backup {
+        /// The ID of restic's snapshot.
+        id: String = "ID",
+        time: Timestamp = "Time",
+        /// The host that made it.
+        host: String = "Host",
+        /// The bytes of its files.
+        size: u64 = "Size",
+        /// The bytes by which the repository grew.
+        added: u64 = "Added",
+        /// The volume's labels; only in lists.
+        labels: StringMap = "Labels" omitempty,
+    }
+
+    /// A line of the response to a check or a restore. The last one has `Done` or `Error`; without it, the result is
+    /// unknown.
+    pub struct Progress {
+        /// The backup that is restored.
+        backup: Option<Backup> = "Backup" omitempty,
+        /// The bytes that were read, of `Total` if that is known.
+        bytes: u64 = "Bytes",
+        total: u64 = "Total",
+        /// The work has succeeded.
+        done: bool = "Done" omitempty,
+        /// Why the work has failed.
+        error: String = "Error" omitempty,
+        /// The claim of a restored volume, with `Done`.
+        imported: Option<VolumeImported> = "Imported" omitempty,
+    }
+
+    /// What opens one repository. Only a manager sends it, to a node.
+    pub struct Access {
+        destination: String = "Destination",
+        s3: Option<S3> = "S3" omitempty,
+        /// The repository's folder.
+        name: String = "Name",
+        /// In base64.
+        master_key: String = "MasterKey",
+    }
+}
