@@ -24,7 +24,7 @@ fn logs_events_and_task_errors_are_reported() -> Result<()> {
         Cluster::builder().workers(2).start()
     })?;
     let api = cluster.host("m1").api();
-    let steps: [(&str, Step); 12] = [
+    let steps: [(&str, Step); 13] = [
         ("events of services, nodes and containers", events),
         ("logs of all hosts, each line with its task", logs),
         ("logs that are followed", followed_logs),
@@ -33,6 +33,7 @@ fn logs_events_and_task_errors_are_reported() -> Result<()> {
             logs_of_the_unhealthy,
         ),
         ("logs of several hosts and runs, by time", logs_by_time),
+        ("logs of tasks that were removed", logs_of_removed_tasks),
         ("a task that is out of memory reports it", out_of_memory),
         (
             "a task that fits no node waits and reports why",
@@ -297,6 +298,59 @@ fn logs_by_time(cluster: &Cluster, api: &Api) -> Result<()> {
         Ok::<_, anyhow::Error>(())
     })?;
     api.delete("/services/turns").map(drop)
+}
+
+fn logs_of_removed_tasks(cluster: &Cluster, api: &Api) -> Result<()> {
+    let (host, worker) = (cluster.host("m1"), cluster.host("w1"));
+    let service = || {
+        let service = Service::named("gone").constraint("node.hostname==w1");
+        service
+            .restarts("none")
+            .runs("echo first; echo why; exit 1")
+    };
+    service().replicas(2).create(api)?;
+    let failed = eventually("both tasks have failed", DEADLINE, || {
+        let tasks = tasks(api, "gone")?;
+        let failed = tasks.iter().filter(|it| it["Status"]["State"] == "failed");
+        ensure!(failed.count() == 2, "{}", summary(api, "gone")?);
+        Ok::<_, anyhow::Error>(tasks)
+    })?;
+    let prefixes = prefixes(cluster, &failed, "gone")?;
+    let has_all = |printed: &str, lines: &[&str]| {
+        for prefix in prefixes.values() {
+            ensure!(lines_of(printed, prefix) == lines, "{prefix}:\n{printed}");
+        }
+        Ok(())
+    };
+    update(api, "gone", |spec| {
+        spec["Mode"]["Replicated"]["Replicas"] = 0.into();
+    })?;
+    eventually("the tasks and their containers are gone", DEADLINE, || {
+        let left = worker.docker_words("ps -aq --filter name=gone", &[])?;
+        ensure!(left.is_empty() && tasks(api, "gone")?.is_empty(), "{left}");
+        Ok(())
+    })?;
+    eventually("both clients show their lines", DEADLINE, || {
+        let all = host.docker_words("service logs gone", &[])?;
+        has_all(&all, &["first", "why"])?;
+        has_all(&host.cli_words("service logs -n 1 gone", &[])?, &["why"])
+    })?;
+    let (id, _) = prefixes.first_key_value().context("no task")?;
+    eventually("the short ID of a line names its task", DEADLINE, || {
+        let of_task = host.docker_words("service logs --raw", &[&id[..12]])?;
+        ensure!(of_task == "first\nwhy", "{of_task}");
+        Ok(())
+    })?;
+    let client = host.follow("kept", &["docker", "service", "logs", "-f", "gone"])?;
+    eventually("a follower gets each line once", DEADLINE, || {
+        has_all(&client.output(), &["first", "why"])
+    })?;
+    client.stop()?;
+    api.delete("/services/gone")?;
+    service().replicas(0).create(api)?;
+    let of_namesake = host.docker_words("service logs gone", &[])?;
+    ensure!(of_namesake.is_empty(), "{of_namesake}");
+    api.delete("/services/gone").map(drop)
 }
 
 fn logs_without_a_host(cluster: &Cluster, api: &Api) -> Result<()> {

@@ -171,6 +171,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         isolation::plain::spawn(stop.clone().run_until_cancelled_owned(relay));
     }
     let tasks = executor::Tasks::new(engine.clone());
+    let kept_logs = tasks.kept_logs().clone();
+    isolation::plain::spawn(kept_logs.maintain(config.kept_logs, host.disk_space.subscribe()));
     let parts = Parts {
         tasks: tasks.clone(),
         swarm: swarm.clone(),

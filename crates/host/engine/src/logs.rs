@@ -12,6 +12,7 @@ mod message;
 mod notices;
 mod parts;
 mod position;
+mod saved;
 #[cfg(test)]
 mod tests;
 

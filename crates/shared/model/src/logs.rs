@@ -31,6 +31,34 @@ pub struct LogSelector {
     pub tasks: Vec<TaskId>,
 }
 
+/// The log that a node keeps of a task whose container it has removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptLog {
+    /// The task.
+    pub task: TaskId,
+    /// Its service.
+    pub service: ServiceId,
+    /// Its replica; 0 in a global service.
+    pub slot: u64,
+    /// When the container was removed (node's clock).
+    pub removed_at: Timestamp,
+}
+
+impl KeptLog {
+    /// The logs of one node. Their list takes 35 kB, and is sent at each change.
+    pub const MAX_PER_NODE: usize = 500;
+
+    /// Whether its IDs are safe in a file's name and in the details of a line.
+    pub fn is_valid(&self) -> bool {
+        [self.task.as_str(), self.service.as_str()]
+            .iter()
+            .all(|id| {
+                (1..=crate::id::ID_LEN).contains(&id.len())
+                    && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            })
+    }
+}
+
 /// The stream that a line was written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStream {

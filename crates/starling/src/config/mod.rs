@@ -3,6 +3,7 @@
 mod builder;
 mod foreign;
 mod given;
+mod kept_logs;
 mod networks;
 mod options;
 mod reload;
@@ -64,6 +65,7 @@ pub(crate) struct Config {
     pub(crate) insecure_registries: Vec<String>,
     pub(crate) registry_mirrors: Vec<images::Mirror>,
     pub(crate) unused_images_limit: UnusedLimit,
+    pub(crate) kept_logs: executor::KeptLogLimits,
     pub(crate) build_cache: ::builder::Budget,
     /// This host's user-defined resources, such as GPUs.
     pub(crate) generic_resources: Vec<GenericResource>,
@@ -105,6 +107,8 @@ struct Raw {
     insecure_registries: Vec<String>,
     registry_mirrors: Vec<String>,
     unused_images_limit: String,
+    kept_logs_limit: String,
+    kept_logs_age: String,
     builder: Given,
     node_generic_resources: Vec<String>,
     cdi_spec_dirs: Option<Vec<String>>,
@@ -299,6 +303,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             .map(|text| text.parse())
             .collect::<Result<_, _>>()?,
         unused_images_limit: raw.unused_images_limit.parse()?,
+        kept_logs: kept_logs::limits(&raw.kept_logs_limit, &raw.kept_logs_age)?,
         build_cache: builder::budget(&raw.builder, &mut warnings),
         generic_resources: values::generic_resources(&raw.node_generic_resources)?,
         allow_privileged_services: raw.allow_privileged_services,

@@ -91,6 +91,8 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("insecure-registries", "insecure-registry", List, "HOST[:PORT]|CIDR", "Allow plain HTTP or an untrusted certificate for this registry (may be given several times)"),
         setting("registry-mirrors", "registry-mirror", List, "URL", "Preferred registry mirror, tried before Docker Hub (may be given several times)"),
         setting("unused-images-limit", "unused-images-limit", Text, "SIZE|off", "Disk space for pulled images that no container or service needs; above it, the least recently used are removed [default: 10g in a swarm, otherwise off]"),
+        setting("kept-logs-limit", "kept-logs-limit", Text, "SIZE|off", "Disk space for the logs of removed tasks, which service logs still shows; one service gets an eighth of it [default: 256m]"),
+        setting("kept-logs-age", "kept-logs-age", Text, "DURATION", "How long the log of a removed task is kept [default: 168h]"),
         setting("builder", "builder", Map, "gc.NAME=VALUE", "Build cache limits: gc.defaultMaxUsedSpace (default 10% of the disk), gc.defaultMinFreeSpace (default 10%), gc.defaultReservedSpace (default 2%), gc.enabled (may be given several times)"),
         setting("node-generic-resources", "node-generic-resource", List, "KIND=VALUE", "Advertise a user-defined resource that services can reserve: KIND=NUMBER, or KIND=NAME for each named resource (may be given several times)"),
         setting("cdi-spec-dirs", "cdi-spec-dir", List, "DIR", "Directory with CDI files, which describe GPUs and other devices; a later one wins (may be given several times) [default: /etc/cdi, /var/run/cdi]"),

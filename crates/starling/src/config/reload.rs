@@ -71,6 +71,10 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
             "the default bridge and address pools",
             now.networks == next.networks,
         ),
+        (
+            "kept-logs-limit or kept-logs-age",
+            now.kept_logs == next.kept_logs,
+        ),
         ("builder", now.build_cache == next.build_cache),
         ("metrics-addr", now.metrics_addr == next.metrics_addr),
         (
@@ -101,6 +105,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         tcp: now.tcp.clone(),
         networks: now.networks.clone(),
         build_cache: now.build_cache,
+        kept_logs: now.kept_logs,
         metrics_addr: now.metrics_addr.clone(),
         peer_addr: now.peer_addr,
         unlock_key: now.unlock_key.clone(),

@@ -5,11 +5,11 @@ use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
 use model::doctor::{Examination, Symptoms};
-use model::logs::{LogOptions, LogStream};
+use model::logs::{KeptLog, LogOptions, LogStream};
 use model::network::Facts;
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::task::ContainerStatus;
-use model::{NodeDescription, TaskId, Timestamp};
+use model::{NodeDescription, ServiceId, TaskId, Timestamp};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -85,7 +85,7 @@ pub trait Executor: Send + Sync + 'static {
     async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError>;
     /// Sends the stop signal, then SIGKILL after the grace period. Succeeds if the container is stopped or missing.
     async fn stop(&self, task: &TaskId) -> Result<(), ExecError>;
-    /// Removes the container with its root file system and logs. Succeeds if the container does not exist.
+    /// Removes the container with its root file system, and may keep its log. Succeeds if the container does not exist.
     async fn remove(&self, task: &TaskId) -> Result<(), ExecError>;
     /// The task containers that exist when the process starts.
     async fn existing(&self) -> Vec<(TaskId, Existing)>;
@@ -95,6 +95,13 @@ pub trait Executor: Send + Sync + 'static {
         task: &TaskId,
         options: &LogOptions,
     ) -> Result<BoxStream<'static, LogFrame>, ExecError>;
+    /// Follows the removed tasks for which [`Executor::logs`] still has output, the most important first. `None` if it
+    /// keeps none.
+    fn kept_logs(&self) -> Option<watch::Receiver<Vec<KeptLog>>> {
+        None
+    }
+    /// Deletes the kept logs of these services, which have been removed.
+    async fn forget_logs(&self, _services: Vec<ServiceId>) {}
 }
 
 /// A callback that receives a user-facing description of what a task is waiting for.

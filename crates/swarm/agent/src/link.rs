@@ -4,7 +4,7 @@ use crate::driver::Event;
 use crate::examining::Examining;
 use crate::executor::Executor;
 use crate::heartbeats::Heartbeats;
-use crate::logs::Subscriptions;
+use crate::logs::{Subscriptions, kept};
 use crate::routing::Routing;
 use crate::search::{Input, Output, Search};
 use crate::session::{self, Connector, Resume, Session, SessionError, message};
@@ -174,6 +174,7 @@ impl Link {
         } = session;
         tracing::info!(leader = %addr, "session with the leader");
         let older_leader = (!welcome.answers_heartbeats).then(|| channel.clone());
+        let kept_logs = kept::report(&*self.executor, channel.clone(), welcome.kept_logs_limit);
         self.connector.note_session(Some((addr.clone(), channel)));
         let uplink = Uplink::new(Arc::clone(&self.connector), &addr);
         self.status.send_modify(|status| {
@@ -234,6 +235,7 @@ impl Link {
             () = announce_shutdown => (None, "the agent is stopping".into()),
             () = follows => (None, "the agent is stopping".into()),
             () = disk => (None, "the agent is stopping".into()),
+            () = kept_logs => (None, "the agent is stopping".into()),
         };
         tracing::info!(%why, "the session was closed");
         self.connector.note_session(None);

@@ -1,5 +1,6 @@
 //! Sends task output to the leader for its log subscriptions.
 
+pub(crate) mod kept;
 mod ordered;
 
 use crate::executor::{Executor, LogFrame};

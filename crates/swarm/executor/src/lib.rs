@@ -8,6 +8,7 @@ mod claims;
 mod convert;
 mod devices;
 mod image;
+mod kept_logs;
 mod mounts;
 pub mod outcome;
 mod secrets_and_configs;
@@ -19,6 +20,7 @@ pub use agent::worker::SecretsAndConfigs;
 pub use claims::{check_claim, check_no_global_task};
 pub use convert::{NodeContext, container_config};
 pub use image::{NotSent, OtherNodes};
+pub use kept_logs::{KeptLogLimits, KeptLogs};
 pub use tasks::{TaskContainer, Tasks};
 
 /// The label that every task container has, with an empty value.

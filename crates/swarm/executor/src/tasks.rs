@@ -2,7 +2,8 @@
 
 use crate::image::{ImageRequest, OtherNodes, Pulls};
 use crate::{
-    NodeContext, SecretsAndConfigs, TASK_ID_LABEL, container_config, outcome, secrets_and_configs,
+    KeptLogs, NodeContext, SecretsAndConfigs, TASK_ID_LABEL, container_config, outcome,
+    secrets_and_configs,
 };
 use agent::worker::{Exit, Health};
 use agent::{ExecError, ProgressFn};
@@ -15,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::TaskId;
 use model::assignment::AssignedTask;
-use model::logs::LogOptions;
+use model::logs::{KeptLog, LogOptions};
 use model::service::RegistryAuth;
 use model::task::{ContainerStatus, TaskStatus};
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ pub struct Tasks {
     index: watch::Sender<BTreeMap<TaskId, String>>,
     locks: Arc<Locks>,
     pulls: Arc<Pulls>,
+    kept_logs: KeptLogs,
 }
 
 fn failure(permanent: bool, error: &dyn std::error::Error) -> ExecError {
@@ -101,6 +103,7 @@ impl Tasks {
         };
         let index = engine.list().into_iter().filter_map(of_task).collect();
         Tasks {
+            kept_logs: KeptLogs::open(engine.clone()),
             engine,
             index: watch::Sender::new(index),
             locks: Arc::default(),
@@ -111,6 +114,11 @@ impl Tasks {
     /// The engine that runs the containers.
     pub fn engine(&self) -> &Engine {
         &self.engine
+    }
+
+    /// The logs of the tasks that were removed.
+    pub fn kept_logs(&self) -> &KeptLogs {
+        &self.kept_logs
     }
 
     /// Pulls the image and creates a task's container, unless it already exists. The future may be dropped: a pull is
@@ -227,7 +235,7 @@ impl Tasks {
         })
     }
 
-    /// Removes a task's container with its root filesystem and logs. Succeeds if the container is missing.
+    /// Removes a task's container with its root filesystem, and keeps the end of its log. Succeeds if the container is missing.
     ///
     /// # Errors
     /// Fails if the container is running and cannot be killed. A retry may succeed.
@@ -237,6 +245,7 @@ impl Tasks {
             let Some(id) = self.index.borrow().get(task).cloned() else {
                 return Ok(());
             };
+            self.kept_logs.keep(task, &id).await;
             match self.engine.remove(&id, true).await {
                 Ok(()) | Err(RemoveError::Find(_)) => {
                     self.index.send_modify(|index| drop(index.remove(task)));
@@ -282,7 +291,7 @@ impl Tasks {
     }
 
     /// Streams a task's log lines. In follow mode, waits for the container to be created. A task whose container
-    /// was removed, as by `container prune`, has no lines.
+    /// was removed has the lines of its kept log, and none after `container prune`.
     ///
     /// # Errors
     /// Fails if the log cannot be read.
@@ -291,7 +300,8 @@ impl Tasks {
         task: &TaskId,
         options: &LogOptions,
     ) -> Result<BoxStream<'static, LogLine>, LogError> {
-        if options.follow {
+        let is_kept = |log: &KeptLog| log.task == *task;
+        if options.follow && !self.kept_logs.subscribe().borrow().iter().any(is_kept) {
             // `self` holds the sender, so the channel stays open.
             drop(
                 self.index
@@ -303,14 +313,15 @@ impl Tasks {
         let id = self.index.borrow().get(task).cloned();
         match id.map(|id| self.engine.logs(&id, options)) {
             None | Some(Err(LogError::Find(FindError::NotFound(_)))) => {
-                Ok(Box::pin(futures_util::stream::empty()))
+                let kept = self.kept_logs.read(task, options);
+                Ok(kept.unwrap_or_else(|| Box::pin(futures_util::stream::empty())))
             }
             Some(lines) => lines,
         }
     }
 
-    /// Removes all task containers when this node leaves the swarm. Call it only after task preparation has stopped.
-    /// Failures are logged.
+    /// Removes all task containers and kept logs when this node leaves the swarm. Call it only after task preparation
+    /// has stopped. Failures are logged.
     pub fn remove_all(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.locks.settle().await;
@@ -326,6 +337,7 @@ impl Tasks {
                 }
             });
             futures_util::future::join_all(removals).await;
+            self.kept_logs.clear().await;
         })
     }
 }

@@ -141,7 +141,9 @@ impl Manager {
                 Arc::clone(&sessions),
                 Arc::clone(&images),
             );
+            let kept_logs = Arc::default();
             let here = LocalControl {
+                kept_logs: Arc::clone(&kept_logs),
                 machine: Arc::clone(&machine),
                 raft: raft.clone(),
                 driver: handle,
@@ -164,7 +166,7 @@ impl Manager {
                     leader: Arc::clone(&leader),
                     connector,
                 },
-                logs: Arc::new(LogBroker::new(machine, Arc::clone(&sessions))),
+                logs: Arc::new(LogBroker::new(machine, Arc::clone(&sessions), kept_logs)),
                 leader,
                 sessions,
                 running: Mutex::new(None),
@@ -200,6 +202,7 @@ impl Manager {
             driver,
             doctor,
             images,
+            ..
         } = inner.here.clone();
         let authorizer = authorizer.clone();
         let managers_only = {

@@ -73,7 +73,8 @@ impl DiskSpace {
         page.gauge("starling_data_root_nearly_full", "Whether this node gets no new tasks for lack of space or inodes", is_nearly_full);
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
+    /// Follows the results of the measurements.
+    pub fn subscribe(&self) -> watch::Receiver<bool> {
         self.is_nearly_full.subscribe()
     }
 

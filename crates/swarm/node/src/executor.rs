@@ -16,10 +16,10 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
 use model::doctor::{Examination, Symptoms};
-use model::logs::LogOptions;
+use model::logs::{KeptLog, LogOptions};
 use model::network::Facts;
 use model::routing::{RouterStatus, RoutingUpdate};
-use model::{NodeDescription, NodeId, TaskId};
+use model::{NodeDescription, NodeId, ServiceId, TaskId};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -224,6 +224,14 @@ impl Executor for EngineExecutor {
             data: line.data,
         };
         Ok(lines.map(frame).boxed())
+    }
+
+    fn kept_logs(&self) -> Option<watch::Receiver<Vec<KeptLog>>> {
+        Some(self.tasks.kept_logs().subscribe())
+    }
+
+    async fn forget_logs(&self, services: Vec<ServiceId>) {
+        self.tasks.kept_logs().forget(services).await;
     }
 }
 

@@ -2,9 +2,9 @@
 
 use crate::DecodeError;
 use crate::convert::Wire;
-use crate::pb::dispatcher::LogFrame;
+use crate::pb::dispatcher::{self, LogFrame};
 use crate::pb::{logs as pb, objects};
-use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
+use model::logs::{KeptLog, LogMessage, LogOptions, LogSelector, LogStream};
 use model::{TaskId, Timestamp};
 
 impl From<&LogOptions> for objects::LogOptions {
@@ -87,6 +87,28 @@ impl TryFrom<pb::Message> for LogMessage {
             time: Timestamp(message.time),
             data: message.data.into(),
         })
+    }
+}
+
+impl From<&KeptLog> for dispatcher::KeptLog {
+    fn from(log: &KeptLog) -> Self {
+        dispatcher::KeptLog {
+            task: log.task.as_str().into(),
+            service: log.service.as_str().into(),
+            slot: log.slot,
+            removed_at: log.removed_at.0,
+        }
+    }
+}
+
+impl From<dispatcher::KeptLog> for KeptLog {
+    fn from(log: dispatcher::KeptLog) -> Self {
+        KeptLog {
+            task: log.task.into(),
+            service: log.service.into(),
+            slot: log.slot,
+            removed_at: Timestamp(log.removed_at),
+        }
     }
 }
 

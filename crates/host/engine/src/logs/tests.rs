@@ -356,3 +356,29 @@ async fn there_can_be_more_followers_than_inotify_instances() {
         followers.pop();
     }
 }
+
+#[test]
+fn a_saved_log_is_a_link_or_the_end_of_all_files() {
+    use std::os::unix::fs::MetadataExt;
+    let fixture = Fixture::new();
+    let save = |name: &str, limit: usize| {
+        let to = fixture.dir.path().join("saved").join(name);
+        let size = saved::save(&fixture.path(), 3, &to, limit as u64).unwrap();
+        let text = std::fs::read_to_string(&to).ok()?;
+        assert_eq!(size, text.len() as u64);
+        Some((text, to.metadata().unwrap().nlink()))
+    };
+    fixture.lines(0..0);
+    assert_eq!(save("empty", 1000), None);
+    fixture.lines(0..2);
+    assert_eq!(save("off", 0), None);
+    assert_eq!(save("whole", 1000), Some((entry(0) + &entry(1), 2)));
+    assert_eq!(save("cut", entry(1).len()), Some((entry(1), 1)));
+    fixture.rotate();
+    fixture.log().compress().unwrap();
+    fixture.lines(2..3);
+    let end = format!("}}\n{}{}", entry(1), entry(2));
+    assert_eq!(save("rotated", end.len()), Some((end, 1)));
+    let directory = fixture.dir.path().join("saved").metadata().unwrap();
+    assert_eq!(directory.mode() & 0o777, 0o700);
+}

@@ -101,6 +101,13 @@ impl Dispatcher for Service {
         Err(Status::unimplemented("agents do not ask"))
     }
 
+    async fn list_kept_logs(
+        &self,
+        _: Request<wire::pb::dispatcher::KeptLogs>,
+    ) -> Result<Response<wire::pb::dispatcher::RemovedServices>, Status> {
+        Err(Status::unimplemented("Welcome has no limit for it"))
+    }
+
     async fn publish_logs(
         &self,
         request: Request<Streaming<LogFrames>>,
@@ -185,6 +192,7 @@ impl Manager {
                 reconnect_delay: Some(delay.into()),
                 reconnect_window: Some(delay.into()),
                 answers_heartbeats: false,
+                kept_logs_limit: 0,
             }))
             .await;
         (session, hello)

@@ -267,3 +267,46 @@ async fn a_label_alone_does_not_identify_a_task() {
     host.engine().create(copy).await.unwrap();
     assert!(host.tasks().containers().is_empty());
 }
+
+#[tokio::test]
+async fn the_log_of_a_removed_task_is_kept_until_it_must_go() {
+    async fn run(tasks: &Tasks, id: &str, script: &str) {
+        let task = task(id, IMAGE, script);
+        prepare(tasks, &task).await.unwrap();
+        tasks.start(&task.id).await.unwrap();
+        in_time("the exit", tasks.wait(&task.id)).await.unwrap();
+        tasks.remove(&task.id).await.unwrap();
+    }
+    let mut host = Host::new().await;
+    run(host.tasks(), "t1", "echo one; echo two").await;
+    run(host.tasks(), "silent", "true").await;
+    host.close();
+    host.open().await;
+    let (tasks, kept) = (host.tasks(), host.tasks().kept_logs());
+    let mut list = kept.subscribe();
+    let [log] = <[_; 1]>::try_from(list.borrow().clone()).unwrap();
+    assert_eq!((log.task.as_str(), log.slot), ("t1", 1));
+    let options = LogOptions {
+        stdout: true,
+        follow: true,
+        tail: Some(1),
+        ..LogOptions::default()
+    };
+    let lines = in_time("the log", tasks.logs(&log.task, &options)).await;
+    let lines = lines.unwrap().map(|line| line.data).concat();
+    assert_eq!(in_time("its end", lines).await, b"two\n");
+    kept.forget(vec!["other".into()]).await;
+    assert_eq!(host.names_in("kept-logs").len(), 1);
+    kept.forget(vec![log.service]).await;
+    assert!(host.names_in("kept-logs").is_empty(), "a removed service");
+    run(tasks, "t2", "echo three").await;
+    tasks.remove_all().await;
+    assert!(host.names_in("kept-logs").is_empty(), "a node that left");
+    run(tasks, "t3", "echo four").await;
+    assert_eq!(list.borrow().len(), 1);
+    let (_disk, is_full) = tokio::sync::watch::channel(true);
+    tokio::spawn(kept.clone().maintain(Default::default(), is_full));
+    drop(in_time("free space", list.wait_for(Vec::is_empty)).await);
+    run(tasks, "t4", "echo five").await;
+    assert!(host.names_in("kept-logs").is_empty(), "a full disk");
+}

@@ -14,12 +14,13 @@ use crate::clock::wall;
 use crate::doctor::Doctor;
 use crate::driver::{DriverHandle, ProposalError};
 use crate::image_directory::ImageDirectory;
+use crate::logs::KeptLogs;
 use crate::machine::Machine;
 use crate::membership::member_error;
 use crate::roles;
 use consensus::{MembershipError, Raft};
 use leader::plan_as;
-use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
+use model::control::{ControlError, Found, Query, TaskSelector, Write, WriteRequest, Written};
 use model::{Change, Feature, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,6 +38,7 @@ pub(crate) struct LocalControl {
     pub(crate) driver: DriverHandle,
     pub(crate) doctor: Arc<Doctor>,
     pub(crate) images: Arc<ImageDirectory>,
+    pub(crate) kept_logs: Arc<KeptLogs>,
 }
 
 impl LocalControl {
@@ -148,7 +150,19 @@ impl LocalControl {
                 .map(|(id, _)| id)
                 .collect(),
         };
-        query::answer(&self.machine.view(), &managers, wall(), query)
+        let view = self.machine.view();
+        let answer = query::answer(&view, &managers, wall(), query);
+        // Clients look up the task of each log line.
+        if let Query::Tasks(TaskSelector::Reference(id)) = query
+            && let Err(ControlError::NotFound(_)) = answer
+            && let Some(task) = self.kept_logs.task(&view, id)
+        {
+            return Ok(Found {
+                tasks: vec![task],
+                ..Found::default()
+            });
+        }
+        answer
     }
 
     /// Locks the state for one service at a time, so that counting all tasks of a large swarm delays nothing else.

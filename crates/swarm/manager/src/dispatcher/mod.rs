@@ -2,6 +2,7 @@
 
 mod claims;
 mod images;
+mod kept_logs;
 mod probe;
 mod recovery;
 mod routing;

@@ -4,7 +4,7 @@ use super::sessions::{Capabilities, Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
 use crate::driver::DriverHandle;
-use crate::logs::LogBroker;
+use crate::logs::{KeptLogs, LogBroker};
 use crate::machine::Machine;
 use consensus::Raft;
 use leader::pacing::{Agent, Swarm};
@@ -111,6 +111,7 @@ impl Dispatcher for DispatcherService {
             tunnels,
             presence_port,
         };
+        let kept_logs_limit = u32::try_from(KeptLogs::limit(&self.machine.view())).unwrap_or(0);
         let welcome = |managers: &[String], pace: Pace| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
@@ -122,6 +123,7 @@ impl Dispatcher for DispatcherService {
                 reconnect_delay: pace.reconnect_delay,
                 reconnect_window: pace.reconnect_window,
                 answers_heartbeats: true,
+                kept_logs_limit,
             })
         };
         let opened = {
@@ -176,6 +178,15 @@ impl Dispatcher for DispatcherService {
         current.map_err(|error| Status::unavailable(error.to_string()))?;
         let names = super::claims::on_node(&self.machine.view(), &node);
         Ok(Response::new(names))
+    }
+
+    async fn list_kept_logs(
+        &self,
+        request: Request<wire::pb::dispatcher::KeptLogs>,
+    ) -> Result<Response<wire::pb::dispatcher::RemovedServices>, Status> {
+        let node = self.authorizer.node(&request)?;
+        let removed = self.take_kept_logs(node, request.into_inner()).await?;
+        Ok(Response::new(removed))
     }
 
     async fn publish_logs(
@@ -268,11 +279,13 @@ impl DispatcherService {
         };
         if let Some(ended) = ended {
             tracing::debug!(%node, reason = %ended, "session ended");
+            let node = node.clone();
             self.driver
                 .session(Input::SessionClosed { node, session })
                 .await;
         }
         self.sessions.close(session);
+        self.logs.kept.forget(&node, session);
     }
 
     async fn read(

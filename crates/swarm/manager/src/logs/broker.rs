@@ -1,7 +1,7 @@
 //! Routes log lines from nodes to readers.
 
-use super::LogStream;
 use super::reader::Reader;
+use super::{KeptLogs, LogStream};
 use crate::dispatcher::Sessions;
 use crate::machine::Machine;
 use leader::SessionId;
@@ -39,6 +39,7 @@ pub(super) enum FromNode {
 pub(crate) struct LogBroker {
     pub(super) machine: Arc<Machine>,
     pub(super) sessions: Arc<Sessions>,
+    pub(crate) kept: Arc<KeptLogs>,
     inner: Mutex<Inner>,
 }
 
@@ -59,10 +60,15 @@ struct Subscription {
 }
 
 impl LogBroker {
-    pub(crate) fn new(machine: Arc<Machine>, sessions: Arc<Sessions>) -> LogBroker {
+    pub(crate) fn new(
+        machine: Arc<Machine>,
+        sessions: Arc<Sessions>,
+        kept: Arc<KeptLogs>,
+    ) -> LogBroker {
         LogBroker {
             machine,
             sessions,
+            kept,
             inner: Mutex::default(),
         }
     }

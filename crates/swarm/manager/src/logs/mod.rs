@@ -1,6 +1,7 @@
 //! The log broker. The leader requests task logs from the nodes and merges their streams.
 
 mod broker;
+mod kept;
 mod order;
 mod progress;
 mod reader;
@@ -8,6 +9,7 @@ mod resume;
 mod service;
 
 pub(crate) use broker::LogBroker;
+pub(crate) use kept::KeptLogs;
 pub(crate) use resume::LogSource;
 pub(crate) use service::LogsService;
 

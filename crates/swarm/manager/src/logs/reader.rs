@@ -2,14 +2,15 @@
 //! are ordered by time.
 //!
 //! An unavailable node is retried when it reconnects: for a limited time without `follow`, and indefinitely with it.
-//! The new subscription starts after the last line of each task.
+//! The new subscription starts after the last line of each task. The kept logs of removed tasks are never waited for,
+//! and never reported as missing.
 
 use super::broker::{FromNode, LogBroker};
 use super::order::Order;
 use super::progress::Progress;
 use crate::clock::wall;
 use crate::machine::EventBatch;
-use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
+use model::logs::{KeptLog, LogMessage, LogOptions, LogSelector, LogStream};
 use model::{NodeId, NodeState, ServiceId, Task, TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -157,7 +158,12 @@ impl Reader {
             let named = self.selector.tasks.iter().filter_map(|id| view.task(id));
             of_services.chain(named).cloned().collect()
         };
-        let named = self.selector.tasks.iter();
+        self.ask_kept();
+        let named = self
+            .selector
+            .tasks
+            .iter()
+            .filter(|id| !self.asked.contains(*id));
         let unknown = named.filter(|id| !tasks.iter().any(|task| task.id == **id));
         let unknown: Vec<_> = unknown.map(|id| format!("task {id} not found")).collect();
         unknown.into_iter().for_each(|notice| self.note(notice));
@@ -170,6 +176,31 @@ impl Reader {
             }
         }
         self.ask(&ready);
+    }
+
+    /// Requests the kept logs of the selected tasks that are no longer in the state, once per task.
+    fn ask_kept(&mut self) {
+        let LogSelector { services, tasks } = &self.selector;
+        let found = {
+            let view = self.broker.machine.view();
+            self.broker.kept.to_read(&|log: &KeptLog| {
+                (services.contains(&log.service) || tasks.contains(&log.task))
+                    && !self.asked.contains(&log.task)
+                    && view.task(&log.task).is_none()
+            })
+        };
+        let mut by_node: BTreeMap<NodeId, Tasks> = BTreeMap::new();
+        for (node, log) in found {
+            if self.asked.insert(log.task.clone()) {
+                by_node
+                    .entry(node)
+                    .or_default()
+                    .insert(log.task, log.service);
+            }
+        }
+        for (node, tasks) in by_node {
+            self.ask_node(&node, tasks);
+        }
     }
 
     fn note(&mut self, notice: String) {
@@ -239,7 +270,11 @@ impl Reader {
     }
 
     /// Records that these tasks are waiting for an unavailable node.
-    fn miss(&mut self, node: &NodeId, tasks: Tasks) {
+    fn miss(&mut self, node: &NodeId, mut tasks: Tasks) {
+        self.forget_removed(&mut tasks);
+        if tasks.is_empty() {
+            return;
+        }
         let missing = self.missing.entry(node.clone()).or_insert_with(|| Missing {
             tasks: Tasks::new(),
             since: Instant::now(),
@@ -343,15 +378,22 @@ impl Reader {
             }
             self.missing.insert(node, missing);
         }
+        if follows {
+            self.ask_kept();
+        }
         Ok(())
     }
 
-    /// With `follow`, stops waiting for deleted tasks, whose logs are gone.
-    fn forget_removed(&self, tasks: &mut Tasks) {
-        if self.options.follow {
-            let view = self.broker.machine.view();
-            tasks.retain(|id, _| view.task(id).is_some());
-        }
+    /// Stops waiting for deleted tasks. With `follow`, they are requested again once their node lists their logs.
+    fn forget_removed(&mut self, tasks: &mut Tasks) {
+        let view = self.broker.machine.view();
+        tasks.retain(|id, _| {
+            let exists = view.task(id).is_some();
+            if !exists {
+                self.asked.remove(id);
+            }
+            exists
+        });
     }
 
     fn is_down(&self, node: &NodeId) -> bool {

@@ -368,3 +368,54 @@ async fn a_container_that_is_not_healthy_yet_has_logs() {
     }
     leader.swarm.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kept_logs_are_read_from_the_nodes_that_list_them_and_never_waited_for() {
+    use wire::pb::dispatcher::{KeptLog, KeptLogs};
+    let leader = TestNode::first_manager().await;
+    let membership = leader.swarm.membership().borrow().clone().unwrap();
+    let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
+    let write = Write::CreateService(Arc::new(service("none", 0)));
+    let Written::Service(id) = leader.swarm.write(write).await.unwrap() else {
+        panic!("no id")
+    };
+    let log = |task: &str, service: &str| KeptLog {
+        task: task.into(),
+        service: service.into(),
+        slot: 3,
+        removed_at: 1,
+    };
+    let logs = vec![
+        log("kept", id.as_str()),
+        log("not,valid", id.as_str()),
+        log("other", "removed"),
+    ];
+    let mut client = DispatcherClient::new(agent.channel.clone());
+    let removed = client.list_kept_logs(KeptLogs { logs }).await.unwrap();
+    assert_eq!(removed.into_inner().services, ["removed"]);
+    let selector = LogSelector {
+        services: vec![id],
+        tasks: Vec::new(),
+    };
+    let read = async || {
+        let lines = leader.swarm.logs(selector.clone(), options(false)).await;
+        lines.unwrap().collect::<Vec<_>>().await
+    };
+    let (lines, ()) = tokio::join!(read(), send_lines(&mut agent));
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    assert_eq!(lines[0].as_ref().unwrap().task.as_str(), "kept");
+    drop(agent);
+    assert_eq!(read().await, [], "no notice about the node");
+    let find = async |id: &str| {
+        let selector = model::control::TaskSelector::Reference(id.into());
+        leader.swarm.query(Query::Tasks(selector)).await
+    };
+    let found = find("kep")
+        .await
+        .expect("a client may still be printing it");
+    let task = &found.tasks[0].task;
+    assert_eq!(task.name(), "none.3.kept");
+    assert_eq!(task.node, Some(membership.node));
+    assert!(find("other").await.is_err());
+    leader.swarm.shutdown().await;
+}

@@ -1,0 +1,108 @@
+//! Which nodes keep logs of removed tasks. Each node lists them in its session, and the leader has the lists only in
+//! memory. So a node that is down or older is never asked for them.
+
+use crate::dispatcher::Sessions;
+use leader::SessionId;
+use model::control::FoundTask;
+use model::logs::KeptLog;
+use model::{DesiredState, NodeId, Task, TaskState, TaskStatus};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use store::Store;
+
+/// The logs that all nodes together may list. Each takes about 150 bytes, and a search reads all of them.
+const MAX_LISTED: usize = 100_000;
+/// How long a task is still found after its log was requested. A client looks the task up when it prints the first
+/// line, and Docker's fails if the node has dropped the log by then.
+const READ_FOR: Duration = Duration::from_secs(600);
+/// The requested logs that are remembered for that: those of a service on 200 nodes.
+const MAX_READ: usize = 10_000;
+
+/// The kept logs of all nodes that have a session.
+#[derive(Default)]
+pub(crate) struct KeptLogs(Mutex<Inner>);
+
+#[derive(Default)]
+struct Inner {
+    listed: BTreeMap<NodeId, (SessionId, Vec<KeptLog>)>,
+    /// Oldest first.
+    read: VecDeque<(Instant, NodeId, KeptLog)>,
+}
+
+impl Inner {
+    fn all(&self) -> impl Iterator<Item = (&NodeId, &KeptLog)> {
+        let lists = self.listed.iter();
+        lists.flat_map(|(node, (_, logs))| logs.iter().map(move |log| (node, log)))
+    }
+}
+
+impl KeptLogs {
+    /// How many logs each node may list.
+    pub(crate) fn limit(view: &Store) -> usize {
+        (MAX_LISTED / view.nodes().len().max(1)).clamp(1, KeptLog::MAX_PER_NODE)
+    }
+
+    /// Replaces a node's list.
+    pub(crate) fn set(&self, sessions: &Sessions, node: NodeId, logs: Vec<KeptLog>) {
+        // Locked first, so that a session that is closed meanwhile is forgotten afterwards.
+        let mut inner = isolation::lock(&self.0);
+        if let Some(session) = sessions.of_node(&node) {
+            inner.listed.insert(node, (session, logs));
+        }
+    }
+
+    /// Drops the list of a session that has been closed.
+    pub(crate) fn forget(&self, node: &NodeId, session: SessionId) {
+        let listed = &mut isolation::lock(&self.0).listed;
+        if listed.get(node).is_some_and(|(of, _)| *of == session) {
+            listed.remove(node);
+        }
+    }
+
+    /// The logs that a reader wants, with their nodes.
+    pub(super) fn to_read(&self, wants: &dyn Fn(&KeptLog) -> bool) -> Vec<(NodeId, KeptLog)> {
+        let mut inner = isolation::lock(&self.0);
+        let found = inner.all().filter(|(_, log)| wants(log));
+        let found = Vec::from_iter(found.map(|(node, log)| (node.clone(), log.clone())));
+        let now = Instant::now();
+        for (node, log) in found.iter().cloned() {
+            if inner.read.len() == MAX_READ {
+                inner.read.pop_front();
+            }
+            inner.read.push_back((now, node, log));
+        }
+        found
+    }
+
+    /// Describes the one removed task whose ID begins with `prefix`, as far as its node knows it. The task has the
+    /// labels of its service, which decide who may see it.
+    pub(crate) fn task(&self, view: &Store, prefix: &str) -> Option<FoundTask> {
+        let inner = isolation::lock(&self.0);
+        let read = inner.read.iter().filter(|it| it.0.elapsed() < READ_FOR);
+        let known = inner.all().chain(read.map(|(_, node, log)| (node, log)));
+        let mut found = known.filter(|(_, log)| log.task.as_str().starts_with(prefix));
+        let (node, log) = found.next().filter(|_| !prefix.is_empty())?;
+        if found.any(|(_, other)| other.task != log.task) {
+            return None;
+        }
+        let service = view.service(&log.service)?;
+        let message = "removed; only its log is kept";
+        let status = TaskStatus::new(TaskState::Shutdown, log.removed_at, message);
+        let task = Task {
+            slot: log.slot,
+            service_name: service.spec.name.as_str().into(),
+            service_labels: Arc::new(service.spec.labels.clone()),
+            node: Some(node.clone()),
+            // The run is not known, but clients number the slots of a job differently.
+            job_iteration: service.spec.mode.is_job().then_some(0),
+            desired: DesiredState::Remove,
+            ..Task::new(log.task.clone(), log.service.clone(), status)
+        };
+        Some(FoundTask {
+            task: Arc::new(task),
+            up_to_date: false,
+            reason: None,
+        })
+    }
+}
