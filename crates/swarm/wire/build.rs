@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
 /// may have ten thousand small ones.
-const BOXED_CHANGES: [&str; 13] = [
+const BOXED_CHANGES: [&str; 14] = [
     "create_cluster",
     "update_cluster",
     "backup",
@@ -22,6 +22,7 @@ const BOXED_CHANGES: [&str; 13] = [
     "create_claim",
     "volume_move",
     "routing",
+    "volume_backups",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -60,6 +61,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.RegistryAuth",
             ".starling.log.JoinSecrets",
             ".starling.objects.S3Access",
+            ".starling.objects.BackupTarget",
+            ".starling.volume_backups.Access",
             ".starling.objects.RootCa",
             ".starling.objects.PrivateKey",
             ".starling.log.UpdateCluster",
@@ -90,7 +93,7 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 7] = [
+const FILES: [&str; 9] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
@@ -98,6 +101,8 @@ const FILES: [&str; 7] = [
     "move_state.proto",
     "routes.proto",
     "route_changes.proto",
+    "backup_state.proto",
+    "backup_changes.proto",
 ];
 /// The messages at which a search for new fields starts.
 const ROOTS: [(&str, &str); 7] = [

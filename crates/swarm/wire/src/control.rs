@@ -80,6 +80,7 @@ oneof! {
         RemoveToken.name = RemoveToken,
         ReleaseClaim.0 = ReleaseClaim,
         CancelMove.0 = CancelMove,
+        VolumeBackups.0 = VolumeBackups,
         Routing.0 = Routing: Boxed,
     }
 }

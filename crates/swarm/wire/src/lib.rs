@@ -20,6 +20,7 @@ mod moves;
 mod redacted;
 pub mod routing;
 mod template;
+mod volume_backups;
 
 pub use error::DecodeError;
 
@@ -79,6 +80,10 @@ pub mod pb {
     /// Tunnels to a node's API (`tunnel.proto`).
     pub mod tunnel {
         tonic::include_proto!("starling.tunnel");
+    }
+    /// Orders and reports for backups of volumes (`volume_backups.proto`).
+    pub mod volume_backups {
+        tonic::include_proto!("starling.volume_backups");
     }
     /// Orders and reports for moves of volumes (`volume_moves.proto`).
     pub mod volume_moves {

@@ -1,6 +1,6 @@
 //! `Debug` for generated messages that contain secrets. It prints only the fields that identify the object.
 
-use crate::pb::{ca, log, objects, tunnel};
+use crate::pb::{ca, log, objects, tunnel, volume_backups};
 use crate::raft::{Entry, SnapshotRequest, entry, snapshot_request};
 use std::fmt::{Debug, Formatter, Result};
 
@@ -101,6 +101,22 @@ impl Debug for objects::PrivateKey {
 impl Debug for objects::S3Access {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("S3Access").finish_non_exhaustive()
+    }
+}
+
+impl Debug for objects::BackupTarget {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("BackupTarget")
+            .field("location", &self.location)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Debug for volume_backups::Access {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("Access")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 

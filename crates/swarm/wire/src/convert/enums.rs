@@ -31,6 +31,9 @@ enumerations! {
         Done = Done, Failed = Failed,
     }
     "the pass of a move": model::moves::Pass, pb::MovePass { First = First, Last = Last }
+    "the phase of a backup": model::volume_backup::Phase, pb::BackupPhase {
+        Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning,
+    }
     "the role of a user": model::actor::UserRole, pb::UserRole {
         Monitor = Monitor, Viewer = Viewer, Deployer = Deployer, Admin = Admin,
     }

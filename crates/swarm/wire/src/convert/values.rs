@@ -6,8 +6,10 @@ use crate::pb::objects as pb;
 use model::cluster::{JoinSecret, UnlockKey};
 use model::service::RegistryAuth;
 use model::site_certificate::PrivateKey;
+use model::volume_backup::KeyBytes;
 use model::{
-    ClusterId, Labels, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId, Timestamp,
+    BackupRunId, ClusterId, Labels, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId,
+    Timestamp,
 };
 use prost::bytes::Bytes;
 use std::collections::BTreeSet;
@@ -44,7 +46,8 @@ infallible! {
     Timestamp = i64: |at| at.0, |nanos| Self(nanos);
     Vec<u8> = Bytes: |data| Bytes::copy_from_slice(data), |bytes| bytes.into();
     JoinSecret, UnlockKey, RegistryAuth, PrivateKey = String: |secret| secret.0.clone(), |text| Self(text);
-    ClusterId, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId = String:
+    KeyBytes = Bytes: |key| Bytes::copy_from_slice(&key.0), |bytes| Self(bytes.into());
+    BackupRunId, ClusterId, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId = String:
         |id| id.as_str().into(), |text| text.into();
 }
 

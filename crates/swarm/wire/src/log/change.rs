@@ -87,6 +87,7 @@ oneof! {
         CreateClaim.0 = CreateClaim: Boxed,
         RemoveClaim.volume = RemoveClaim,
         Move.0 = VolumeMove: Boxed,
+        VolumeBackups.0 = VolumeBackups: Boxed,
         Routing.0 = Routing: Boxed,
     }
 }

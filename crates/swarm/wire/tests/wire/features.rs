@@ -3,6 +3,7 @@
 use model::backup::BackupChange;
 use model::control::Write;
 use model::feature::{NeededBy, Release};
+use model::volume_backup::VolumeBackupChange;
 use model::{Driver, Feature, Features, NodeDescription, ServiceSpec, TaskSpec};
 use std::sync::Arc;
 use wire::log::formats;
@@ -44,6 +45,7 @@ fn evidence(feature: Feature) -> &'static str {
         Routes => "ServiceSpec.routes ",
         Addresses => "objects.FloatingAddress.",
         Unready => "TaskStatus.unready ",
+        VolumeBackups => "Change.volume_backups ",
     }
 }
 
@@ -66,7 +68,7 @@ fn each_feature_begins_with_the_format_that_its_row_names() {
 #[test]
 fn each_release_announces_its_features_in_the_fields_that_it_has() {
     let later = 1 << 63;
-    let of_0_4 = 1 << 22 | 1 << 26 | 1 << 27 | 1 << 28;
+    let of_0_4 = 1 << 22 | 1 << 26 | 1 << 27 | 1 << 28 | 1 << 29;
     let current = Release::CURRENT.features();
     for (features, flags, bits) in [
         (Release::V0_1.features(), [false; 4], 0),
@@ -143,6 +145,10 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (Feature::Canaries, promote),
         (Feature::Users, user),
         (Feature::Copies, claim(true)),
+        (
+            Feature::VolumeBackups,
+            Write::VolumeBackups(VolumeBackupChange::RemoveTarget),
+        ),
     ] {
         assert!(feature.needed_by().contains(&NeededBy::Managers));
         let refused = |format| formats::news_of_write(&write, format).map(|news| news.what);

@@ -64,6 +64,7 @@ fn change() -> BoxedStrategy<Change> {
         (text(), vec((id(), text()), 0..3))
             .prop_map(|(volume, copies)| Change::SettleCopies { volume, copies }),
         move_change().prop_map(Change::Move),
+        volume_backups::change().prop_map(Change::VolumeBackups),
         (id(), of(time())).prop_map(|(id, at)| Change::SetStopDelayed { id, at }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
@@ -310,6 +311,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             avoid
         }),
         text().prop_map(Write::CancelMove),
+        volume_backups::change().prop_map(Write::VolumeBackups),
         routes::write().prop_map(|it| Write::Routing(it.into())),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
         (id(), any::<u64>(), service_spec()).prop_map(|(id, version, spec)| {
@@ -565,6 +567,14 @@ proptest! {
         use wire::pb::volume_moves as pb;
         prop_assert_eq!(model::moves::Orders::try_from(pb::Orders::from(&orders)).unwrap(), orders);
         prop_assert_eq!(model::moves::Report::try_from(pb::Report::from(&report)).unwrap(), report);
+    }
+
+    #[test]
+    fn orders_and_reports_of_backups_round_trip(orders in volume_backups::orders(), report in volume_backups::report()) {
+        use model::volume_backup::{Orders, Report};
+        use wire::pb::volume_backups as pb;
+        prop_assert_eq!(Orders::try_from(pb::Orders::from(&orders)).unwrap(), orders);
+        prop_assert_eq!(Report::try_from(pb::Report::from(&report)).unwrap(), report);
     }
 }
 

@@ -1,13 +1,13 @@
 //! No message prints a secret that it carries.
 
 use std::fmt::Debug;
-use wire::pb::{ca, control, dispatcher, log, objects, routing, tunnel};
+use wire::pb::{ca, control, dispatcher, log, objects, routing, tunnel, volume_backups};
 use wire::raft;
 
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 16] = [
+const CARRIERS: [(&str, &str); 19] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -19,11 +19,14 @@ const CARRIERS: [(&str, &str); 16] = [
     ("objects", "UnlockKey.secret"),
     ("objects", "SecretOrConfigSpec.data"),
     ("objects", "S3Access.secret_key"),
+    ("objects", "BackupTarget.key"),
     ("objects", "RootCa.key_pem"),
     ("objects", "PrivateKey.key_pem"),
     ("raft", "Entry.data"),
     ("raft", "SnapshotRequest.chunk"),
     ("tunnel", "Chunk.data"),
+    ("volume_backups", "Access.master_key"),
+    ("volume_backups", "Access.key_file"),
 ];
 /// Fields with such a name or type that are not secret: they are public, or visible to any reader of logs.
 const OPEN: &[(&str, &str)] = &[
@@ -32,6 +35,7 @@ const OPEN: &[(&str, &str)] = &[
     ("dispatcher", "MemberFact.tunnel_key"),
     ("logs", "Message.data"),
     ("ca", "RenewRequest.approval"),
+    ("objects", "BackupTarget.salt"),
     ("objects", "Endorsement.signature"),
     ("objects", "NodeDescription.tunnel_key"),
     ("objects", "Seccomp.custom"),
@@ -208,6 +212,34 @@ fn certificates_and_updates_of_routes_hide_keys() {
         key: key(),
         ..Default::default()
     });
+}
+
+#[test]
+fn targets_and_orders_of_backups_hide_keys_and_credentials() {
+    let s3 = objects::S3Access {
+        access_key: text(),
+        secret_key: text(),
+        ..Default::default()
+    };
+    let location = Some(objects::BackupLocation {
+        s3: Some(s3),
+        ..Default::default()
+    });
+    let target = objects::BackupTarget {
+        location: location.clone(),
+        key: text().into(),
+        ..Default::default()
+    };
+    let mut access = volume_backups::Access {
+        location,
+        master_key: text().into(),
+        ..Default::default()
+    };
+    keeps(&model::volume_backup::Access::try_from(access.clone()).unwrap());
+    access.key_file = text().into();
+    keeps(&access);
+    keeps(&target);
+    keeps(&model::volume_backup::Target::try_from(target).unwrap());
 }
 
 #[test]

@@ -6,8 +6,8 @@ use proptest::collection::{btree_map, btree_set};
 use proptest::option::of;
 use proptest::prelude::*;
 
-fn schedule() -> BoxedStrategy<Schedule> {
-    let s3 = (text(), text(), text(), text(), text()).prop_map(
+pub fn s3() -> impl Strategy<Value = S3Access> {
+    (text(), text(), text(), text(), text()).prop_map(
         |(endpoint, region, ca_pem, access_key, secret_key)| S3Access {
             endpoint,
             region,
@@ -15,8 +15,11 @@ fn schedule() -> BoxedStrategy<Schedule> {
             access_key,
             secret_key,
         },
-    );
-    (duration(), any::<(u32, bool)>(), texts(), text(), of(s3))
+    )
+}
+
+fn schedule() -> BoxedStrategy<Schedule> {
+    (duration(), any::<(u32, bool)>(), texts(), text(), of(s3()))
         .prop_map(
             |(every, (keep, paused), recipients, destination, s3)| Schedule {
                 every,

@@ -11,6 +11,7 @@ mod schedules;
 mod settings;
 mod trust;
 mod users;
+pub mod volume_backups;
 
 pub use container::container_spec;
 pub use moves::{copies, move_change, move_orders, move_report};
@@ -626,6 +627,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         moves::leftovers(),
         moves::leftovers(),
         texts(),
+        of(volume_backups::of_claim()),
     );
     (text(), meta(), id(), text(), text(), id(), state, moves).prop_map(|c| Claim {
         volume: c.0,
@@ -639,6 +641,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         retired: c.7.1,
         discarded: c.7.2,
         follows: c.7.3,
+        backups: c.7.4,
     })
 }
 
@@ -711,13 +714,22 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
                 users: Default::default(),
                 routing: Default::default(),
                 backups,
+                volume_backups: Default::default(),
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,
             },
         )
-        .prop_flat_map(|cluster| (Just(cluster), users(), routes::state()))
-        .prop_map(|(cluster, users, routing)| Cluster {
+        .prop_flat_map(|cluster| {
+            (
+                Just(cluster),
+                users(),
+                routes::state(),
+                volume_backups::of_cluster(),
+            )
+        })
+        .prop_map(|(cluster, users, routing, volume_backups)| Cluster {
+            volume_backups,
             users,
             routing,
             ..cluster

@@ -1,0 +1,130 @@
+//! Backups of volumes: their state and changes, the orders and the reports.
+
+use crate::DecodeError;
+use crate::convert::Wire;
+use crate::convert::rules::{OrDefault, Required, Rule};
+use crate::pb::volume_backups::{self as pb, report};
+use crate::pb::{log, objects};
+use model::Claim;
+use model::volume_backup::{
+    Access, ClaimBackups, Failure, Location, News, Order, Orders, Policy, Progress, Report,
+    Retention, Run, Saved, SnapshotOptions, Target, VolumeBackupChange, VolumeBackups,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOCATION: Required = Required("the location of backups");
+const POLICY: Required = Required("the policy of backups");
+const SNAPSHOT: Required = Required("the options of a snapshot");
+
+messages! {
+    VolumeBackups = objects::VolumeBackups { target, images, images_failure }
+    Target = objects::BackupTarget { location: LOCATION, salt, key, paused }
+    Location = objects::BackupLocation { destination, s3 }
+    ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure }
+    Policy = objects::VolumeBackupPolicy { every, retention: OrDefault, snapshot: SNAPSHOT }
+    Retention = objects::Retention { last, hourly, daily, weekly, monthly, yearly }
+    SnapshotOptions = objects::SnapshotOptions { stop, max_pause, before }
+    Run = objects::VolumeBackupRun { id, node, began, stops, phase, progress: OrDefault, since }
+    Progress = objects::BackupProgress { bytes = done, total, steps }
+    Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause }
+    Failure = objects::BackupFailure { run, at, count, error }
+    Orders = pb::Orders { index, orders, repositories }
+    Access = pb::Access { location: LOCATION, name, master_key, key_file }
+    Report = pb::Report { id, volume, news: Required("the news of a backup") }
+}
+
+wrappers! {
+    VolumeBackupChange = log::VolumeBackupChange { change: Required("a change of the backups of volumes") }
+    Order = pb::Order { kind: Required("the order for a backup") }
+}
+
+oneof! {
+    VolumeBackupChange = log::volume_backup_change::Change;
+    messages {
+        SetPolicy = SetPolicy(log::SetBackupPolicy) { volume, policy: POLICY }
+        Begin = Begin(log::BeginBackup) { id, volumes, phase }
+        Advance = Advance(log::AdvanceBackup) { id, volume, phase, progress: OrDefault }
+        End = End(log::EndBackup) { id, volume, saved, error }
+        ImagesSaved = ImagesSaved(log::ImagesSaved) { images, error }
+    }
+    values { SetTarget.0 = SetTarget, Request.0 = Request, Cancel.0 = Cancel }
+    units { RemoveTarget = RemoveTarget(true) }
+}
+
+oneof! {
+    Order = pb::order::Kind;
+    messages {
+        Volumes = Volumes(pb::VolumesOrder) { id, volumes, snapshot: SNAPSHOT, may_snapshot }
+        Images = Images(pb::ImagesOrder) { id, images }
+    }
+}
+
+impl Wire<report::News> for News {
+    fn to_wire(&self) -> report::News {
+        match self {
+            News::Progress(phase, progress) => report::News::Working(pb::Working {
+                phase: phase.to_wire(),
+                progress: Some(progress.to_wire()),
+            }),
+            News::Ended { saved, error } => report::News::Ended(pb::Ended {
+                saved: saved.to_wire(),
+                error: error.clone(),
+            }),
+            News::Images { images, error } => report::News::Images(pb::ImagesEnded {
+                images: images.to_wire(),
+                error: error.clone(),
+            }),
+        }
+    }
+    fn from_wire(news: report::News) -> Result<Self, DecodeError> {
+        Ok(match news {
+            report::News::Working(it) => {
+                News::Progress(Wire::from_wire(it.phase)?, OrDefault.read(it.progress)?)
+            }
+            report::News::Ended(it) => News::Ended {
+                saved: Wire::from_wire(it.saved)?,
+                error: it.error,
+            },
+            report::News::Images(it) => News::Images {
+                images: Wire::from_wire(it.images)?,
+                error: it.error,
+            },
+        })
+    }
+}
+
+impl Wire<pb::OrderedVolume> for (Arc<Claim>, Retention) {
+    fn to_wire(&self) -> pb::OrderedVolume {
+        pb::OrderedVolume {
+            claim: Some(self.0.to_wire()),
+            retention: Some(self.1.to_wire()),
+        }
+    }
+    fn from_wire(volume: pb::OrderedVolume) -> Result<Self, DecodeError> {
+        let claim = Required("the claim of a backup").read(volume.claim)?;
+        Ok((claim, OrDefault.read(volume.retention)?))
+    }
+}
+
+impl Wire<BTreeMap<String, pb::Access>> for BTreeMap<String, Access> {
+    fn to_wire(&self) -> BTreeMap<String, pb::Access> {
+        let entries = self.iter().map(|(name, it)| (name.clone(), it.to_wire()));
+        entries.collect()
+    }
+    fn from_wire(map: BTreeMap<String, pb::Access>) -> Result<Self, DecodeError> {
+        let entries = map.into_iter();
+        (entries.map(|(name, it)| Ok((name, Access::from_wire(it)?)))).collect()
+    }
+}
+
+/// Nanoseconds, which hold 584 years.
+impl Wire<u64> for Duration {
+    fn to_wire(&self) -> u64 {
+        u64::try_from(self.as_nanos()).unwrap_or(u64::MAX)
+    }
+    fn from_wire(nanos: u64) -> Result<Self, DecodeError> {
+        Ok(Duration::from_nanos(nanos))
+    }
+}

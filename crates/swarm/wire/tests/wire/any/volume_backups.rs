@@ -1,0 +1,208 @@
+//! Backups of volumes.
+
+use super::backups::s3;
+use super::{claim, id, text, texts, time};
+use model::volume_backup::*;
+use proptest::collection::{btree_map, btree_set, vec};
+use proptest::option::of;
+use proptest::prelude::*;
+use proptest::sample::select;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn nanos() -> impl Strategy<Value = Duration> {
+    prop_oneof![Just(0), any::<u64>()].prop_map(Duration::from_nanos)
+}
+
+fn data() -> impl Strategy<Value = Vec<u8>> {
+    vec(any::<u8>(), 0..3)
+}
+
+fn images() -> impl Strategy<Value = BTreeSet<String>> {
+    btree_set(text(), 0..3)
+}
+
+fn phase() -> impl Strategy<Value = Phase> {
+    use Phase::*;
+    select(vec![Preparing, Stopping, Snapshot, Saving, Pruning])
+}
+
+fn progress() -> impl Strategy<Value = Progress> {
+    any::<[u64; 3]>().prop_map(|[bytes, total, steps]| Progress {
+        bytes,
+        total,
+        steps,
+    })
+}
+
+fn retention() -> impl Strategy<Value = Retention> {
+    any::<[u32; 6]>().prop_map(|[last, hourly, daily, weekly, monthly, yearly]| Retention {
+        last,
+        hourly,
+        daily,
+        weekly,
+        monthly,
+        yearly,
+    })
+}
+
+fn snapshot() -> BoxedStrategy<SnapshotOptions> {
+    let options = |(stop, max_pause, before)| SnapshotOptions {
+        stop,
+        max_pause,
+        before,
+    };
+    (any::<bool>(), nanos(), text()).prop_map(options).boxed()
+}
+
+fn policy() -> BoxedStrategy<Policy> {
+    let policy = |(every, retention, snapshot)| Policy {
+        every,
+        retention,
+        snapshot,
+    };
+    (of(nanos()), retention(), snapshot())
+        .prop_map(policy)
+        .boxed()
+}
+
+fn location() -> impl Strategy<Value = Location> {
+    (text(), of(s3())).prop_map(|(destination, s3)| Location { destination, s3 })
+}
+
+fn target() -> BoxedStrategy<Target> {
+    let target = (location(), data(), data(), any::<bool>()).prop_map(|it| Target {
+        location: it.0,
+        salt: it.1,
+        key: KeyBytes(it.2),
+        paused: it.3,
+    });
+    target.boxed()
+}
+
+fn saved() -> BoxedStrategy<Saved> {
+    let saved = (id(), text(), time(), any::<[u64; 2]>(), nanos()).prop_map(|it| Saved {
+        run: it.0,
+        id: it.1,
+        at: it.2,
+        bytes: it.3[0],
+        added: it.3[1],
+        pause: it.4,
+    });
+    saved.boxed()
+}
+
+fn failure() -> BoxedStrategy<Failure> {
+    let failure = (id(), time(), any::<u32>(), text()).prop_map(|it| Failure {
+        run: it.0,
+        at: it.1,
+        count: it.2,
+        error: it.3,
+    });
+    failure.boxed()
+}
+
+pub fn of_cluster() -> BoxedStrategy<VolumeBackups> {
+    let state = (of(target()), images(), of(failure())).prop_map(|it| VolumeBackups {
+        target: it.0,
+        images: it.1,
+        images_failure: it.2,
+    });
+    state.boxed()
+}
+
+pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
+    let run = (
+        id(),
+        id(),
+        time(),
+        any::<bool>(),
+        phase(),
+        progress(),
+        time(),
+    );
+    let run = run.prop_map(|it| Run {
+        id: it.0,
+        node: it.1,
+        began: it.2,
+        stops: it.3,
+        phase: it.4,
+        progress: it.5,
+        since: it.6,
+    });
+    let times = (of(time()), of(time()));
+    let state = (policy(), times, of(run), of(saved()), of(failure()));
+    let state = state.prop_map(|it| ClaimBackups {
+        policy: it.0,
+        scheduled_since: it.1.0,
+        requested: it.1.1,
+        run: it.2,
+        last_good: it.3,
+        failure: it.4,
+    });
+    state.prop_map(Box::new).boxed()
+}
+
+pub fn change() -> BoxedStrategy<VolumeBackupChange> {
+    use VolumeBackupChange::*;
+    prop_oneof![
+        target().prop_map(|it| SetTarget(Box::new(it))),
+        Just(RemoveTarget),
+        text().prop_map(Request),
+        text().prop_map(Cancel),
+        (text(), policy()).prop_map(|(volume, policy)| SetPolicy { volume, policy }),
+        (id(), texts(), phase()).prop_map(|(id, volumes, phase)| Begin { id, volumes, phase }),
+        (id(), text(), phase(), progress()).prop_map(|it| Advance {
+            id: it.0,
+            volume: it.1,
+            phase: it.2,
+            progress: it.3,
+        }),
+        (id(), text(), of(saved()), text()).prop_map(|it| End {
+            id: it.0,
+            volume: it.1,
+            saved: it.2,
+            error: it.3,
+        }),
+        (images(), text()).prop_map(|(images, error)| ImagesSaved { images, error }),
+    ]
+    .boxed()
+}
+
+pub fn orders() -> BoxedStrategy<Orders> {
+    let volumes = vec((claim().prop_map(Arc::new), retention()).boxed(), 0..2);
+    let order = prop_oneof![
+        (id(), volumes, snapshot(), any::<bool>()).prop_map(|it| Order::Volumes {
+            id: it.0,
+            volumes: it.1,
+            snapshot: it.2,
+            may_snapshot: it.3,
+        }),
+        (id(), images()).prop_map(|(id, images)| Order::Images { id, images }),
+    ];
+    let access = (location(), text(), data(), data()).prop_map(|it| Access {
+        location: it.0,
+        name: it.1,
+        master_key: KeyBytes(it.2),
+        key_file: it.3,
+    });
+    let repositories = btree_map(text(), access, 0..2);
+    let orders = (any::<u64>(), vec(order, 0..3), repositories).prop_map(|it| Orders {
+        index: it.0,
+        orders: it.1,
+        repositories: it.2,
+    });
+    orders.boxed()
+}
+
+pub fn report() -> BoxedStrategy<Report> {
+    let news = prop_oneof![
+        (phase(), progress()).prop_map(|(phase, progress)| News::Progress(phase, progress)),
+        (of(saved()), text()).prop_map(|(saved, error)| News::Ended { saved, error }),
+        (images(), text()).prop_map(|(images, error)| News::Images { images, error }),
+    ];
+    (id(), text(), news)
+        .prop_map(|(id, volume, news)| Report { id, volume, news })
+        .boxed()
+}
