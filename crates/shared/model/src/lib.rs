@@ -85,7 +85,7 @@ pub struct Meta {
     /// Log index of the last change of the *specification*: the `Version.Index` of the HTTP API, and
     /// what a client's update is checked against. Status changes do not touch it.
     pub version: u64,
-    /// Log index of the last change of any kind.
+    /// Log index of the last change of any kind, except to a claim's backups.
     pub changed: u64,
     /// When the object was created (leader's clock).
     pub created_at: Timestamp,

@@ -218,7 +218,7 @@ pub struct Failure {
 /// one is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeBackupChange {
-    /// Replaces the target. Runs fail if the location changes.
+    /// Replaces the target. Runs fail if it has other repositories, or is paused.
     SetTarget(Box<Target>),
     /// Removes the target, and fails all runs. The repositories stay.
     RemoveTarget,

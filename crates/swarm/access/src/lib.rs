@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod aliases;
+mod backups;
 mod container;
 mod names;
 mod objects;
@@ -65,6 +66,10 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
                 "only the managers write certificates: use 'route renew', or cert=SECRET",
             ))
         }
+        (_, Write::VolumeBackups(it)) if !it.is_for_clients() => Err(denied(
+            actor,
+            "only the leader records the runs of backups: use 'volume backup create'",
+        )),
         // Only a daemon makes this write, for a request that it has admitted.
         (_, Write::Record { .. })
         | (UserRole::Admin, _)

@@ -1,8 +1,8 @@
 //! Services: the spec that a deployer sends, and the one that it replaces.
 
 use crate::{
-    Verdict, aliases, container, names, only_if, own_stack, owned, references, require, routes,
-    settings, volumes,
+    Verdict, aliases, backups, container, names, only_if, own_stack, owned, references, require,
+    routes, settings, volumes,
 };
 use model::actor::Grant;
 use model::network::{FREE_PORTS, Port};
@@ -18,7 +18,8 @@ pub(crate) fn create(view: &Store, grant: &Grant, spec: &mut Arc<ServiceSpec>) -
     names::new(view, grant, stack, &spec.name)?;
     routes::sent(view, grant, stack, None, spec)?;
     aliases::check(view, grant, None, spec)?;
-    settle(view, grant, stack, None, spec)
+    settle(view, grant, stack, None, spec)?;
+    backups::command(view, grant, stack, None, spec)
 }
 
 pub(crate) fn update(
@@ -34,7 +35,8 @@ pub(crate) fn update(
     credentials(old, spec)?;
     routes::sent(view, grant, stack, Some(old), spec)?;
     aliases::check(view, grant, Some(&old.spec), spec)?;
-    settle(view, grant, stack, Some(&old.spec.task), spec)
+    settle(view, grant, stack, Some(&old.spec.task), spec)?;
+    backups::command(view, grant, stack, Some(old), spec)
 }
 
 pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u64>) -> Verdict {
@@ -56,6 +58,7 @@ pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u6
     for since in later.map(|it| &it.spec).chain([&old.spec]) {
         volumes::were_kept(stack, &target.task, &since.task).map_err(in_target)?;
     }
+    backups::command(view, grant, stack, Some(old), &target).map_err(in_target)?;
     credentials(old, &target)
 }
 

@@ -10,6 +10,7 @@ mod routing;
 mod secret_or_config;
 mod service;
 mod task;
+mod volume_backups;
 
 use crate::guard::slot_key;
 use crate::object::Stored;
@@ -216,6 +217,7 @@ impl Run<'_> {
             }
             Change::Routing(change) => self.change_routing(change),
             Change::Move(change) => self.change_move(change),
+            Change::VolumeBackups(change) => self.change_volume_backups(change),
             Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),
             // These are not objects; see `Store::remember`.
             Change::RaiseFormat { .. } | Change::Audit(_) => Ok(()),

@@ -20,6 +20,13 @@ impl Tables {
         }
         let node = self.nodes.get(&claim.node);
         let node = node.filter(|node| node.status.state != NodeState::Down)?;
+        // Its tasks have stopped, but are about to start again.
+        if claim.is_paused_for_backup() {
+            return Some(format!(
+                "the tasks of volume {} are stopped for a backup: try again in a moment",
+                claim.volume
+            ));
+        }
         let task = self
             .indexes
             .nodes

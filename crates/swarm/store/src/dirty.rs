@@ -22,7 +22,7 @@ pub struct Dirty {
     pub tasks: BTreeSet<TaskId>,
     /// A volume claim changed.
     pub claims: bool,
-    /// A move of a volume has progressed or reached a time limit, which affects no task.
+    /// A move or a backup of a volume has progressed or reached a time limit, which affects no task.
     pub moves: bool,
     /// A task freed capacity on some node, so a pending task may now fit.
     pub room: bool,
@@ -97,10 +97,16 @@ impl Dirty {
     }
 }
 
-/// Whether a claim has changed only within one phase of a move, as it does every second during a copy.
+/// Whether a claim has changed only within one phase of a move or a backup, as it does every second during a copy.
 fn is_progress(old: &Claim, new: &Claim) -> bool {
     let moves = old.moving().zip(new.moving());
-    old.state == new.state && moves.is_some_and(|(old, new)| old.phase == new.phase)
+    let runs = old.backup_run().zip(new.backup_run());
+    let is_within_phase = moves.is_some_and(|(old, new)| old.phase == new.phase)
+        || runs.is_some_and(|(old, new)| old.phase == new.phase);
+    // A new policy or request, or the end of a run, is more than progress.
+    let [was, is] = [old, new]
+        .map(|claim| (claim.backups.as_ref()).map(|it| (&it.policy, it.requested, &it.failure)));
+    old.state == new.state && was == is && is_within_phase
 }
 
 /// A measure of what a task occupies on its node. It decreases when the task releases its resources or stops counting

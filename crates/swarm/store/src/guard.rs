@@ -357,7 +357,7 @@ impl Tables {
         )?;
         ensure(
             !self.claims_of(task).iter().any(|c| c.is_paused()),
-            "a task cannot be assigned while its volume is paused for a move",
+            "a task cannot be assigned while its volume is paused for a move or a backup",
         )?;
         ensure(
             !self.mounts_volume_in_doubt(task),

@@ -118,6 +118,7 @@ fn claim(claim: &Claim) -> u64 {
     OBJECT * (1 + moves as u64)
         + (claim.volume.len() + claim.host.len() + claim.service.len()) as u64
         + length(&claim.follows)
+        + claim.backups.as_ref().map_or(0, length)
 }
 
 /// `Debug` omits the keys.

@@ -276,6 +276,7 @@ pub(crate) fn cluster() -> Change {
         },
         users: Default::default(),
         backups: Default::default(),
+        volume_backups: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

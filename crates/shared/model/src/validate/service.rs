@@ -33,17 +33,19 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     validate_additions(spec)
 }
 
-/// Validates the labels for backups that none of the `stored` specs has. Releases up to 0.3.0 accepted any label, and
-/// their services can still be scaled and updated.
+/// Validates the labels for backups, unless one of the `stored` specs has the same. Releases up to 0.3.0 accepted any
+/// label, and their services can still be scaled and updated.
 ///
 /// # Errors
-/// Fails if a new or changed label is invalid.
+/// Fails if these labels are new or changed, and one of them is invalid.
 pub fn backup_labels(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), Invalid> {
-    let mut new = spec.labels.clone();
-    new.retain(|key, value| {
-        is_backup_label(key) && stored.iter().all(|it| it.labels.get(key) != Some(&*value))
-    });
-    Policy::of_labels(&new).map(drop).or_else(invalid)
+    fn of(spec: &ServiceSpec) -> impl Iterator<Item = (&String, &String)> {
+        spec.labels.iter().filter(|(key, _)| is_backup_label(key))
+    }
+    match stored.iter().any(|it| of(it).eq(of(spec))) {
+        true => Ok(()),
+        false => Policy::of_labels(&spec.labels).map(drop).or_else(invalid),
+    }
 }
 
 fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {

@@ -2,6 +2,7 @@
 
 use super::{ClaimBackups, Failure, Phase, Run, Saved, Target, VolumeBackupChange, VolumeBackups};
 use crate::{BackupRunId, Claim, Timestamp};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The delay after the first failure. It doubles with each further one, since every attempt pauses the writers.
@@ -123,6 +124,22 @@ impl Claim {
     /// Its backup in progress.
     pub fn backup_run(&self) -> Option<&Run> {
         self.backups.as_ref()?.run.as_ref()
+    }
+
+    /// Fails its backup in progress, if it has one.
+    pub fn fail_backup(&mut self, why: &str, now: Timestamp) {
+        if let Some(backups) = &mut self.backups {
+            backups.end_run(None, why, now);
+        }
+    }
+
+    /// The claim as its tasks get it. Backups do not change that, and their command and errors stay with the managers.
+    pub fn without_backups(self: &Arc<Claim>) -> Arc<Claim> {
+        let mut claim = Arc::clone(self);
+        if claim.backups.is_some() {
+            Arc::make_mut(&mut claim).backups = None;
+        }
+        claim
     }
 
     /// Whether no task may use the volume, because of a backup with `mode=stop`.

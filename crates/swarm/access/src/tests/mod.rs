@@ -1,5 +1,6 @@
 //! A cluster with the stacks `shop` and `bank`, and a deployer of `shop`.
 
+mod backups;
 mod routes;
 mod rules;
 mod ways_out;

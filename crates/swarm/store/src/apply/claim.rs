@@ -23,6 +23,7 @@ impl Run<'_> {
                     "a volume cannot be created while a copy of it may be newer",
                 )?;
                 let mut new = Claim::clone(claim);
+                new.fail_backup("its claim was replaced", self.at);
                 self.complete_chain(&mut new);
                 new.meta = self.new_meta();
                 self.put(new);

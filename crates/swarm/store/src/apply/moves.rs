@@ -81,6 +81,8 @@ impl Run<'_> {
                 source.id != target.id && *first.get_or_insert(source.id.clone()) == source.id,
                 "a move needs one source and another target",
             )?;
+            // A backup can take hours, and its node must not write to the repository after the switch.
+            claim.fail_backup("a move of the volume has begun", self.at);
             claim.moved = Some(Box::new(Move {
                 id: id.clone(),
                 target: target.id.clone(),

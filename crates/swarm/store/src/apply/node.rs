@@ -50,6 +50,7 @@ impl Run<'_> {
                 let old = self.tables.known_node(id)?;
                 self.tables.node_may_be_removed(&old)?;
                 self.remove_standalone_containers_of(id);
+                self.end_runs_on(id);
                 self.remove::<Node>(id);
                 Ok(())
             }

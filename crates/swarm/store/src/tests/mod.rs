@@ -10,4 +10,5 @@ mod routes;
 mod secrets_and_configs;
 mod services;
 mod size;
+mod volume_backups;
 mod volumes;

@@ -25,7 +25,7 @@ fn fixture(format: u32, is_restored: bool) -> Fixture {
 }
 
 /// `data` is claimed on `n1`, with the mark `m`.
-fn claimed() -> Fixture {
+pub(super) fn claimed() -> Fixture {
     let mut f = fixture(Feature::Copies.format(), false);
     f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
     f
@@ -41,7 +41,7 @@ pub(super) fn claim(volume: &str, on: &str, mark: &str, state: ClaimState) -> Ch
     )))
 }
 
-fn release(volume: &str) -> [Change; 1] {
+pub(super) fn release(volume: &str) -> [Change; 1] {
     [Change::RemoveClaim {
         volume: volume.into(),
     }]
@@ -57,7 +57,7 @@ fn turn_off(f: &Fixture) -> [Change; 1] {
     }]
 }
 
-fn data(f: &Fixture) -> &Claim {
+pub(super) fn data(f: &Fixture) -> &Claim {
     f.store.claim("data").expect("a claim")
 }
 

@@ -378,3 +378,22 @@ fn clusters_nodes_and_tokens() {
     assert!(node(&spec).is_err() && node(&NodeSpec::default()).is_ok());
     assert!(token("rack1", &Labels::new()).is_ok() && token("a b", &Labels::new()).is_err());
 }
+
+#[test]
+fn only_new_or_changed_labels_for_backups_are_validated() {
+    let with = |labels: &[(&str, &str)]| ServiceSpec {
+        labels: Labels::from_iter(labels.iter().map(|(k, v)| ((*k).into(), (*v).into()))),
+        ..good()
+    };
+    let old = ("starling.backup", "nightly");
+    let stored = with(&[old]);
+    assert!(backup_labels(&stored, &[]).is_err());
+    assert_eq!(service(&stored), Ok(()));
+    assert_eq!(backup_labels(&with(&[old, ("a", "b")]), &[&stored]), Ok(()));
+    assert!(backup_labels(&with(&[(old.0, "weekly")]), &[&stored]).is_err());
+    // It would have no effect beside the invalid one.
+    let added = with(&[old, ("starling.snapshot", "mode=stop")]);
+    assert!(backup_labels(&added, &[&stored]).is_err());
+    let mended = with(&[(old.0, "every=24h")]);
+    assert_eq!(backup_labels(&mended, &[&stored]), Ok(()));
+}

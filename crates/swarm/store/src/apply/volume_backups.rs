@@ -1,0 +1,268 @@
+//! The backups of volumes. The conditions here keep a stale decision or report from starting a second writer of a
+//! repository, or from recording a backup that was not made.
+//!
+//! A run ends with its claim, when a move of the claim begins, when its node is removed, and when its target is gone. So
+//! a run always names the claim's present node and an active target. No change here alters a version.
+
+use super::Run;
+use crate::guard::ensure;
+use crate::object::Stored;
+use model::volume_backup::{
+    self, ClaimBackups, Failure, Phase, Policy, Progress, Saved, Target, VolumeBackupChange,
+};
+use model::{BackupRunId, Claim, ClaimState, Cluster, NodeId, Refusal};
+use std::sync::Arc;
+
+/// The bytes of the ID of restic's snapshot: a SHA-256 in hexadecimal.
+const MAX_BACKUP_ID_BYTES: usize = 64;
+
+impl Run<'_> {
+    pub(super) fn change_volume_backups(
+        &mut self,
+        change: &VolumeBackupChange,
+    ) -> Result<(), Refusal> {
+        match change {
+            VolumeBackupChange::SetTarget(target) => self.set_target(Some(target)),
+            VolumeBackupChange::RemoveTarget => self.set_target(None),
+            VolumeBackupChange::Request(volume) => {
+                let (claim, now) = (self.known_claim(volume)?, self.at);
+                self.ensure_active_target()?;
+                if claim.state == ClaimState::New {
+                    return Err(Refusal::NotNow(format!(
+                        "volume {volume} has not been created: wait until its task has started"
+                    )));
+                }
+                self.write_backups(claim, |it| it.requested = it.requested.or(Some(now)));
+                Ok(())
+            }
+            VolumeBackupChange::Cancel(volume) => {
+                let (claim, now) = (self.known_claim(volume)?, self.at);
+                let is_requested = claim.backups.iter().any(|it| it.requested.is_some());
+                if !is_requested && claim.backup_run().is_none() {
+                    return Err(Refusal::NotNow(format!(
+                        "volume {volume} has no backup that is requested or in progress"
+                    )));
+                }
+                self.write_backups(claim, |it| {
+                    it.requested = None;
+                    it.end_run(None, Failure::CANCELED, now);
+                });
+                Ok(())
+            }
+            VolumeBackupChange::SetPolicy { volume, policy } => self.set_policy(volume, policy),
+            VolumeBackupChange::Begin { id, volumes, phase } => self.begin_run(id, volumes, *phase),
+            VolumeBackupChange::Advance {
+                id,
+                volume,
+                phase,
+                progress,
+            } => self.advance_run(id, volume, *phase, *progress),
+            VolumeBackupChange::End {
+                id,
+                volume,
+                saved,
+                error,
+            } => self.end_run(id, volume, saved.as_ref(), error),
+            VolumeBackupChange::ImagesSaved { images, error } => {
+                self.ensure_active_target()?;
+                let mut cluster = Cluster::clone(&*self.tables.known_cluster()?);
+                let state = &mut cluster.volume_backups;
+                let last = state.images_failure.as_ref();
+                state.images_failure = Failure::after(last, BackupRunId::default(), self.at, error);
+                state.images.clone_from(images);
+                self.put(cluster);
+                Ok(())
+            }
+        }
+    }
+
+    fn set_target(&mut self, new: Option<&Target>) -> Result<(), Refusal> {
+        let mut cluster = Cluster::clone(&*self.tables.known_cluster()?);
+        let state = &mut cluster.volume_backups;
+        let old = std::mem::replace(&mut state.target, new.cloned());
+        let is_elsewhere = match (&old, new) {
+            (None, None) => return Err(no_target()),
+            (Some(old), Some(new)) => !new.has_repositories_of(old),
+            (None, Some(_)) => true,
+            (Some(_), None) => false,
+        };
+        if is_elsewhere {
+            (state.images, state.images_failure) = Default::default();
+        }
+        let (is_active, now) = (state.active_target().is_some(), self.at);
+        self.put(cluster);
+        for claim in self.claims_with_backups() {
+            self.write_backups(claim, |it| {
+                if is_elsewhere {
+                    // They were about other repositories, so the first backup is due now.
+                    (it.last_good, it.failure) = (None, None);
+                    it.scheduled_since = it.scheduled_since.map(|_| now);
+                }
+                if is_elsewhere || !is_active {
+                    it.end_run(None, "the target of backups was changed or removed", now);
+                }
+                it.requested = it.requested.filter(|_| is_active);
+            });
+        }
+        Ok(())
+    }
+
+    fn set_policy(&mut self, volume: &str, policy: &Policy) -> Result<(), Refusal> {
+        let (claim, now) = (self.known_claim(volume)?, self.at);
+        self.write_backups(claim, |it| {
+            it.scheduled_since = policy.every.map(|_| it.scheduled_since.unwrap_or(now));
+            it.policy.clone_from(policy);
+        });
+        Ok(())
+    }
+
+    fn begin_run(
+        &mut self,
+        id: &BackupRunId,
+        volumes: &[String],
+        phase: Phase,
+    ) -> Result<(), Refusal> {
+        self.ensure_active_target()?;
+        ensure(
+            matches!(phase, Phase::Preparing | Phase::Snapshot),
+            "a backup cannot begin in that phase",
+        )?;
+        let first = volumes.first();
+        let first = first.ok_or(Refusal::Invariant("a backup needs a volume"))?;
+        let node = self.known_claim(first)?.node;
+        self.tables.known_node(&node)?;
+        for volume in volumes {
+            let claim = self.known_claim(volume)?;
+            ensure(claim.node == node, "the volumes of a backup need one node")?;
+            ensure(
+                claim.backup_run().is_none(),
+                "the volume is already being backed up",
+            )?;
+            ensure(claim.moving().is_none(), "the volume is being moved")?;
+            ensure(
+                claim.state != ClaimState::New,
+                "the volume has not been created",
+            )?;
+            let run = volume_backup::Run {
+                id: id.clone(),
+                node: node.clone(),
+                began: self.at,
+                stops: phase == Phase::Preparing,
+                phase,
+                progress: Progress::default(),
+                since: self.at,
+            };
+            self.write_backups(claim, |it| (it.run, it.requested) = (Some(run), None));
+        }
+        Ok(())
+    }
+
+    fn advance_run(
+        &mut self,
+        id: &BackupRunId,
+        volume: &str,
+        phase: Phase,
+        progress: Progress,
+    ) -> Result<(), Refusal> {
+        let (claim, mut run) = self.known_run(id, volume)?;
+        ensure(phase >= run.phase, "the phase of a backup cannot go back")?;
+        ensure(
+            (phase, progress) != (run.phase, run.progress),
+            "the backup has not progressed",
+        )?;
+        if phase >= Phase::Snapshot {
+            self.ensure_tasks_have_stopped(&claim, &run)?;
+        }
+        (run.phase, run.progress, run.since) = (phase, progress, self.at);
+        self.write_backups(claim, |it| it.run = Some(run));
+        Ok(())
+    }
+
+    fn end_run(
+        &mut self,
+        id: &BackupRunId,
+        volume: &str,
+        saved: Option<&Saved>,
+        error: &str,
+    ) -> Result<(), Refusal> {
+        let ((claim, run), now) = (self.known_run(id, volume)?, self.at);
+        match saved {
+            Some(saved) => {
+                ensure(
+                    (1..=MAX_BACKUP_ID_BYTES).contains(&saved.id.len()),
+                    "the ID of the backup is empty or too long",
+                )?;
+                self.ensure_tasks_have_stopped(&claim, &run)?;
+            }
+            None => ensure(!error.is_empty(), "a run ends with a backup or an error")?,
+        }
+        self.write_backups(claim, |it| it.end_run(saved.cloned(), error, now));
+        Ok(())
+    }
+
+    /// Fails the runs of a node that is removed.
+    pub(super) fn end_runs_on(&mut self, node: &NodeId) {
+        let (claims, now) = (self.claims_with_backups(), self.at);
+        for claim in claims.into_iter().filter(|it| it.node == *node) {
+            self.write_backups(claim, |it| it.end_run(None, "its node was removed", now));
+        }
+    }
+
+    /// Holds at once for a run that freezes, because that begins in [`Phase::Snapshot`].
+    fn ensure_tasks_have_stopped(
+        &self,
+        claim: &Claim,
+        run: &volume_backup::Run,
+    ) -> Result<(), Refusal> {
+        let is_stopping = run.phase == Phase::Stopping;
+        ensure(
+            run.phase >= Phase::Snapshot || (is_stopping && !self.tables.is_in_use(claim)),
+            "the tasks have not stopped for the backup",
+        )
+    }
+
+    fn ensure_active_target(&self) -> Result<(), Refusal> {
+        match &self.tables.known_cluster()?.volume_backups.target {
+            None => Err(no_target()),
+            Some(target) if target.paused => Err(Refusal::NotNow(
+                "the target of backups belongs to the swarm that this one is a clone of: set another with 'starling volume backup target set'".into(),
+            )),
+            Some(_) => Ok(()),
+        }
+    }
+
+    fn known_run(
+        &self,
+        id: &BackupRunId,
+        volume: &str,
+    ) -> Result<(Claim, volume_backup::Run), Refusal> {
+        let claim = self.known_claim(volume)?;
+        let run = claim.backup_run().filter(|it| it.id == *id).cloned();
+        let run = run.ok_or(Refusal::Invariant("that run of a backup has ended"))?;
+        Ok((claim, run))
+    }
+
+    fn claims_with_backups(&self) -> Vec<Claim> {
+        let claims = self.tables.claims.values();
+        let claims = claims.filter(|it| it.backups.is_some());
+        claims.map(|it| Claim::clone(it)).collect()
+    }
+
+    /// Unlike `put`, this leaves `Meta::changed`. After a restore, that tells whether a claim is still as in the swarm's
+    /// backup, and a backup of the volume is no evidence that it has not moved since.
+    fn write_backups(&mut self, mut claim: Claim, write: impl FnOnce(&mut ClaimBackups)) {
+        let old = claim.backups.clone();
+        write(claim.backups.get_or_insert_default());
+        if claim.backups != old {
+            let event = Claim::set(self.tables, claim.volume.clone(), Some(Arc::new(claim)));
+            self.events.push(event);
+        }
+    }
+}
+
+fn no_target() -> Refusal {
+    Refusal::NotNow(
+        "backups of volumes have no target: set one with 'starling volume backup target set'"
+            .into(),
+    )
+}
