@@ -152,6 +152,7 @@ impl World {
             },
             users: Default::default(),
             backups: Default::default(),
+            volume_backups: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),

@@ -77,6 +77,7 @@ impl World {
             trust: Default::default(),
             users: Default::default(),
             backups: Default::default(),
+            volume_backups: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),

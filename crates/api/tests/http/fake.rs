@@ -100,6 +100,7 @@ fn initial_state() -> FakeState {
         },
         users: Default::default(),
         backups: Default::default(),
+        volume_backups: Default::default(),
         routing: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),

@@ -252,6 +252,7 @@ fn cluster() -> Cluster {
         },
         users: Default::default(),
         backups: Default::default(),
+        volume_backups: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

@@ -203,6 +203,7 @@ impl InitialCredentials {
             ca: self.ca,
             users: Default::default(),
             backups: Default::default(),
+            volume_backups: Default::default(),
             routing: Default::default(),
             worker_token: secret(),
             manager_token: secret(),

@@ -109,6 +109,7 @@ impl World {
             },
             users: Default::default(),
             backups: Default::default(),
+            volume_backups: Default::default(),
             routing: Default::default(),
             worker_token: cluster::JoinSecret(String::new()),
             manager_token: cluster::JoinSecret(String::new()),

@@ -214,6 +214,7 @@ impl Fixture {
             users: Default::default(),
             trust: Default::default(),
             backups: Default::default(),
+            volume_backups: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret(String::new()),
             manager_token: JoinSecret(String::new()),

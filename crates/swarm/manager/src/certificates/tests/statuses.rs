@@ -37,6 +37,7 @@ fn status(
         trust: Default::default(),
         users: Default::default(),
         backups: Default::default(),
+        volume_backups: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
