@@ -1,7 +1,11 @@
 //! Where scheduled backups are stored: a directory or a folder of an S3 bucket.
 
+mod tree;
+
 use crate::s3::{S3Folder, S3Settings};
 use crate::{Archive, Lock, retention};
+use model::volume_backup::Location;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -59,6 +63,40 @@ impl Destination {
             (None, None) => return Ok(Destination(Kind::Directory(location.into()))),
         };
         Err(DestinationError(text.into()))
+    }
+
+    /// The destination of volumes' backups.
+    ///
+    /// # Errors
+    /// As [`Destination::new`].
+    pub fn at(location: &Location) -> Result<Destination> {
+        let s3 = location.s3.as_ref().map(S3Settings::from);
+        Destination::new(&location.destination, s3)
+    }
+
+    /// Repeats requests for longer, and also after a lost connection: for work that is costly to begin again.
+    pub fn patient(mut self) -> Destination {
+        if let Kind::S3(folder) = &mut self.0 {
+            folder.is_patient = true;
+        }
+        self
+    }
+
+    /// The name of the newest scheduled backup of a swarm, if there is one.
+    ///
+    /// # Errors
+    /// If the files cannot be listed, or are those of several swarms.
+    pub async fn newest_backup(&self) -> Result<Option<String>> {
+        let names = self.list(retention::START).await?;
+        let clusters = BTreeSet::from_iter(names.iter().filter_map(|it| retention::cluster_of(it)));
+        if clusters.len() > 1 {
+            return Err(DestinationError(format!(
+                "the destination has backups of {} swarms: name the file to restore",
+                clusters.len()
+            )));
+        }
+        let names = names.into_iter();
+        Ok(names.filter(|it| retention::cluster_of(it).is_some()).max())
     }
 
     /// Writes, reads, lists and deletes a small file, as a backup will.

@@ -3,10 +3,12 @@
 /// The form of the time in a name; `0` stands for any digit.
 const TIME: &str = "00000000T000000Z";
 const ENDING: &str = ".age";
+/// What the names of all backups begin with.
+pub(crate) const START: &str = "starling-";
 
 /// What the names of a cluster's backups begin with.
 pub(crate) fn prefix(cluster: &str) -> String {
-    format!("starling-{cluster}-")
+    format!("{START}{cluster}-")
 }
 
 /// The name of the backup that was due at this Unix time. Names sort by time.
@@ -21,6 +23,12 @@ fn is_scheduled(cluster: &str, name: &str) -> bool {
     let fits = |(has, form): (u8, u8)| has == form || (form == b'0' && has.is_ascii_digit());
     time.and_then(|rest| rest.strip_suffix(ENDING))
         .is_some_and(|time| time.len() == TIME.len() && time.bytes().zip(TIME.bytes()).all(fits))
+}
+
+/// The cluster whose scheduled backup has this name.
+pub(crate) fn cluster_of(name: &str) -> Option<&str> {
+    let (cluster, _) = name.strip_prefix(START)?.rsplit_once('-')?;
+    (!cluster.contains('/') && is_scheduled(cluster, name)).then_some(cluster)
 }
 
 /// The names to delete so that `keep` remain. `verified` always remains, even if a clock has named others later.

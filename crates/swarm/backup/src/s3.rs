@@ -9,9 +9,13 @@ use answer::Page;
 use backoff::Backoff;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::{Digest, Md5};
-use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url, redirect};
+use model::backup::S3Access;
+use reqwest::header::HeaderMap;
+use reqwest::{Certificate, Client, RequestBuilder, StatusCode, Url, redirect};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use std::borrow::Cow;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// How long a signature is valid, and so how far this host's clock may be behind the server's.
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(900);
@@ -19,12 +23,20 @@ const SIGNATURE_VALIDITY: Duration = Duration::from_secs(900);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a request is sent while the server is overloaded or failing, as S3 is now and then.
 const ATTEMPTS: u32 = 4;
-/// The pause before the second attempt. It doubles each time, so all pauses take 3.5 s.
+/// The same for a patient client, which outlasts a restart of the server.
+const PATIENT_ATTEMPTS: u32 = 6;
+/// After this time without a byte, a connection counts as lost. Servers answer within seconds.
+const MAX_SILENCE: Duration = Duration::from_secs(60);
+/// The bytes per second of the slowest upload that is waited for, which is slower than a mobile link.
+const MIN_UPLOAD_RATE: u64 = 32 << 10;
+/// The pause before the second attempt. It doubles each time, so all pauses take 3.5 s, or 15.5 s if patient.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// How much is read of an error, or of the answer to a write. Those of S3 have under 4 KiB.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
-/// The size of all pages of a list. A backup takes about 400 bytes there, so this fits 80,000 of them.
+/// The memory for a list. It fits 200,000 files of a repository, which hold several terabytes.
 const MAX_LIST_BYTES: usize = 32 << 20;
+/// The bytes that an entry of a list takes besides its name.
+const ENTRY_BYTES: usize = 40;
 /// The pages of a list. S3 puts 1,000 files on each, so only a server that never ends its list reaches this.
 const MAX_PAGES: usize = 1000;
 
@@ -42,6 +54,18 @@ pub struct S3Settings<'a> {
     pub secret_key: &'a str,
 }
 
+impl<'a> From<&'a S3Access> for S3Settings<'a> {
+    fn from(access: &'a S3Access) -> Self {
+        S3Settings {
+            endpoint: &access.endpoint,
+            region: &access.region,
+            ca_pem: &access.ca_pem,
+            access_key: &access.access_key,
+            secret_key: &access.secret_key,
+        }
+    }
+}
+
 pub(crate) struct S3Folder {
     client: Client,
     bucket: Bucket,
@@ -49,6 +73,7 @@ pub(crate) struct S3Folder {
     /// Empty, or ends with a slash.
     folder: String,
     first_pause: Duration,
+    pub(crate) is_patient: bool,
 }
 
 type Result<T> = std::result::Result<T, DestinationError>;
@@ -82,6 +107,7 @@ impl S3Folder {
             credentials: Credentials::new(settings.access_key, settings.secret_key),
             folder: parts.flat_map(|part| [part, "/"]).collect(),
             first_pause: FIRST_PAUSE,
+            is_patient: false,
         })
     }
 
@@ -114,30 +140,83 @@ impl S3Folder {
         sent.map(drop)
     }
 
+    /// Reads up to `limit` bytes of a file, from its start or from `offset`. Returns `None` if it does not exist.
+    pub(crate) async fn read(
+        &self,
+        name: &str,
+        offset: Option<u64>,
+        limit: usize,
+    ) -> Result<Option<Vec<u8>>> {
+        let key = format!("{}{name}", self.folder);
+        let action = self.bucket.get_object(Some(&self.credentials), &key);
+        let mut request = self.client.get(action.sign(SIGNATURE_VALIDITY));
+        if let Some(offset) = offset {
+            let last = offset + limit.max(1) as u64 - 1;
+            request = request.header("range", format!("bytes={offset}-{last}"));
+        }
+        let answer = self.exchange("read", &key, request, limit).await?;
+        match answer.status {
+            StatusCode::OK if offset.is_some_and(|offset| offset > 0) => {
+                Err(self.failed("read", &key, "the server does not serve ranges of files"))
+            }
+            StatusCode::OK | StatusCode::PARTIAL_CONTENT => Ok(Some(answer.body)),
+            StatusCode::RANGE_NOT_SATISFIABLE => Ok(Some(Vec::new())),
+            StatusCode::NOT_FOUND if answer::lacks_file(&answer.text()) => Ok(None),
+            _ => Err(self.refused("read", &key, &answer)),
+        }
+    }
+
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
-        let (mut names, mut next, mut room) = (Vec::new(), None::<String>, MAX_LIST_BYTES);
+        let files = self.pages(prefix, None).await?.files;
+        Ok(files.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// The names that begin with `prefix`, and the sizes of their files.
+    pub(crate) async fn sizes(&self, prefix: &str) -> Result<Vec<(String, u64)>> {
+        let files = self.pages(prefix, None).await?.files.into_iter();
+        let files: Option<_> = files.map(|(name, size)| Some((name, size?))).collect();
+        files.ok_or_else(|| wrong("the server's list of files lacks their sizes"))
+    }
+
+    pub(crate) async fn folders(&self) -> Result<Vec<String>> {
+        Ok(self.pages("", Some("/")).await?.folders)
+    }
+
+    /// All pages of a list as one, with names that are relative to the folder.
+    async fn pages(&self, prefix: &str, delimiter: Option<&str>) -> Result<Page> {
+        let (mut all, mut room) = (Page::default(), MAX_LIST_BYTES);
         for _ in 0..MAX_PAGES {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
             // Servers differ in how they apply this encoding, and XML can carry the names as they are.
             action.query_mut().remove("encoding-type");
             action.with_prefix(format!("{}{prefix}", self.folder));
-            if let Some(token) = next {
+            if let Some(delimiter) = delimiter {
+                action.with_delimiter(delimiter);
+            }
+            if let Some(token) = all.next.take() {
                 action.with_continuation_token(token);
             }
             let request = self.client.get(action.sign(SIGNATURE_VALIDITY));
             let page = self.send("list", &self.folder, request, room).await?;
-            room -= page.len();
-            if room == 0 {
+            if page.len() == room {
                 break;
             }
             let page = Page::parse(&String::from_utf8_lossy(&page));
             let page = page.ok_or_else(|| wrong("the server's list of files is not that of S3"))?;
-            let keys = page.keys.iter();
-            let keys = keys.filter_map(|key| key.strip_prefix(&self.folder));
-            names.extend(keys.map(str::to_owned));
-            next = page.next;
-            if next.is_none() {
-                return Ok(names);
+            let mut relative = |key: &str| {
+                room = room.saturating_sub(key.len() + ENTRY_BYTES);
+                key.strip_prefix(&self.folder).map(str::to_owned)
+            };
+            for (key, size) in page.files {
+                all.files.extend(relative(&key).map(|name| (name, size)));
+            }
+            for key in page.folders {
+                all.folders
+                    .extend(key.strip_suffix('/').and_then(&mut relative));
+            }
+            all.next = page.next;
+            if all.next.is_none() {
+                return Ok(all);
             }
         }
         Err(wrong(&format!(
@@ -146,8 +225,7 @@ impl S3Folder {
         )))
     }
 
-    /// Returns the first `limit` bytes of the answer. Errors quote neither the URL nor the server's text, because both
-    /// contain the access key.
+    /// Returns the first `limit` bytes of the answer, if it is a success.
     async fn send(
         &self,
         verb: &str,
@@ -155,41 +233,94 @@ impl S3Folder {
         request: RequestBuilder,
         limit: usize,
     ) -> Result<Vec<u8>> {
-        let bucket = self.bucket.name();
-        let failed = |why: &str| wrong(&format!("cannot {verb} s3://{bucket}/{key}: {why}"));
-        let broken = |e: reqwest::Error| failed(&notation::error::with_causes(&e.without_url()));
-        let mut attempt = 1;
+        let answer = self.exchange(verb, key, request, limit).await?;
+        match answer.status.is_success() {
+            true => Ok(answer.body),
+            false => Err(self.refused(verb, key, &answer)),
+        }
+    }
+
+    /// Repeats a request while its failure may pass, and returns the last answer.
+    async fn exchange(
+        &self,
+        verb: &str,
+        key: &str,
+        request: RequestBuilder,
+        limit: usize,
+    ) -> Result<Answer> {
+        let mut left = if self.is_patient {
+            PATIENT_ATTEMPTS
+        } else {
+            ATTEMPTS
+        };
         let mut backoff = Backoff::new(self.first_pause, Duration::MAX);
         loop {
             let copy = request.try_clone();
-            let copy = copy.ok_or_else(|| failed("the request is invalid"))?;
-            let response = copy.send().await.map_err(broken)?;
-            let status = response.status();
-            if status.is_success() {
-                return read(response, limit).await.map_err(broken);
+            let copy = copy.ok_or_else(|| self.failed(verb, key, "the request is invalid"))?;
+            let answer = Answer::to(copy, limit).await;
+            let may_pass = answer.as_ref().map_or(self.is_patient, |it| {
+                it.status.is_server_error() || it.status == StatusCode::TOO_MANY_REQUESTS
+            });
+            left -= 1;
+            if !may_pass || left == 0 {
+                return answer.map_err(|why| self.failed(verb, key, &why));
             }
-            let may_pass = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-            if !may_pass || attempt == ATTEMPTS {
-                let headers = response.headers().clone();
-                let body = read(response, MAX_MESSAGE_BYTES).await.map_err(broken)?;
-                let (body, region) = (String::from_utf8_lossy(&body), self.bucket.region());
-                return Err(failed(&answer::refusal(status, &headers, &body, region)));
-            }
-            drop(response);
             tokio::time::sleep(backoff.next_pause()).await;
-            attempt += 1;
         }
+    }
+
+    /// Errors quote neither the URL nor the server's text, because both contain the access key.
+    fn refused(&self, verb: &str, key: &str, answer: &Answer) -> DestinationError {
+        let region = self.bucket.region();
+        let why = answer::refusal(answer.status, &answer.headers, &answer.text(), region);
+        self.failed(verb, key, &why)
+    }
+
+    fn failed(&self, verb: &str, key: &str, why: &str) -> DestinationError {
+        let bucket = self.bucket.name();
+        wrong(&format!("cannot {verb} s3://{bucket}/{key}: {why}"))
     }
 }
 
-async fn read(mut response: Response, limit: usize) -> reqwest::Result<Vec<u8>> {
-    let mut body = Vec::new();
-    while body.len() < limit
-        && let Some(chunk) = response.chunk().await?
-    {
-        body.extend_from_slice(&chunk[..chunk.len().min(limit - body.len())]);
+struct Answer {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Vec<u8>,
+}
+
+impl Answer {
+    /// Sends a request once, and reads up to `limit` bytes of a success.
+    async fn to(request: RequestBuilder, limit: usize) -> std::result::Result<Answer, String> {
+        let broken = |error: reqwest::Error| notation::error::with_causes(&error.without_url());
+        let silent = |_| "the server does not answer in time".to_owned();
+        let (client, request) = request.build_split();
+        let request = request.map_err(broken)?;
+        let sent = request.body().and_then(|body| body.as_bytes());
+        let upload = Duration::from_secs(sent.map_or(0, |it| it.len() as u64) / MIN_UPLOAD_RATE);
+        let response = timeout(MAX_SILENCE + upload, client.execute(request)).await;
+        let mut response = response.map_err(silent)?.map_err(broken)?;
+        let (status, mut body) = (response.status(), Vec::new());
+        let limit = match status.is_success() {
+            true => limit,
+            false => MAX_MESSAGE_BYTES,
+        };
+        while body.len() < limit {
+            let chunk = timeout(MAX_SILENCE, response.chunk()).await;
+            let Some(chunk) = chunk.map_err(silent)?.map_err(broken)? else {
+                break;
+            };
+            body.extend_from_slice(&chunk[..chunk.len().min(limit - body.len())]);
+        }
+        Ok(Answer {
+            status,
+            headers: std::mem::take(response.headers_mut()),
+            body,
+        })
     }
-    Ok(body)
+
+    fn text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.body)
+    }
 }
 
 fn client(is_tls: bool, ca_pem: &str) -> Result<Client> {

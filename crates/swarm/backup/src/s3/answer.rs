@@ -7,9 +7,12 @@ use reqwest::header::HeaderMap;
 const MAX_WORD_LEN: usize = 64;
 
 /// A page of a list of files.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Page {
-    pub(super) keys: Vec<String>,
+    /// The files, with their sizes if the server gives them.
+    pub(super) files: Vec<(String, Option<u64>)>,
+    /// The sub-folders, if the request had a delimiter.
+    pub(super) folders: Vec<String>,
     /// The token of the next page.
     pub(super) next: Option<String>,
 }
@@ -24,9 +27,28 @@ impl Page {
             Some(_) => Some(token?),
             None => token,
         };
-        let keys = elements(list, "Key").collect();
-        Some(Page { keys, next })
+        // A list that was cut must not pass for a shorter one.
+        if next.is_none() && !list.contains("</ListBucketResult>") {
+            return None;
+        }
+        let file = |xml: &str| {
+            let size = elements(xml, "Size").next().and_then(|it| it.parse().ok());
+            Some((elements(xml, "Key").next()?, size))
+        };
+        let files = list.split("<Contents").skip(1).map(file);
+        let folders = list.split("<CommonPrefixes").skip(1);
+        let folders = folders.map(|xml| elements(xml, "Prefix").next());
+        Some(Page {
+            files: files.collect::<Option<_>>()?,
+            folders: folders.collect::<Option<_>>()?,
+            next,
+        })
     }
+}
+
+/// Whether an answer with the status 404 is about the file, rather than its bucket.
+pub(super) fn lacks_file(xml: &str) -> bool {
+    elements(xml, "Code").all(|code| code == "NoSuchKey")
 }
 
 /// Describes an answer that is not a success. `region` is the one that the request was signed for.

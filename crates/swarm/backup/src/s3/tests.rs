@@ -57,7 +57,8 @@ async fn lists_are_read_in_any_namespace() {
     let second = seen.try_iter().nth(1).unwrap();
     assert!(second.contains("continuation-token=t%2B1"), "{second}");
     let cut = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
-    for wrong in ["<html></html>", cut] {
+    let unfinished = "<ListBucketResult><IsTruncated>false</IsTruncated>";
+    for wrong in ["<html></html>", cut, unfinished] {
         assert_eq!(Page::parse(wrong), None);
     }
 }
@@ -139,4 +140,47 @@ async fn no_answer_is_read_without_a_limit() {
     let (folder, seen) = served(&[page]).await;
     assert!(folder.list("").await.unwrap_err().0.contains("1000 pages"));
     assert_eq!(seen.try_iter().count(), MAX_PAGES);
+}
+
+#[tokio::test]
+async fn a_list_has_sizes_and_folders() {
+    let (folder, seen) = served(
+        &["200 OK\r\n\r\n<ListBucketResult><Prefix>a&amp;b/</Prefix>\
+         <Contents><Size>7</Size><Key>a&amp;b/one</Key></Contents>\
+         <CommonPrefixes><Prefix>a&amp;b/data/</Prefix></CommonPrefixes></ListBucketResult>"],
+    )
+    .await;
+    assert_eq!(folder.folders().await.unwrap(), ["data"]);
+    assert!(seen.try_recv().unwrap().contains("delimiter=%2F"));
+    assert_eq!(folder.sizes("").await.unwrap(), [("one".to_owned(), 7)]);
+}
+
+#[tokio::test]
+async fn only_a_missing_key_is_an_absent_file() {
+    let (folder, seen) = served(&[
+        "206 Partial\r\n\r\nabc",
+        "416 Range\r\n\r\n",
+        "404 Not Found\r\n\r\n<Code>NoSuchKey</Code>",
+        "404 Not Found\r\n\r\n<Code>NoSuchBucket</Code>",
+        "403 Forbidden\r\n\r\n",
+        "200 OK\r\n\r\nthe whole file",
+    ])
+    .await;
+    let read = || folder.read("one", Some(5), 3);
+    assert_eq!(read().await.unwrap().unwrap(), b"abc");
+    assert!(seen.try_recv().unwrap().contains("range: bytes=5-7\r\n"));
+    assert_eq!(read().await.unwrap().unwrap(), b"");
+    assert_eq!(read().await.unwrap(), None);
+    for reason in ["NoSuchBucket", "403", "ranges"] {
+        assert!(read().await.unwrap_err().0.contains(reason));
+    }
+}
+
+#[tokio::test]
+async fn a_patient_client_repeats_a_request_whose_answer_was_cut() {
+    let cut = "200 OK\r\ncontent-length: 3\r\n\r\na";
+    let (mut folder, _) = served(&[cut, cut, "200 OK\r\n\r\nabc"]).await;
+    folder.read("one", None, 9).await.unwrap_err();
+    folder.is_patient = true;
+    assert_eq!(folder.read("one", None, 9).await.unwrap().unwrap(), b"abc");
 }

@@ -1,0 +1,208 @@
+//! Files in the sub-folders of a destination, which several hosts may use at once.
+
+use super::{Destination, DestinationError, Kind, Result, on_disk};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+/// The most entries in the list of a directory. A repository with that many files holds tens of terabytes.
+const MAX_ENTRIES: usize = 1 << 20;
+/// The levels of directories that are listed. A repository has its data in two.
+const MAX_DEPTH: usize = 2;
+
+impl Destination {
+    /// What follows the name of a file in a directory until it is complete.
+    pub const UNFINISHED: &str = "-tmp-";
+
+    /// Reads a file. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If it cannot be read, or has more than `limit` bytes.
+    pub async fn read(&self, name: &str, limit: usize) -> Result<Option<Vec<u8>>> {
+        match self.read_from(name, None, limit.saturating_add(1)).await? {
+            Some(bytes) if bytes.len() > limit => Err(DestinationError(format!(
+                "cannot read {name}: it has more than {limit} bytes"
+            ))),
+            bytes => Ok(bytes),
+        }
+    }
+
+    /// Reads a part of a file, or less if it ends earlier. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub async fn read_range(
+        &self,
+        name: &str,
+        offset: u64,
+        length: usize,
+    ) -> Result<Option<Vec<u8>>> {
+        self.read_from(name, Some(offset), length).await
+    }
+
+    async fn read_from(
+        &self,
+        name: &str,
+        offset: Option<u64>,
+        limit: usize,
+    ) -> Result<Option<Vec<u8>>> {
+        let root = match &self.0 {
+            Kind::S3(folder) => return folder.read(name, offset, limit).await,
+            Kind::Directory(root) => root.clone(),
+        };
+        on_disk("read", root.join(name), move |path| {
+            let Some(mut file) = if_exists(&root, File::open(path))? else {
+                return Ok(None);
+            };
+            let size = file.metadata()?.len().min(limit as u64);
+            let mut bytes = Vec::with_capacity(size as usize);
+            file.seek(SeekFrom::Start(offset.unwrap_or(0)))?;
+            file.take(limit as u64).read_to_end(&mut bytes)?;
+            Ok(Some(bytes))
+        })
+        .await
+    }
+
+    /// Creates a sub-folder unless it exists. Its parent must exist: that may be a file system that is not mounted.
+    ///
+    /// # Errors
+    /// If it cannot be created.
+    pub async fn create_folder(&self, name: &str) -> Result<()> {
+        match &self.0 {
+            Kind::S3(_) => Ok(()),
+            Kind::Directory(root) => on_disk("create", root.join(name), create_directory).await,
+        }
+    }
+
+    /// Writes a file atomically and durably. It creates the file's folder, but none above that.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub async fn write(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+        let root = match &self.0 {
+            Kind::S3(folder) => return folder.put(name, bytes).await,
+            Kind::Directory(root) => root.clone(),
+        };
+        let random = backoff::random();
+        let temporary = root.join(format!("{name}{}{random:x}", Self::UNFINISHED));
+        on_disk("write", root.join(name), move |path| {
+            if let Some(folder) = path.parent().filter(|folder| *folder != root) {
+                create_directory(folder)?;
+            }
+            let file = disk::replace(path, disk::PRIVATE);
+            file.through(temporary).write(bytes)
+        })
+        .await
+    }
+
+    /// Deletes a file durably, if it exists.
+    ///
+    /// # Errors
+    /// If it cannot be deleted.
+    pub async fn remove(&self, name: &str) -> Result<()> {
+        let root = match &self.0 {
+            Kind::S3(folder) => return folder.delete(name).await,
+            Kind::Directory(root) => root.clone(),
+        };
+        on_disk("delete", root.join(name), move |path| {
+            let removed = if_exists(&root, fs::remove_file(path))?;
+            removed.map_or(Ok(()), |()| disk::sync_parent(path))
+        })
+        .await
+    }
+
+    /// The file `name`, or the files below the sub-folder `name`: their full names and their sizes.
+    ///
+    /// # Errors
+    /// If they cannot be listed, or the destination itself is missing.
+    pub async fn files(&self, name: &str) -> Result<Vec<(String, u64)>> {
+        match &self.0 {
+            Kind::S3(folder) => {
+                let (mut files, below) = (folder.sizes(name).await?, format!("{name}/"));
+                files.retain(|(file, _)| file == name || file.starts_with(&below));
+                Ok(files)
+            }
+            Kind::Directory(root) => {
+                let (root, name) = (root.clone(), name.to_owned());
+                on_disk("list", root.join(&name), move |_| {
+                    let mut files = Vec::new();
+                    collect(&root, name, 0, &mut files).map(|()| files)
+                })
+                .await
+            }
+        }
+    }
+
+    /// The names of the sub-folders.
+    pub(crate) async fn folders(&self) -> Result<Vec<String>> {
+        match &self.0 {
+            Kind::S3(folder) => folder.folders().await,
+            Kind::Directory(root) => {
+                on_disk("list", root.clone(), |root| {
+                    let mut names = entries(root)?;
+                    names.retain(|name| !root.join(name).is_file());
+                    Ok(names)
+                })
+                .await
+            }
+        }
+    }
+}
+
+/// A file is absent only if the destination is there.
+fn if_exists<T>(root: &Path, result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => match root.is_dir() {
+            true => Ok(None),
+            false => Err(io::Error::other(format!(
+                "the directory {} is missing on this host: create or mount it",
+                root.display()
+            ))),
+        },
+        result => result.map(Some),
+    }
+}
+
+fn create_directory(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created.and_then(|()| disk::sync_parent(path)),
+    }
+}
+
+fn too_many() -> io::Error {
+    io::Error::other(format!("it has more than {MAX_ENTRIES} files"))
+}
+
+/// The names in a directory. One that is not UTF-8 belongs to no repository.
+fn entries(directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        names.extend(entry?.file_name().into_string());
+        if names.len() > MAX_ENTRIES {
+            return Err(too_many());
+        }
+    }
+    Ok(names)
+}
+
+fn collect(
+    root: &Path,
+    name: String,
+    depth: usize,
+    files: &mut Vec<(String, u64)>,
+) -> io::Result<()> {
+    let path = root.join(&name);
+    match if_exists(root, path.metadata())? {
+        Some(found) if found.is_file() && files.len() == MAX_ENTRIES => return Err(too_many()),
+        Some(found) if found.is_file() => files.push((name, found.len())),
+        Some(found) if found.is_dir() && depth < MAX_DEPTH => {
+            for entry in entries(&path)? {
+                collect(root, format!("{name}/{entry}"), depth + 1, files)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}

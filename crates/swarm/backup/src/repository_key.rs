@@ -1,0 +1,111 @@
+//! The keys of restic's repositories, and its key files.
+//!
+//! scrypt turns the passphrase into the target's key. That key encrypts each repository's key file, as restic expects,
+//! and yields each master key by HMAC. So a master key opens one repository, and the passphrase opens all.
+
+use aes256ctr_poly1305aes::aead::Aead;
+use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use model::volume_backup::{Access, KeyBytes, Target};
+use ring::hmac;
+use ring::rand::{SecureRandom, SystemRandom};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+/// The bytes of a salt. restic accepts no other length.
+pub(crate) const SALT_BYTES: usize = 64;
+/// The bytes of a key: 32 for AES, and 32 for Poly1305.
+const KEY_BYTES: usize = 64;
+/// The bytes of the nonce that precedes encrypted data.
+const NONCE_BYTES: usize = 16;
+/// scrypt's log2(N), r and p: 32 MiB and a quarter of a second. Other values would yield other keys.
+const COST: (u8, u32, u32) = (15, 8, 3);
+/// The user's name in our key files, which tells them from those that `restic key add` writes.
+const USER: &str = "starling";
+
+/// A key for restic's encryption.
+pub struct RepositoryKey(Aes256CtrPoly1305Aes);
+
+impl RepositoryKey {
+    /// Returns `None` unless there are 64 bytes.
+    pub fn new(bytes: &[u8]) -> Option<RepositoryKey> {
+        let key = Key::from_exact_iter(bytes.iter().copied())?;
+        Some(RepositoryKey(Aes256CtrPoly1305Aes::new(&key)))
+    }
+
+    /// Encrypts with a random nonce. Returns `None` if the kernel gives no random bytes.
+    pub fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
+        self.encrypt_with(&random::<NONCE_BYTES>()?, plain)
+    }
+
+    fn encrypt_with(&self, nonce: &[u8], plain: &[u8]) -> Option<Vec<u8>> {
+        let encrypted = self.0.encrypt(Nonce::from_slice(nonce), plain).ok()?;
+        Some([nonce, &encrypted].concat())
+    }
+
+    /// Returns `None` if the data was changed, or encrypted with another key.
+    pub fn decrypt(&self, data: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, encrypted) = data.split_at_checked(NONCE_BYTES)?;
+        self.0.decrypt(Nonce::from_slice(nonce), encrypted).ok()
+    }
+}
+
+pub(crate) fn random<const N: usize>() -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
+}
+
+/// The name under which a repository stores these bytes.
+pub fn file_id(content: &[u8]) -> String {
+    notation::text::hex(&Sha256::digest(content))
+}
+
+/// The target's key. This blocks.
+pub(crate) fn stretch(passphrase: &str, salt: &[u8]) -> Option<KeyBytes> {
+    let (cost, mut key) = (
+        scrypt::Params::new(COST.0, COST.1, COST.2).ok()?,
+        [0; KEY_BYTES],
+    );
+    scrypt::scrypt(passphrase.as_bytes(), salt, &cost, &mut key).ok()?;
+    Some(KeyBytes(key.to_vec()))
+}
+
+/// What a node needs for the repository `name`. It is the same each time, so a repository gets one key file.
+pub fn repository_access(target: &Target, name: &str) -> Access {
+    let key = hmac::Key::new(hmac::HMAC_SHA512, &target.key.0);
+    let derive = |purpose: &str| hmac::sign(&key, format!("{purpose}\0{name}").as_bytes());
+    let (master, nonce) = (derive("master key"), derive("nonce"));
+    let (master, nonce) = (master.as_ref(), &nonce.as_ref()[..NONCE_BYTES]);
+    let text = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
+    let (encrypt, k, r) = (
+        text(&master[..32]),
+        text(&master[32..48]),
+        text(&master[48..]),
+    );
+    // Written out, because the nonce is fixed: the same name must always give the same bytes.
+    let plain = format!(r#"{{"mac":{{"k":"{k}","r":"{r}"}},"encrypt":"{encrypt}"}}"#);
+    let data = RepositoryKey::new(&target.key.0);
+    let data = data.and_then(|key| key.encrypt_with(nonce, plain.as_bytes()));
+    // Without a valid key there is no key file, and `repository` refuses the access.
+    let key_file = data.map(|data| {
+        let (n, (_, r, p)) = (1_u32 << COST.0, COST);
+        let (salt, data) = (text(&target.salt), text(&data));
+        format!(
+            r#"{{"username":"{USER}","kdf":"scrypt","N":{n},"r":{r},"p":{p},"salt":"{salt}","data":"{data}"}}"#
+        )
+    });
+    Access {
+        location: target.location.clone(),
+        name: name.into(),
+        master_key: KeyBytes(master.to_vec()),
+        key_file: key_file.unwrap_or_default().into_bytes(),
+    }
+}
+
+/// The salt and the encrypted master key of a key file that [`repository_access`] made.
+pub(crate) fn parse_key_file(file: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let file: Value = serde_json::from_slice(file).ok()?;
+    let bytes = |field: &str| BASE64_STANDARD.decode(file[field].as_str()?).ok();
+    let salt = bytes("salt").filter(|salt| salt.len() == SALT_BYTES)?;
+    (file["username"] == json!(USER)).then_some((salt, bytes("data")?))
+}

@@ -1,0 +1,189 @@
+//! The folder that has the repositories of volumes.
+
+use crate::destination::blocking;
+use crate::repository_key::{SALT_BYTES, parse_key_file, random, stretch};
+use crate::{Destination, DestinationError, RepositoryKey, file_id};
+use futures_util::future::BoxFuture;
+use model::volume_backup::{Location, Target};
+
+/// The file with the salt. With it, hosts that set a target before it has a repository still derive the same keys.
+const SALT_FILE: &str = ".salt";
+/// The bytes of the largest key file that is read. Ours have 400.
+const MAX_KEY_FILE_BYTES: usize = 16 << 10;
+/// The directory of ext4 that only root can read.
+const LOST_AND_FOUND: &str = "lost+found";
+
+type Result<T> = std::result::Result<T, DestinationError>;
+
+/// Probes a location and derives its key. If it has repositories, the passphrase must be theirs.
+///
+/// # Errors
+/// If the location cannot be used, or the passphrase is wrong.
+pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, Result<Target>> {
+    let passphrase = passphrase.to_owned();
+    Box::pin(async move {
+        if passphrase.is_empty() {
+            return Err(DestinationError("the passphrase is empty".into()));
+        }
+        let destination = Destination::at(&location)?;
+        destination
+            .probe(&format!("{:x}", backoff::random()))
+            .await?;
+        let (salt, existing) = match first_key(&destination).await? {
+            Some((name, (salt, data))) => (salt, Some((name, data))),
+            None => (shared_salt(&destination).await?, None),
+        };
+        let copy = salt.clone();
+        let key = blocking(move || stretch(&passphrase, &copy)).await?;
+        let key = key.ok_or_else(|| DestinationError("cannot derive a key".into()))?;
+        if let Some((name, data)) = existing
+            && RepositoryKey::new(&key.0).is_none_or(|key| key.decrypt(&data).is_none())
+        {
+            return Err(DestinationError(format!(
+                "the passphrase does not open the repository {name} in {}: use the passphrase of these backups, or another destination",
+                location.destination
+            )));
+        }
+        Ok(Target {
+            location,
+            salt,
+            key,
+            paused: false,
+        })
+    })
+}
+
+/// The names of the repositories at a location, in order.
+///
+/// # Errors
+/// If they cannot be listed.
+pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String>>> {
+    let destination = Destination::at(location);
+    Box::pin(async move {
+        let (destination, mut names) = (destination?, Vec::new());
+        for name in folders(&destination).await? {
+            let config = destination.files(&format!("{name}/config")).await?;
+            names.extend(config.first().map(|_| name));
+        }
+        Ok(names)
+    })
+}
+
+async fn folders(destination: &Destination) -> Result<Vec<String>> {
+    let mut names = destination.folders().await?;
+    names.retain(|name| name != LOST_AND_FOUND);
+    names.sort();
+    Ok(names)
+}
+
+/// The first repository with an intact key file of ours, and what [`parse_key_file`] finds in that.
+async fn first_key(destination: &Destination) -> Result<Option<(String, (Vec<u8>, Vec<u8>))>> {
+    for name in folders(destination).await? {
+        for (path, size) in destination.files(&format!("{name}/keys")).await? {
+            if size > MAX_KEY_FILE_BYTES as u64 {
+                continue;
+            }
+            let file = destination.read(&path, MAX_KEY_FILE_BYTES).await?;
+            let file = file.filter(|file| path.ends_with(&file_id(file)));
+            if let Some(parts) = file.and_then(|file| parse_key_file(&file)) {
+                return Ok(Some((name, parts)));
+            }
+        }
+    }
+    Ok(None)
+}
+
+async fn shared_salt(destination: &Destination) -> Result<Vec<u8>> {
+    let stored = destination.read(SALT_FILE, SALT_BYTES).await?;
+    if let Some(salt) = stored.filter(|salt| salt.len() == SALT_BYTES) {
+        return Ok(salt);
+    }
+    let salt = random::<SALT_BYTES>();
+    let salt = salt.ok_or_else(|| DestinationError("the kernel gives no random bytes".into()))?;
+    destination.write(SALT_FILE, salt.to_vec()).await?;
+    Ok(salt.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{file_name, repository_access};
+
+    fn location(path: &std::path::Path) -> Location {
+        Location {
+            destination: path.display().to_string(),
+            s3: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_target_with_repositories_opens_only_with_their_passphrase() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |passphrase| open_target(location(dir.path()), passphrase);
+        let first = open("right").await.unwrap();
+        assert_eq!(open("other").await.unwrap().salt, first.salt);
+
+        let destination = Destination::at(&first.location).unwrap();
+        let key_file = repository_access(&first, "data").key_file;
+        destination.create_folder("data").await.unwrap();
+        let name = format!("data/keys/{}", file_id(&key_file));
+        destination.write(&name, key_file).await.unwrap();
+        assert!(repositories(&first.location).await.unwrap().is_empty());
+        destination.write("data/config", vec![1]).await.unwrap();
+        assert_eq!(repositories(&first.location).await.unwrap(), ["data"]);
+
+        destination.remove(SALT_FILE).await.unwrap();
+        assert_eq!(open("right").await.unwrap(), first);
+        let error = open("other").await.unwrap_err().0;
+        assert!(
+            error.contains("does not open the repository data"),
+            "{error}"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_missing_directory_is_neither_created_nor_empty() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = location(&dir.path().join("share"));
+        open_target(missing.clone(), "right").await.unwrap_err();
+        repositories(&missing).await.unwrap_err();
+        let destination = Destination::at(&missing).unwrap();
+        destination.files("data/config").await.unwrap_err();
+        destination.create_folder("data").await.unwrap_err();
+        destination.write("one", vec![1]).await.unwrap_err();
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+    }
+
+    #[tokio::test]
+    async fn the_newest_backup_is_that_of_the_only_swarm() {
+        let dir = tempfile::tempdir().unwrap();
+        let destination = Destination::at(&location(dir.path())).unwrap();
+        assert_eq!(destination.newest_backup().await.unwrap(), None);
+        let newest = file_name("abc", 9);
+        for name in [&file_name("abc", 1), &newest, "starling-abc-by-hand.age"] {
+            destination.write(name, vec![1, 2]).await.unwrap();
+        }
+        destination.read(&newest, 1).await.unwrap_err();
+        assert_eq!(destination.newest_backup().await.unwrap(), Some(newest));
+        destination
+            .write(&file_name("xyz", 0), vec![])
+            .await
+            .unwrap();
+        destination.newest_backup().await.unwrap_err();
+    }
+
+    /// Stored repositories depend on these bytes.
+    #[test]
+    fn the_derivation_of_keys_stays_the_same() {
+        let target = Target {
+            key: stretch("right", &[7; SALT_BYTES]).unwrap(),
+            ..Target::default()
+        };
+        let master = |name| file_id(&repository_access(&target, name).master_key.0);
+        assert_eq!(
+            master("data"),
+            "95fdead329213ab145de1474e48982a73384fbeb2cdf79c8ac26613268fc1222"
+        );
+        assert_ne!(master("data"), master("other"));
+    }
+}
