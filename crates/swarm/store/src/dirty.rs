@@ -99,14 +99,13 @@ impl Dirty {
 
 /// Whether a claim has changed only within one phase of a move or a backup, as it does every second during a copy.
 fn is_progress(old: &Claim, new: &Claim) -> bool {
-    let moves = old.moving().zip(new.moving());
-    let runs = old.backup_run().zip(new.backup_run());
-    let is_within_phase = moves.is_some_and(|(old, new)| old.phase == new.phase)
-        || runs.is_some_and(|(old, new)| old.phase == new.phase);
-    // A new policy or request, or the end of a run, is more than progress.
-    let [was, is] = [old, new]
-        .map(|claim| (claim.backups.as_ref()).map(|it| (&it.policy, it.requested, &it.failure)));
-    old.state == new.state && was == is && is_within_phase
+    let [was, is] = [old, new].map(|claim| {
+        let moved = claim.moving().map(|it| it.phase);
+        let run = claim.backup_run().map(|it| it.phase);
+        let wanted = claim.backups.as_ref().map(|it| (&it.policy, it.requested));
+        (claim.state, moved, run, wanted)
+    });
+    was == is && (new.moving().is_some() || new.backup_run().is_some())
 }
 
 /// A measure of what a task occupies on its node. It decreases when the task releases its resources or stops counting

@@ -81,8 +81,6 @@ impl Run<'_> {
                 source.id != target.id && *first.get_or_insert(source.id.clone()) == source.id,
                 "a move needs one source and another target",
             )?;
-            // A backup can take hours, and its node must not write to the repository after the switch.
-            claim.fail_backup("a move of the volume has begun", self.at);
             claim.moved = Some(Box::new(Move {
                 id: id.clone(),
                 target: target.id.clone(),
@@ -121,6 +119,8 @@ impl Run<'_> {
             mark: claim.task.to_string(),
         };
         match phase {
+            // A move may wait for a backup. After that, the source must not be writing to the repository at the switch.
+            Phase::Copying => claim.fail_backup("a move of the volume has begun", self.at),
             Phase::Stopping => it.stopped_at = is_in_use.then_some(self.at),
             Phase::Finishing => (it.progress, it.copied) = (Progress::default(), false),
             Phase::Starting => {

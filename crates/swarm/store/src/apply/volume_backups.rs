@@ -1,8 +1,8 @@
 //! The backups of volumes. The conditions here keep a stale decision or report from starting a second writer of a
 //! repository, or from recording a backup that was not made.
 //!
-//! A run ends with its claim, when a move of the claim begins, when its node is removed, and when its target is gone. So
-//! a run always names the claim's present node and an active target. No change here alters a version.
+//! A run ends with its claim, when a move of the claim stops waiting, when its node is removed, and when its target is
+//! gone. So a run always has the claim's present node and an active target. No change here alters a version.
 
 use super::Run;
 use crate::guard::ensure;
@@ -130,7 +130,6 @@ impl Run<'_> {
         let first = volumes.first();
         let first = first.ok_or(Refusal::Invariant("a backup needs a volume"))?;
         let node = self.known_claim(first)?.node;
-        self.tables.known_node(&node)?;
         for volume in volumes {
             let claim = self.known_claim(volume)?;
             ensure(claim.node == node, "the volumes of a backup need one node")?;

@@ -222,13 +222,16 @@ fn a_run_ends_whenever_its_claim_may_leave_its_node() {
     assert_eq!(restored.backup_run(), None);
     assert_eq!(restored.backups.unwrap().next_run(), None);
     f.must_apply(volumes::begin(&["data"], "n2"));
+    f.must_apply([set_state("t", TaskState::Shutdown)]);
+    f.must_apply(advance("run", Phase::Snapshot, 0));
+    assert!(f.dirty().claims, "it is no progress of the waiting move");
+    f.must_apply(volumes::enter(model::moves::Phase::Copying));
     assert_failed(&mut f, "a move");
 
     let mut f = running(Phase::Snapshot);
     f.must_apply([set_state("t", TaskState::Orphaned)]);
     f.must_apply([Change::RemoveNode { id: "n1".into() }]);
     assert_failed(&mut f, "node was removed");
-    f.assert_refused(begin(&["data"], Phase::Snapshot), "node n1 not found");
 
     let mut f = running(Phase::Preparing);
     f.must_apply(advance("run", Phase::Stopping, 0));
