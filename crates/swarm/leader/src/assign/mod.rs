@@ -298,7 +298,9 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
             .and_then(|spec| spec.registry_auth.clone()),
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
-        claims: view.claims_held_by(task).into_iter().cloned().collect(),
+        claims: (view.claims_held_by(task).into_iter())
+            .map(model::Claim::without_backups)
+            .collect(),
         default_log_driver: view
             .cluster()
             .filter(|_| task.spec.log_driver.is_none())
