@@ -86,7 +86,9 @@ package_of() {
     qemu-img) echo qemu-utils ;;
     modprobe | depmod) echo kmod ;;
     sfdisk) echo fdisk ;;
-    mke2fs) echo e2fsprogs ;;
+    mke2fs | mkfs.ext4) echo e2fsprogs ;;
+    mkfs.xfs) echo xfsprogs ;;
+    mkfs.btrfs) echo btrfs-progs ;;
     apparmor_parser) echo apparmor ;;
     *) echo "$1" ;;
     esac

@@ -12,4 +12,6 @@ mod options;
 mod reach;
 mod real_hosts;
 mod remap;
+mod snapshots;
 mod streams;
+mod volume_backups;

@@ -2,10 +2,9 @@
 //! remaining cases. Needs root.
 
 use anyhow::{Result, ensure};
+use cluster_tests::hosts::Story;
 use cluster_tests::hosts::registries::sh;
-use cluster_tests::hosts::{Story, eventually};
 use cluster_tests::moves::{Database, SERVICE, Step, VOLUME, Victim, is_installed};
-use test_support::DEADLINE;
 
 /// Transactions per second, which leave the CPU to the daemons.
 const RATE: u32 = 50;
@@ -52,12 +51,6 @@ fn lose_and_restore(database: &Database) -> Result<()> {
     let file = database.cluster.dir().join("backup.tar");
     let export = format!("volume export {VOLUME} -o {}", file.display());
     let import = format!("volume import --force {VOLUME} {}", file.display());
-    eventually("a running database is not exported", DEADLINE, || {
-        let refusal = database.cluster.follower()?.cli_refuses(&export, &[])?;
-        ensure!(refusal.contains("--live"), "{refusal}");
-        Ok(())
-    })?;
-    ensure!(!file.exists());
     database.cli(&format!("service stop {SERVICE}"))?;
     database.cli(&export)?;
     sh(worker, &format!("rm -r data/volumes/{VOLUME}"))?;

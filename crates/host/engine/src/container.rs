@@ -40,6 +40,8 @@ pub(crate) struct Container {
     pub(crate) oom_watched: AtomicU64,
     /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
     pub(crate) ends: watch::Sender<State>,
+    /// The number of snapshots that have frozen it.
+    pub(crate) holds: watch::Sender<usize>,
     pending: Mutex<Pending>,
 }
 
@@ -82,6 +84,7 @@ impl Container {
             monitored: AtomicU64::new(0),
             oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),
+            holds: watch::Sender::default(),
             pending: Mutex::default(),
         }
     }

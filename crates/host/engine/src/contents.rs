@@ -17,6 +17,7 @@ mod walk;
 pub use archive::{CopyIn, PathStat, TarStream};
 pub use changes::{Change, ChangeKind};
 pub use volume::VolumeImport;
+pub(crate) use volume::refuse_device;
 pub use walk::size_below;
 pub(crate) use walk::usage_below;
 
@@ -165,7 +166,7 @@ impl Volume {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, FilesError> + Send + 'static,
 ) -> Result<T, FilesError> {
     isolation::spawn_blocking(work)

@@ -48,6 +48,7 @@ pub(crate) struct Inner {
     /// A receiver subscribed since the engine was opened, kept for the first caller.
     first_listener: Mutex<Option<broadcast::Receiver<ContainerEvent>>>,
     pub(crate) volumes: volumes::Store,
+    pub(crate) pauses: volumes::Pauses,
     pub(crate) networks: Networks,
     /// Set when the daemon is shutting down. Restart policies are then left to the next daemon.
     pub(crate) closing: AtomicBool,
@@ -266,6 +267,7 @@ impl Engine {
                 events,
                 first_listener: Mutex::new(Some(first_listener)),
                 volumes,
+                pauses: volumes::Pauses::default(),
                 networks,
                 closing: AtomicBool::new(false),
                 trash: Arc::new(Notify::new()),
@@ -281,6 +283,7 @@ impl Engine {
             }
             engine.end_lost_runs().await?;
             engine.resume().await;
+            engine.start_after_snapshots();
             let tidied = engine.clone();
             isolation::plain::spawn_blocking(move || tidied.0.volumes.tidy());
             isolation::plain::spawn(supervise::run(Arc::downgrade(&engine.0), at, reports));

@@ -11,7 +11,7 @@ use sandbox::Started;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::MutexGuard;
+use tokio::sync::{MutexGuard, OwnedRwLockReadGuard};
 use tokio::time::{Instant, timeout};
 
 /// Time for a start to complete before it is interrupted. A start takes milliseconds, and the stop then proceeds
@@ -46,6 +46,21 @@ impl Container {
 }
 
 impl Engine {
+    /// Runs [`Engine::pass_gates`] until it is interrupted.
+    pub(crate) async fn pass_gates_unless_interrupted(
+        &self,
+        container: &Container,
+    ) -> Result<Vec<OwnedRwLockReadGuard<()>>, StartError> {
+        let mut interrupt = container.interrupt.subscribe();
+        tokio::select! {
+            passed = self.pass_gates(container) => Ok(passed),
+            _ = interrupt.changed() => Err(StartError::Failed {
+                message: "the container was killed while it waited for a snapshot of its volumes".into(),
+                exit_code: EXIT_NOT_STARTED,
+            }),
+        }
+    }
+
     /// Runs [`Engine::mount_volumes`] until it is interrupted. A thread blocked in the kernel cannot be stopped, so it
     /// is abandoned and any mounts that it eventually makes are released.
     pub(crate) async fn mount_unless_interrupted(

@@ -13,6 +13,7 @@
 //! <data root>/networks/          <id>.json for each network of this host
 //! <data root>/mounts/            parts of volumes while a container is being started
 //! <data root>/imports/           archives that are being unpacked for volumes
+//! <data root>/snapshots/         copies of volumes while they are exported or backed up
 //! <data root>/trash/             what is being deleted
 //! ```
 //! The record is on disk before a container can start, and before the supervisor forgets its end. Nothing is deleted
@@ -110,4 +111,4 @@ pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeMark, VolumeRequest,
     VolumeView,
 };
-pub use volumes::{IncomingVolume, Transfer};
+pub use volumes::{IncomingVolume, PreparedSnapshot, Snapshot, Transfer};

@@ -193,7 +193,12 @@ impl Paths {
         }
     }
 
-    /// Moves a copy in [`Paths::incoming`] to the trash.
+    /// Where snapshots of volumes are. The first one creates it.
+    pub(crate) fn snapshots(&self) -> PathBuf {
+        self.volumes.with_file_name("snapshots")
+    }
+
+    /// Moves a copy in [`Paths::incoming`] or [`Paths::snapshots`] to the trash.
     pub(crate) fn discard_copy(&self, directory: &Path) -> io::Result<()> {
         std::fs::rename(directory, self.trash_name("copy"))
     }

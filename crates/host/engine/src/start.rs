@@ -96,6 +96,7 @@ impl Engine {
     }
 
     async fn launch(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        let _gates = self.pass_gates_unless_interrupted(container).await?;
         let rejoined = crate::networks::set_on_host_network(container, true).await;
         rejoined.map_err(StartError::Network)?;
         // As an error, a panic lets the caller release the networks and volumes.

@@ -15,6 +15,7 @@ mod device;
 pub(crate) mod image;
 mod mark;
 mod mirror;
+mod snapshot;
 mod store;
 pub(crate) mod subpath;
 mod transfer;
@@ -22,6 +23,8 @@ mod transfer;
 pub(crate) use copy::KEPT_ATTRIBUTES;
 pub use mark::VolumeMark;
 pub use mirror::Transfer;
+pub(crate) use snapshot::Pauses;
+pub use snapshot::{PreparedSnapshot, Snapshot};
 pub(crate) use store::Store;
 pub use transfer::IncomingVolume;
 

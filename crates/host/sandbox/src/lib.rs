@@ -39,7 +39,7 @@ pub use cgroup::{
     OomWatch, change_limits, cpu_bandwidth, leave_root_cgroup, meter, slice_path, totals,
 };
 pub use client::{
-    ClientError, ConnectError, ExecError, ExecHandle, StartError, Started, Supervisor,
+    ClientError, ConnectError, ExecError, ExecHandle, Hold, StartError, Started, Supervisor,
     SupervisorConfig,
 };
 pub use container::apparmor::Confinement;
@@ -51,7 +51,7 @@ pub use orphans::{OrphanError, kill_orphans};
 pub use remap::{IdRange, Remap};
 pub use seccomp::profile_text;
 pub use spec::{ContainerSpec, ExecSpec};
-pub use state::{ContainerState, Event, ExecResult, Exit, Status};
+pub use state::{ContainerState, Event, ExecResult, Exit, HoldEnd, Status};
 pub use stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
 pub use storage::overlay_obstacle;
 pub use supervisor::supervisor_main;

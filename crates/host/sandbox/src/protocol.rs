@@ -11,20 +11,21 @@
 //! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
 //! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw`, `Attach`, `Resize`, sessions |
 //! | 5 | 0.3.0 | `KeepListener`; `KillAll` also cancels a queued start |
+//! | 6 | 0.4.0 | `Hold`, `Release`: freezing with a deadline |
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::identity::FileIdentity;
 use crate::spec::{ContainerSpec, ExecSpec};
-use crate::state::{ContainerState, ExecResult, Exit};
+use crate::state::{ContainerState, ExecResult, Exit, HoldEnd};
 use crate::stopping::StopRule;
 use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 
 /// The oldest supported protocol version.
 pub(crate) const OLDEST_PROTOCOL: u32 = 1;
 /// The newest supported protocol version.
-pub(crate) const NEWEST_PROTOCOL: u32 = 5;
+pub(crate) const NEWEST_PROTOCOL: u32 = 6;
 /// The level of exec features that the supervisor supports, or 0 if it reports none. Container specs need no level,
 /// because containers are only started under a supervisor that runs the daemon's own executable.
 pub(crate) const FEATURE_LEVEL: u32 = 1;
@@ -68,6 +69,17 @@ pub(crate) enum Request {
     },
     Thaw {
         id: String,
+    },
+    /// Freezes containers for at most `limit_ms` from the first request with this number, which is the client's own. The
+    /// reply is [`Reply::NotYet`] until all processes are frozen.
+    Hold {
+        hold: u64,
+        ids: Vec<String>,
+        limit_ms: u64,
+    },
+    /// The reply is [`Reply::HoldEnded`].
+    Release {
+        hold: u64,
     },
     Shutdown,
     /// The request's `seq` identifies the exec on this connection.
@@ -186,6 +198,7 @@ pub(crate) enum ServerFrame {
 pub(crate) enum Reply {
     Done,
     NotYet,
+    HoldEnded(HoldEnd),
     Started {
         pid: i32,
         start_time: u64,

@@ -75,6 +75,17 @@ pub struct ExecResult {
     pub truncated: bool,
 }
 
+/// Why the containers of a [`Hold`](crate::Hold) were thawed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldEnd {
+    /// The client asked for it.
+    Released,
+    /// The time was up.
+    Deadline,
+    /// One of them was stopped or killed.
+    Stopped,
+}
+
 /// An event from the supervisor. `Exited` is repeated on each new connection until it is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {

@@ -6,7 +6,7 @@
 mod policy;
 mod state;
 
-pub use policy::is_backup_label;
+pub use policy::{MAX_PAUSE, is_backup_label};
 pub use state::MAX_ERROR_CHARS;
 
 use crate::backup::S3Access;

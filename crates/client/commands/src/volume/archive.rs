@@ -40,9 +40,12 @@ pub struct ExportArgs {
     /// Write to a file instead of STDOUT
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Export while a container writes to the volume; the copy may be inconsistent
+    /// Read the files while containers write to them, without a snapshot; the copy may be inconsistent
     #[arg(long)]
     live: bool,
+    /// Fail if the snapshot would freeze the volume's writers for longer (default: their label, or 5s)
+    #[arg(long, value_name = "DURATION", value_parser = notation::units::parse_positive_duration, conflicts_with = "live")]
+    max_pause: Option<i64>,
 }
 
 /// Flags of `volume import`.
@@ -64,7 +67,9 @@ pub struct ImportArgs {
 pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<()> {
     let name = &args.volume.name;
     let path = object("/volumes", name, "/export")?;
-    let query = args.volume.query("live", args.live);
+    let max_pause = args.max_pause.map(notation::units::format_duration);
+    let mut query = args.volume.query("live", args.live);
+    query.extend(max_pause.as_deref().map(|it| ("maxPause", it)));
     let output = args
         .output
         .as_deref()
@@ -109,6 +114,15 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
         path,
         why: error.to_string(),
     })?;
+    report_import(session, name, &answer)
+}
+
+/// Prints what has become of the claim of a volume that was imported or restored, and then its name.
+pub(super) fn report_import(
+    session: &mut Session,
+    name: &str,
+    answer: &VolumeImported,
+) -> Result<()> {
     for warning in &answer.warnings {
         session.console.line_err(format!("WARNING: {warning}"));
     }

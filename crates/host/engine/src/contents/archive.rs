@@ -5,7 +5,6 @@ use super::extract::Extraction;
 use super::pack::{Member, Tar};
 use super::view::Scope;
 use super::walk::{Node, Walk, is_kernel_fs};
-use crate::config::MountKind;
 use crate::container::Container;
 use crate::engine::Engine;
 use crate::events::ContainerAction;
@@ -149,12 +148,10 @@ impl Engine {
         );
         let user = Some(container.record().process.user.clone());
         let user = user.filter(|user| how.for_its_user && !user.is_empty());
-        let record = container.record();
-        let mounts = record.config.mounts.iter().filter(|it| !it.read_only);
-        let uploads = Vec::from_iter(mounts.filter_map(|mount| match &mount.kind {
-            MountKind::Volume(volume) => self.0.volumes.begin_upload(&volume.name),
-            _ => None,
-        }));
+        let gates = self.pass_gates(&container).await;
+        let written = self.written_by(&container).into_iter();
+        let uploads = Vec::from_iter(written.filter_map(|it| self.0.volumes.begin_upload(&it)));
+        drop(gates);
         self.with_view(&container, Scope::WithMounts, move |view| {
             let _uploads = uploads;
             let owner = user.map(|user| view.user(&user)).transpose();
@@ -188,7 +185,8 @@ pub(super) fn tree(
 
 /// Streams a tar of a container's files, whose view is kept until the end.
 fn of_container(tar: Tar, view: View, container: Arc<Container>) -> TarStream {
-    stream(tar, format!("container {}", container.id), move || {
+    let source = format!("container {}", container.id);
+    stream(tar, source, Box::pin(std::future::pending()), move || {
         let _mounted = &view;
         match container.phase() {
             // Otherwise files would be silently missing.
@@ -201,10 +199,11 @@ fn of_container(tar: Tar, view: View, container: Arc<Container>) -> TarStream {
 }
 
 /// Streams a tar, producing the next chunk while the previous one is being sent. A chunk is sent only if `check` passes
-/// after it was read. `source` is for the log.
+/// after it was read. `aborted` closes the files even if the client has stopped reading. `source` is for the log.
 pub(super) fn stream(
     mut tar: Tar,
     source: String,
+    mut aborted: BoxFuture<'static, FilesError>,
     mut check: impl FnMut() -> io::Result<()> + Send + 'static,
 ) -> TarStream {
     let (pieces, queue) = mpsc::channel(1);
@@ -215,20 +214,25 @@ pub(super) fn stream(
                 piece.map(|piece| (piece, tar))
             })
             .await;
-            match check().and(made.unwrap_or_else(|error| Err(error.into()))) {
+            let error = match check().and(made.unwrap_or_else(|error| Err(error.into()))) {
                 Ok((piece, rest)) => {
                     let is_last = piece.len() < PIECE;
-                    if pieces.send(Ok(piece)).await.is_err() || is_last {
-                        break;
+                    tokio::select! {
+                        sent = pieces.send(Ok(piece)) => {
+                            if sent.is_err() || is_last {
+                                break;
+                            }
+                            tar = rest;
+                            continue;
+                        }
+                        error = &mut aborted => io::Error::other(error),
                     }
-                    tar = rest;
                 }
-                Err(error) => {
-                    tracing::warn!(source, %error, "copying files failed");
-                    let _ = pieces.send(Err(error)).await;
-                    break;
-                }
-            }
+                Err(error) => error,
+            };
+            tracing::warn!(source, %error, "copying files failed");
+            let _ = pieces.send(Err(error)).await;
+            break;
         }
         // Unmounting a view blocks.
         isolation::plain::spawn_blocking(move || drop((check, pieces)));

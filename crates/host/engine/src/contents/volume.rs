@@ -8,7 +8,7 @@ use super::walk::Node;
 use super::{FilesError, TarStream, blocking};
 use crate::engine::Engine;
 use crate::files;
-use crate::volumes::{self, Volume};
+use crate::volumes::Volume;
 use futures_util::future::BoxFuture;
 use rustix::io::Errno;
 use sandbox::Owners;
@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::sync::broadcast::error::TryRecvError;
 
 /// Name prefixes of the extended attributes in a volume's archive. An engine in a container keeps the state of its
@@ -51,38 +52,28 @@ impl Drop for Staging {
 }
 
 impl Engine {
-    /// A tar of a volume, whose root is `./`. Unless `live` is set, no container may write to it from start to end.
+    /// A tar of a volume, whose root is `./`. If it has running writers, that is of a snapshot as their labels describe
+    /// it, with `max_pause` if given. Otherwise no writer may start before the end. `live` ignores all writers.
     ///
     /// # Errors
-    /// When the volume is missing, is backed by a device, or is being written.
+    /// When the volume is missing or is backed by a device, `cp` writes to it, or the snapshot fails.
     pub fn export_volume<'a>(
         &'a self,
         name: &'a str,
         live: bool,
+        max_pause: Option<Duration>,
     ) -> BoxFuture<'a, Result<TarStream, FilesError>> {
         Box::pin(async move {
             let mut events = self.volume_events();
             let volume = self.volume(name)?.volume;
             refuse_device(&volume)?;
-            let writers = self.running_with(name, true);
-            if !live && !writers.is_empty() {
-                return Err(FilesError::Conflict(format!(
-                    "volume {name} is being written by {}, so the archive would be no consistent backup: stop the writer first, or use --live",
-                    writers.join(", ")
-                )));
+            if !live && self.is_written(name) {
+                return self.export_snapshot(name, max_pause).await;
             }
             if !live {
                 self.0.volumes.check_no_upload(name)?;
             }
-            let tar = blocking(move || {
-                let root = Node::of_host(&volume.mountpoint).map_err(|error| {
-                    io::Error::other(format!(
-                        "cannot read {}: {error}",
-                        volume.mountpoint.display()
-                    ))
-                })?;
-                Ok(Tar::new(tree(b".", root)?, Owners::default(), &VOLUME_ATTRIBUTES).exact())
-            });
+            let tar = blocking(move || pack(&volume.mountpoint));
             let (source, name) = (format!("volume {name}"), name.to_owned());
             let check = move || loop {
                 let event = match events.try_recv() {
@@ -107,8 +98,36 @@ impl Engine {
                     ));
                 }
             };
-            Ok(stream(tar.await?, source, check))
+            Ok(stream(
+                tar.await?,
+                source,
+                Box::pin(std::future::pending()),
+                check,
+            ))
         })
+    }
+
+    /// Whether a writer is running, or has mounted the volume in order to start.
+    fn is_written(&self, name: &str) -> bool {
+        let ids = self.0.volumes.mounted_for(name);
+        let mut mounted = ids.iter().filter_map(|id| self.0.get(id));
+        mounted.any(|it| self.written_by(&it).contains(name))
+            || !self.writers_of(&[name.to_owned()]).is_empty()
+    }
+
+    async fn export_snapshot(
+        &self,
+        name: &str,
+        max_pause: Option<Duration>,
+    ) -> Result<TarStream, FilesError> {
+        let mut options = self.labeled_options(name)?;
+        options.max_pause = max_pause.unwrap_or(options.max_pause);
+        let prepared = self.prepare_snapshot(vec![name.to_owned()], options, Default::default());
+        let snapshot = prepared.await?.take().await?;
+        let (directory, aborted) = (snapshot.directory(name), snapshot.aborted());
+        let tar = blocking(move || pack(&directory)).await?;
+        let check = move || snapshot.check().map_err(io::Error::other);
+        Ok(stream(tar, format!("volume {name}"), aborted, check))
     }
 
     /// Creates a volume from a tar, compressed or not, or replaces its content in one step.
@@ -130,7 +149,7 @@ impl Engine {
             let admitted = engine.0.volumes.check_replaceable(
                 &volume,
                 force,
-                &engine.running_with(&volume, false),
+                &engine.running_with(&volume),
             )?;
             let staging = Staging(engine.clone(), engine.0.paths.begin_import()?);
             engine.0.paths.check_beside_volumes(&staging.1)?;
@@ -152,26 +171,22 @@ impl Engine {
         .await
     }
 
-    /// The names of the running containers that mount a volume, or only of those that may write to it.
-    fn running_with(&self, name: &str, only_writers: bool) -> Vec<String> {
+    /// The names of the running containers that mount a volume.
+    fn running_with(&self, name: &str) -> Vec<String> {
         let ids = self.0.volumes.mounted_for(name).into_iter();
         let records = ids.filter_map(|id| Some(self.0.find(&id).ok()?.record()));
-        let mut names = Vec::new();
-        for record in records {
-            let mounts = &record.config.mounts;
-            let is_writable =
-                |target: &Path| mounts.iter().any(|m| m.target == target && !m.read_only);
-            let writes = volumes::of(&record.config)
-                .any(|(target, mount)| mount.name == name && is_writable(target));
-            if writes || !only_writers {
-                names.push(record.config.name.clone());
-            }
-        }
-        names
+        records.map(|record| record.config.name.clone()).collect()
     }
 }
 
-fn refuse_device(volume: &Volume) -> Result<(), FilesError> {
+fn pack(directory: &Path) -> Result<Tar, FilesError> {
+    let root = Node::of_host(directory).map_err(|error| {
+        io::Error::other(format!("cannot read {}: {error}", directory.display()))
+    })?;
+    Ok(Tar::new(tree(b".", root)?, Owners::default(), &VOLUME_ATTRIBUTES).exact())
+}
+
+pub(crate) fn refuse_device(volume: &Volume) -> Result<(), FilesError> {
     match volume.options.is_empty() {
         true => Ok(()),
         false => Err(FilesError::Invalid(format!(

@@ -54,10 +54,16 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
             };
             // A paused container cannot respond, and that must not count against it.
             let mut states = container.state.subscribe();
-            let result = tokio::select! {
-                biased;
-                _ = states.wait_for(|state| state.paused) => None,
-                result = run(&engine, container, &probe) => result,
+            let mut holds = container.holds.subscribe();
+            let result = loop {
+                // Nor can one that is frozen for a snapshot, after which the probe is repeated.
+                drop(holds.wait_for(|count| *count == 0).await);
+                tokio::select! {
+                    biased;
+                    _ = states.wait_for(|state| state.paused) => break None,
+                    _ = holds.wait_for(|count| *count > 0) => {}
+                    result = run(&engine, container, &probe) => break result,
+                }
             };
             if let Some(result) = result {
                 record_result(&engine, container, number, &probe, result);

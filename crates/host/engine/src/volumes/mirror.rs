@@ -1,4 +1,4 @@
-//! Copies a changing directory tree to another host, in passes over one stream.
+//! Copies a changing directory tree to another host or into a snapshot, in passes over one stream.
 //!
 //! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous
 //! pass. Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after
@@ -11,6 +11,7 @@
 //! A move skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
 //! time, so that a later write through a mapping sets another. Every other file is hashed again.
 
+mod clone;
 mod frame;
 mod metadata;
 mod receive;
@@ -19,16 +20,22 @@ mod stack;
 #[cfg(test)]
 mod tests;
 
+pub(super) use clone::{Cloner, can_clone};
 pub(super) use frame::Frame;
 pub(super) use receive::Receiver;
 pub(super) use send::{Sender, measure, settle};
 pub(super) use stack::identity;
 
 use ring::digest::{Context, SHA256};
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// The bytes that are compared and sent as one. Smaller blocks need more memory, larger ones a longer last pass.
 const BLOCK: u64 = 64 << 10;
+/// The most passes before the last one. A volume that changes faster than it is copied never converges.
+const MAX_PASSES: usize = 5;
+/// After a pass with fewer bytes, another one would not noticeably shorten the last.
+const FEW_BYTES: u64 = 4 << 20;
 
 /// The first half of a SHA-256.
 type Hash = [u8; 16];
@@ -46,6 +53,19 @@ pub struct Transfer {
     pub steps: AtomicU64,
     /// Once this is set, the copy is not sealed.
     pub is_canceled: AtomicBool,
+}
+
+/// Repeats a pass, which returns the bytes that it has copied, while that makes the remaining difference smaller.
+pub(super) fn converge(mut pass: impl FnMut() -> io::Result<u64>) -> io::Result<()> {
+    let mut previous = u64::MAX;
+    for _ in 0..MAX_PASSES {
+        let bytes = pass()?;
+        if bytes < FEW_BYTES || bytes > previous / 4 * 3 {
+            break;
+        }
+        previous = bytes;
+    }
+    Ok(())
 }
 
 fn shorten(context: Context) -> Hash {

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, TryLockError};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{RwLock, broadcast, watch};
 
 /// The format version of `volume.json`. A volume with another version is left untouched.
 const FORMAT: u32 = 1;
@@ -60,6 +60,8 @@ pub(crate) struct Entry {
     mounted_for: Mutex<BTreeSet<String>>,
     /// Has a clone for each `cp` that may write to it. That needs no running container, and outlasts one.
     uploads: Arc<()>,
+    /// Shared while a writer starts or a `cp` begins, and exclusive during the last pass of a snapshot.
+    gate: Arc<RwLock<()>>,
 }
 
 #[derive(Default)]
@@ -99,6 +101,9 @@ impl Store {
         subpath::clear(&paths.mounts())?;
         paths.discard_import(None);
         store.discard_partials();
+        if paths.snapshots().exists() {
+            store.discard_partial(&paths.snapshots());
+        }
         let mut index = Index {
             users,
             ..Index::default()
@@ -479,6 +484,25 @@ impl Store {
         index.entries.get(name).map(|it| Arc::clone(&it.uploads))
     }
 
+    /// See [`Entry::gate`].
+    pub(super) fn gate(&self, name: &str) -> Result<Arc<RwLock<()>>, VolumeError> {
+        let gate = lock(&self.index)
+            .entries
+            .get(name)
+            .map(|it| Arc::clone(&it.gate));
+        gate.ok_or_else(|| VolumeError::NotFound(name.into()))
+    }
+
+    /// Fails while a volume has only a part of the files that it gets from an image.
+    pub(super) fn check_filled(&self, name: &str) -> io::Result<()> {
+        match self.directory(name)?.join(FILLING).try_exists()? {
+            true => Err(io::Error::other(
+                "it has only a part of its image's files: start its container first",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Registers a running container that an earlier daemon started.
     pub(crate) fn adopt(&self, names: impl Iterator<Item = String>, container: &str) {
         for name in names {
@@ -520,6 +544,7 @@ impl Entry {
             busy: Mutex::default(),
             mounted_for: Mutex::default(),
             uploads: Arc::default(),
+            gate: Arc::default(),
         }
     }
 

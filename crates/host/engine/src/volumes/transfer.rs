@@ -18,14 +18,10 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The requests for a pass while the volume is in use, and for the last one.
 const PASS: u8 = 1;
 const LAST_PASS: u8 = 2;
-/// The most passes before the last one. A volume that changes faster than it is copied never converges.
-const MAX_PASSES: usize = 5;
-/// After a pass with fewer bytes, another one would not noticeably shorten the last.
-const FEW_BYTES: u64 = 4 << 20;
 /// The bytes that are buffered on each side, so that small files share a system call.
-const BUFFER: usize = 64 << 10;
+pub(super) const BUFFER: usize = 64 << 10;
 /// The directory beside a partial copy for [`Receiver::new`].
-const INODES: &str = "inodes";
+pub(super) const INODES: &str = "inodes";
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -188,16 +184,11 @@ impl IncomingVolume {
     /// # Errors
     /// When either side fails.
     pub fn copy(mut self) -> io::Result<IncomingVolume> {
-        let mut previous = u64::MAX;
-        for _ in 0..MAX_PASSES {
+        mirror::converge(|| {
             let before = self.transfer.bytes.load(Relaxed);
             self.pass(PASS).map_err(explain)?;
-            let bytes = self.transfer.bytes.load(Relaxed) - before;
-            if bytes < FEW_BYTES || bytes > previous / 4 * 3 {
-                break;
-            }
-            previous = bytes;
-        }
+            Ok(self.transfer.bytes.load(Relaxed) - before)
+        })?;
         Ok(self)
     }
 

@@ -11,6 +11,7 @@ mod options;
 mod records;
 mod restart;
 mod runs;
+mod snapshots;
 mod support;
 mod volume_archives;
 mod volumes;

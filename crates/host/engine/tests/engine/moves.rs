@@ -238,7 +238,7 @@ async fn an_upload_into_a_stopped_container_counts_as_a_writer() {
         let import = engine.import_volume("data", VolumeImport::default(), io::empty());
         for refused in [
             refusal(engine.prepare_leaving("data", true)),
-            refusal(engine.export_volume("data", false).await),
+            refusal(engine.export_volume("data", false, None).await),
             refusal(import.await),
         ] {
             assert!(refused.contains("'cp' is writing"), "{refused}");

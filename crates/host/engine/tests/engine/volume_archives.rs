@@ -69,7 +69,8 @@ async fn import(
 }
 
 async fn export(host: &Host, live: bool) -> Result<TarStream, FilesError> {
-    host.engine().export_volume("data", live).await
+    let max_pause = Some(std::time::Duration::from_secs(300));
+    host.engine().export_volume("data", live, max_pause).await
 }
 
 /// A tar with the file `file`.
@@ -293,7 +294,7 @@ async fn an_import_fails_if_its_volume_moves_away_meanwhile() {
 }
 
 #[tokio::test]
-async fn running_containers_prevent_an_import_and_writers_an_export() {
+async fn running_containers_prevent_an_import_and_a_new_writer_breaks_an_export() {
     let host = Host::new().await;
     let large = shell(
         &host.path("large"),
@@ -315,18 +316,10 @@ async fn running_containers_prevent_an_import_and_writers_an_export() {
         broken.to_string().contains("started during the export"),
         "{broken}"
     );
-    let refusal = export(&host, false).await.map(drop).unwrap_err();
-    assert!(
-        refusal.to_string().contains("written by writer,"),
-        "{refusal}"
-    );
-    let live: Vec<u8> = export(&host, true)
-        .await
-        .unwrap()
-        .try_concat()
-        .await
-        .unwrap();
-    assert!(live.len() > 8 << 20);
+    for live in [false, true] {
+        let tar = export(&host, live).await.unwrap().try_concat().await;
+        assert!(tar.unwrap().len() > 8 << 20);
+    }
 
     // Stopped containers do not count: those of a stopped service stay.
     for name in ["reader", "writer"] {

@@ -362,13 +362,20 @@ mod tests {
         // An old supervisor would ignore unknown fields, so the request is not sent.
         let exec = link.start_exec("a", ExecSpec::default()).await;
         assert!(matches!(exec, Err(ExecError::InvalidSpec(_))), "{exec:?}");
+        // It would close the connection at an unknown request.
+        let (link, _events) = check(r#"{"Hello":{"protocol":1,"newest":5,"pid":7}}"#)
+            .await
+            .unwrap();
+        let older = crate::Supervisor::of(link, Vec::new(), Default::default());
+        let refused = older.hold_of(&["a".into()], Duration::MAX).unwrap_err();
+        assert!(!older.can_hold("a") && refused.to_string().contains("restart it"));
         let later = r#"{"Hello":{"protocol":2,"newest":9,"pid":7,"level":9,"more":[]}}"#;
         let (link, _events) = check(later).await.unwrap();
         assert_eq!(link.hello.protocol, NEWEST_PROTOCOL);
         let too_late = r#"{"Hello":{"protocol":8,"newest":9,"pid":7}}"#;
         let refused = check(too_late).await.unwrap_err();
         assert!(
-            refused.contains("it supports versions 8 to 9, this daemon 1 to 5"),
+            refused.contains("it supports versions 8 to 9, this daemon 1 to 6"),
             "{refused}"
         );
     }

@@ -9,7 +9,7 @@ use crate::protocol::{Reply, Request};
 /// How long processes may take to freeze. It takes microseconds, unless one is waiting for a disk or a file server.
 const FREEZE_LIMIT: Duration = Duration::from_secs(20);
 /// The interval for polling the freezer state, because cgroup v1 has no event for it.
-const FREEZE_POLL: Duration = Duration::from_millis(2);
+pub(super) const FREEZE_POLL: Duration = Duration::from_millis(2);
 
 impl Supervisor {
     /// Freezes all of a container's processes and returns once they are frozen. The stop signal, SIGKILL and

@@ -18,6 +18,7 @@ mod connect;
 mod error;
 mod exec;
 mod freezing;
+mod holding;
 mod keeping;
 mod link;
 mod sessions;
@@ -33,6 +34,7 @@ pub use attach::{Attachment, Input, Output};
 pub use connect::SupervisorConfig;
 pub use error::{ClientError, ConnectError, ExecError, StartError};
 pub use exec::ExecHandle;
+pub use holding::Hold;
 
 use link::{Events, Link};
 
@@ -245,8 +247,12 @@ impl Supervisor {
 
     /// The link for requests that older supervisors do not support. They would close the connection.
     fn modern_link_of(&self, id: &str) -> Result<&Link, ClientError> {
+        self.link_since(STREAMS_PROTOCOL, id)
+    }
+
+    fn link_since(&self, protocol: u32, id: &str) -> Result<&Link, ClientError> {
         let link = self.link_of(id);
-        if link.hello.protocol < STREAMS_PROTOCOL {
+        if link.hello.protocol < protocol {
             return Err(ClientError::Conflict(format!(
                 "container {id} was started by an earlier version of Starling, which cannot do this: restart it \
                  (for a service, use service update --force)"

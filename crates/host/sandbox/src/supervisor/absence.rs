@@ -12,6 +12,7 @@ use rustix::process::{Pid, PidfdFlags};
 use super::server::Server;
 use crate::cgroup::Group;
 use crate::protocol::WatchedContainer;
+use crate::state::HoldEnd;
 use crate::stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
 use crate::sys;
 
@@ -158,6 +159,7 @@ impl Server {
 
     fn stop_all_that(&mut self, concerns: impl Fn(&StopRule) -> bool, why: &'static str) {
         let now = Instant::now();
+        self.end_holds(HoldEnd::Stopped, |_| true);
         for (number, container) in &mut self.containers {
             let Some(live) = &mut container.live else {
                 continue;

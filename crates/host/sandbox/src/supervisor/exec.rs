@@ -73,7 +73,7 @@ impl Server {
             return self.reply(queued.requester, Err(refusal));
         }
         // Sessions bypass the queue: with no timeout, a few stuck on a dead mount would delay all health checks.
-        if queued.session.is_some() {
+        if queued.session.is_some() && !self.awaits_hold(&queued) {
             return self.begin_exec(queued);
         }
         self.exec_queue.push_back(queued);
@@ -81,11 +81,22 @@ impl Server {
 
     pub(super) fn start_queued_execs(&mut self) {
         while self.exec_turns.wait(Instant::now()).is_zero() {
-            let Some(queued) = self.exec_queue.pop_front() else {
+            let next = self.next_exec();
+            let Some(queued) = next.and_then(|index| self.exec_queue.remove(index)) else {
                 return;
             };
             self.begin_exec(queued);
         }
+    }
+
+    /// The position in the queue of the first exec that may start.
+    pub(super) fn next_exec(&self) -> Option<usize> {
+        self.exec_queue.iter().position(|it| !self.awaits_hold(it))
+    }
+
+    fn awaits_hold(&self, queued: &QueuedExec) -> bool {
+        let container = self.by_id.get(&queued.id);
+        container.is_some_and(|number| self.is_held(*number))
     }
 
     fn begin_exec(&mut self, queued: QueuedExec) {

@@ -30,6 +30,7 @@ impl Server {
         if frozen && self.is_being_joined(number) {
             return Ok(Reply::NotYet);
         }
+        let is_held = self.is_held(number);
         let container = self.containers.get_mut(&number);
         let Some(container) = container.filter(|c| c.state.status == Status::Running) else {
             return Err(Refusal::not_running(id));
@@ -37,6 +38,8 @@ impl Server {
         let layout = &self.launcher.host.layout;
         let refused = |error: CgroupError| Refusal::new(RefusalKind::Conflict, error.to_string());
         if !frozen {
+            // The end of the hold thaws it.
+            container.state.frozen &= !is_held;
             container.thaw(layout).map_err(refused)?;
             return Ok(Reply::Done);
         }

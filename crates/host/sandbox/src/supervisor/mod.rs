@@ -4,6 +4,7 @@
 //! startup    startup   new session and name, sealed executable, lock, orphans, socket
 //! loop       server    epoll (poller): clients (connection) and their requests
 //! containers lifecycle starting, reaping; freezing; turns: limits concurrent starts
+//!            holding   freezing with a deadline, for snapshots
 //!            launch    validation, cgroup, pipes, clone; the child sets itself up (crate::container)
 //!            container in-memory state: the validated spec, the setup report
 //! execs      exec      processes in running containers; sessions: those that outlive a daemon
@@ -13,8 +14,8 @@
 //! ```
 //!
 //! It sleeps in epoll without a timeout, with three exceptions: every few milliseconds while a cgroup cannot be removed
-//! yet, at a deadline in `absence` or `turns`, and once a second while it has neither a container nor a daemon.
-//! Everything that may block for long runs in the child.
+//! yet, at a deadline in `absence`, `holding` or `turns`, and once a second while it has neither a container nor a
+//! daemon. Everything that may block for long runs in the child.
 
 mod absence;
 mod attaching;
@@ -22,6 +23,7 @@ mod connection;
 mod container;
 mod exec;
 mod freezing;
+mod holding;
 mod idle;
 mod keeping;
 mod launch;

@@ -15,6 +15,7 @@ use super::attaching::AllStreams;
 use super::connection::Connection;
 use super::container::{Container, Requester};
 use super::exec::{Exec, QueuedExec};
+use super::holding::Hold;
 use super::idle::{Idle, Verdict};
 use super::keeping::{AcceptMode, Kept};
 use super::launch::Launcher;
@@ -70,6 +71,7 @@ pub(super) struct Server {
     /// The cgroups that could not be removed yet, with the number of attempts.
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
+    pub(super) holds: Vec<Hold>,
     idle: Idle,
     pub(super) kept: Kept,
     /// This process's executable.
@@ -119,6 +121,7 @@ impl Server {
             streams: AllStreams::default(),
             removals: Vec::new(),
             absence: Absence::default(),
+            holds: Vec::new(),
             idle,
             kept: Kept::new(),
             program: FileIdentity::of(Path::new("/proc/self/exe")).ok(),
@@ -143,9 +146,11 @@ impl Server {
             let removal = (!self.removals.is_empty()).then_some(REMOVAL_PAUSE);
             let now = Instant::now();
             let pauses = [
-                (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
-                (!self.exec_queue.is_empty()).then(|| self.exec_turns.wait(now)),
+                // These two may end holds, for which execs wait.
+                self.check_holds(now),
                 self.check_absence(),
+                (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
+                self.next_exec().map(|_| self.exec_turns.wait(now)),
                 self.idle_pause(),
                 self.streams.pause(),
                 removal,
@@ -282,6 +287,7 @@ impl Server {
         self.queue
             .retain(|queued| queued.requester.connection != number);
         self.leave_execs(number);
+        self.leave_holds(number);
         self.answer_waiting_callers();
     }
 
@@ -344,6 +350,12 @@ impl Server {
             Request::Acknowledge { id, run } => self.acknowledge(&id, run),
             Request::Freeze { id } => self.set_frozen(&id, true),
             Request::Thaw { id } => self.set_frozen(&id, false),
+            Request::Hold {
+                hold,
+                ids,
+                limit_ms,
+            } => self.hold((connection, hold), &ids, Duration::from_millis(limit_ms)),
+            Request::Release { hold } => self.release_hold((connection, hold)),
             Request::Shutdown => self.shutdown(requester),
             Request::Exec { id, exec, session } => {
                 return self.queue_exec(QueuedExec {
@@ -444,6 +456,7 @@ impl Server {
         let sent = sys::check(unsafe { libc::kill(container.state.pid, signal) });
         if ends {
             container.thaw_for_stop(&self.launcher.host.layout);
+            self.interrupt_holds(number);
         }
         match sent {
             Ok(_) => Ok(Reply::Done),

@@ -5,6 +5,7 @@ mod common;
 mod confinement;
 mod exec;
 mod files;
+mod holds;
 mod isolation;
 mod left_behind;
 mod lifecycle;

@@ -16,7 +16,7 @@ const STANDBY_LABEL: &str = "starling.standby";
 /// The values of `every`. Each backup pauses the writers and takes several log entries; a year guards against typos.
 const EVERY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(366 * 86_400);
 /// The values of `max-pause`. Beyond some minutes, clients have given up, and `mode=stop` does less harm.
-const MAX_PAUSE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(300);
+pub const MAX_PAUSE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(300);
 /// The most backups that one rule keeps. Each run lists all of them.
 const MAX_KEPT: u32 = 100_000;
 /// The maximum bytes of a list of options. All options together need under 200.

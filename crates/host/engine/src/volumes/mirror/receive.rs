@@ -56,7 +56,7 @@ impl<R: Read> Input<'_, R> {
     }
 }
 
-fn inode_name(key: &Hash) -> Vec<u8> {
+pub(super) fn inode_name(key: &Hash) -> Vec<u8> {
     format!("{:x}", u128::from_be_bytes(*key)).into_bytes()
 }
 
@@ -76,12 +76,15 @@ fn replace(directory: &File, name: &[u8], make: impl Fn() -> Result<(), Errno>) 
     Ok(make()?)
 }
 
-fn open(directory: &File, name: &[u8]) -> io::Result<File> {
+pub(super) fn open(directory: &File, name: &[u8]) -> io::Result<File> {
     stack::open(directory, name)?.ok_or_else(invalid)
 }
 
 /// Removes the entries that the sender has passed over to reach `name`, or all that are left. Returns the directory.
-fn advance<'a>(level: &'a mut Level<Metadata>, name: Option<&[u8]>) -> io::Result<&'a File> {
+pub(super) fn advance<'a>(
+    level: &'a mut Level<Metadata>,
+    name: Option<&[u8]>,
+) -> io::Result<&'a File> {
     let directory = level.directory.as_ref().ok_or_else(invalid)?;
     let is_reached = |it: &mut Vec<u8>| name.is_none_or(|name| it[..] <= *name);
     while let Some(reached) = level.left.pop_if(is_reached) {
@@ -150,15 +153,7 @@ impl Receiver {
         let level = stack.top().ok_or_else(invalid)?;
         match frame {
             Frame::Enter { name, metadata } => {
-                let parent = advance(level, Some(&name))?;
-                let directory = match stack::open(parent, &name)? {
-                    Some(found) if found.metadata()?.is_dir() => found,
-                    _ => {
-                        let make = || rustix::fs::mkdirat(parent, &name[..], Mode::RWXU);
-                        replace(parent, &name, make)?;
-                        open(parent, &name)?
-                    }
-                };
+                let directory = enter(advance(level, Some(&name))?, &name)?;
                 stack.push(&name, directory, metadata)
             }
             Frame::Leave => {
@@ -185,26 +180,51 @@ impl Receiver {
                 };
                 self.files.insert(key, held);
                 match is_inode {
-                    true => self.link(&key, parent, &name),
+                    true => link(&self.inodes, &key, parent, &name),
                     false => Ok(()),
                 }
             }
-            Frame::Link { name, key } => self.link(&key, advance(level, Some(&name))?, &name),
+            Frame::Link { name, key } => {
+                link(&self.inodes, &key, advance(level, Some(&name))?, &name)
+            }
             _ => Err(invalid()),
         }
     }
+}
 
-    fn link(&self, key: &Hash, parent: &File, name: &[u8]) -> io::Result<()> {
-        let inode = inode_name(key);
-        let wanted = identity(&open(&self.inodes, &inode)?.metadata()?);
-        if let Some(found) = stack::open(parent, name)?
-            && identity(&found.metadata()?) == wanted
-        {
-            return Ok(());
+/// Opens a subdirectory, which is created in place of anything else of its name.
+pub(super) fn enter(parent: &File, name: &[u8]) -> io::Result<File> {
+    match stack::open(parent, name)? {
+        Some(found) if found.metadata()?.is_dir() => Ok(found),
+        _ => {
+            replace(parent, name, || {
+                rustix::fs::mkdirat(parent, name, Mode::RWXU)
+            })?;
+            open(parent, name)
         }
-        let make = || rustix::fs::linkat(&self.inodes, &inode[..], parent, name, AtFlags::empty());
-        replace(parent, name, make)
     }
+}
+
+/// Creates an empty file of any other kind, in place of whatever has its name.
+pub(super) fn create(directory: &File, name: &[u8], metadata: &Metadata) -> io::Result<()> {
+    replace(directory, name, || match metadata.kind() {
+        FileType::Symlink => rustix::fs::symlinkat(&metadata.link[..], directory, name),
+        FileType::Directory | FileType::Unknown => Err(Errno::INVAL),
+        kind => rustix::fs::mknodat(directory, name, kind, Mode::empty(), metadata.device),
+    })
+}
+
+/// Gives a file in `inodes` a name.
+pub(super) fn link(inodes: &File, key: &Hash, parent: &File, name: &[u8]) -> io::Result<()> {
+    let inode = inode_name(key);
+    let wanted = identity(&open(inodes, &inode)?.metadata()?);
+    if let Some(found) = stack::open(parent, name)?
+        && identity(&found.metadata()?) == wanted
+    {
+        return Ok(());
+    }
+    let make = || rustix::fs::linkat(inodes, &inode[..], parent, name, AtFlags::empty());
+    replace(parent, name, make)
 }
 
 /// Creates a file, or updates the one that has the blocks `old`.
@@ -216,11 +236,7 @@ fn update(
     input: &mut Input<'_, impl Read>,
 ) -> io::Result<Blocks> {
     if old.is_none() {
-        replace(directory, name, || match metadata.kind() {
-            FileType::Symlink => rustix::fs::symlinkat(&metadata.link[..], directory, name),
-            FileType::Directory | FileType::Unknown => Err(Errno::INVAL),
-            kind => rustix::fs::mknodat(directory, name, kind, Mode::empty(), metadata.device),
-        })?;
+        create(directory, name, metadata)?;
     }
     let (file, mut blocks) = (open(directory, name)?, old.unwrap_or_default());
     let stat = file.metadata()?;

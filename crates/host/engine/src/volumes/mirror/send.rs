@@ -39,12 +39,12 @@ pub(crate) struct Sender {
 }
 
 /// An entry of a directory.
-struct Found<'a> {
-    name: &'a [u8],
+pub(super) struct Found<'a> {
+    pub(super) name: &'a [u8],
     /// The hash of its path.
-    path: Hash,
-    file: &'a File,
-    stat: &'a std::fs::Metadata,
+    pub(super) path: Hash,
+    pub(super) file: &'a File,
+    pub(super) stat: &'a std::fs::Metadata,
 }
 
 fn changed() -> io::Error {
@@ -53,15 +53,26 @@ fn changed() -> io::Error {
     )
 }
 
-fn stamp(stat: &std::fs::Metadata) -> u64 {
+pub(super) fn stamp(stat: &std::fs::Metadata) -> u64 {
     let facts = (identity(stat), stat.ctime(), stat.ctime_nsec(), stat.len());
     BuildHasherDefault::<DefaultHasher>::new().hash_one(facts) | 1
+}
+
+pub(super) fn has_reliable_times(root: &File) -> io::Result<bool> {
+    Ok(RELIABLE_TIMES.contains(&(rustix::fs::fstatfs(root)?.f_type as u32)))
+}
+
+/// Whether a file last changed before the result of [`settle`].
+pub(super) fn is_settled(stat: &std::fs::Metadata, settled: Option<SystemTime>) -> bool {
+    let settled = settled.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let settled = settled.map(|it| (it.as_secs().cast_signed(), i64::from(it.subsec_nanos())));
+    Some((stat.ctime(), stat.ctime_nsec())) < settled
 }
 
 /// Returns a time such that a file that last changed before it cannot change again without a new change time. Writes to
 /// a mapped page set no time while the page is dirty, so this writes all pages back.
 pub(crate) fn settle(root: &File) -> io::Result<Option<SystemTime>> {
-    if !RELIABLE_TIMES.contains(&(rustix::fs::fstatfs(root)?.f_type as u32)) {
+    if !has_reliable_times(root)? {
         return Ok(None);
     }
     let before = SystemTime::now().checked_sub(GRANULARITY);
@@ -81,9 +92,9 @@ pub(crate) fn measure(root: &File) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Visits the root and all below it, and `None` at the end of each directory. Entries that vanish are skipped, unless
-/// the tree should be still.
-fn walk(
+/// Visits the root and all below it, and `None` at the end of each directory. Entries that vanish are skipped. If the
+/// tree should be still, they are an error, and so is one that changes during its visit.
+pub(super) fn walk(
     root: &File,
     is_still: bool,
     mut visit: impl FnMut(Option<Found<'_>>) -> io::Result<()>,
@@ -103,6 +114,9 @@ fn walk(
                 file: &file,
                 stat: &stat,
             }))?;
+            if is_still && stamp(&file.metadata()?) != stamp(&stat) {
+                return Err(changed());
+            }
             match stat.is_dir() {
                 true => stack.push(&name, file, path),
                 false => Ok(()),
@@ -134,18 +148,11 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         self.pass += 1;
-        let settled = settled.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let settled = settled.map(|it| (it.as_secs().cast_signed(), i64::from(it.subsec_nanos())));
         walk(root, is_last, |found| {
             let Some(found) = found else {
                 return Frame::Leave.write(out);
             };
-            let is_settled = Some((found.stat.ctime(), found.stat.ctime_nsec())) < settled;
-            self.entry(&found, is_settled, out)?;
-            match is_last && stamp(&found.file.metadata()?) != stamp(found.stat) {
-                true => Err(changed()),
-                false => Ok(()),
-            }
+            self.entry(&found, is_settled(found.stat, settled), out)
         })?;
         self.files.retain(|_, sent| sent.pass == self.pass);
         out.flush()

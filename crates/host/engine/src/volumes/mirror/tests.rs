@@ -410,3 +410,25 @@ fn no_stream_reaches_outside_the_copy() {
         assert_eq!(describe(&pair.path("outside")), before, "{frames:?}");
     }
 }
+
+#[test]
+fn only_the_last_pass_clones_busy_files_and_only_those() {
+    let pair = Pair::new();
+    let open = |name| File::open(pair.path(name)).unwrap();
+    let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
+    let text = |name| fs::read_to_string(pair.path("target/copy").join(name)).ok();
+    fs::write(pair.path("source/idle"), "x").unwrap();
+    let settled = Some(past_tick());
+    fs::write(pair.path("source/busy"), "x").unwrap();
+    cloner.fill = |_, to| to.write_all_at(b"first", 0);
+    cloner
+        .pass(&open("source"), settled, false, &|| Ok(()))
+        .unwrap();
+    assert_eq!(text("busy"), None);
+    cloner.fill = |_, to| to.write_all_at(b"last", 0);
+    cloner
+        .pass(&open("source"), None, true, &|| Ok(()))
+        .unwrap();
+    assert_eq!(text("idle").unwrap(), "first");
+    assert_eq!(text("busy").unwrap(), "last");
+}

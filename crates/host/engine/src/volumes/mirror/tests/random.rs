@@ -129,3 +129,30 @@ fn the_copy_equals_a_tree_that_changed_between_and_during_passes() {
     }
     assert!(bytes > SEEDS * 10 * BLOCK, "{bytes}");
 }
+
+#[test]
+fn a_clone_equals_a_tree_that_changed_between_and_during_passes() {
+    for seed in 0..SEEDS {
+        println!("seed {seed}");
+        let (pair, random) = (Pair::new(), std::cell::RefCell::new(Random(seed)));
+        let open = |name| File::open(pair.path(name)).unwrap();
+        let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
+        // Few test machines have reflinks; `scripts/try-snapshots` uses real ones.
+        cloner.fill = |mut from, mut to| io::copy(&mut from, &mut to).map(drop);
+        let change = |count| {
+            (0..count).for_each(|_| drop(random.borrow_mut().change(&pair.path("source"))));
+            Ok(())
+        };
+        for round in 0..3 {
+            change(if round == 0 { 150 } else { 30 }).unwrap();
+            let settled = Some(past_tick());
+            cloner
+                .pass(&open("source"), settled, false, &|| change(1))
+                .unwrap();
+        }
+        cloner
+            .pass(&open("source"), None, true, &|| Ok(()))
+            .unwrap();
+        pair.assert_equal();
+    }
+}

@@ -1,0 +1,265 @@
+//! Snapshots: copies of volumes on this host that have one point in time.
+//!
+//! ```text
+//! <data root>/snapshots/<random>/<volume>/_data   only root can reach it; the next daemon deletes it
+//! ```
+//! A first copy is made while the writers run. They are then frozen or stopped, and starts and `cp` wait, during a last
+//! pass. Of frozen writers, a snapshot has what killing them all would leave. Processes of the host are not frozen, but a
+//! last pass that notices a change fails.
+
+mod area;
+mod before;
+mod copier;
+mod pauses;
+mod stopping;
+mod writers;
+
+pub(crate) use pauses::Pauses;
+
+use crate::clock;
+use crate::container::Container;
+use crate::contents::{FilesError, blocking, refuse_device};
+use crate::engine::Engine;
+use area::{Area, Owner};
+use copier::Copier;
+use futures_util::future::BoxFuture;
+use model::Timestamp;
+use model::volume_backup::SnapshotOptions;
+use sandbox::HoldEnd;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+use writers::Probes;
+
+/// A snapshot that lacks its last pass. It is deleted when dropped.
+pub struct PreparedSnapshot {
+    engine: Engine,
+    volumes: Vec<String>,
+    options: SnapshotOptions,
+    area: Owner,
+    /// Absent during a pass.
+    copiers: Vec<Copier>,
+}
+
+/// A copy of volumes at one point in time. It is deleted when dropped.
+///
+/// It is aborted if the disk becomes nearly full, and deleted a few seconds later even if it is being read. So a reader
+/// must stop at [`Snapshot::aborted`], and may use what it has read only if [`Snapshot::check`] succeeds afterwards.
+pub struct Snapshot {
+    engine: Engine,
+    area: Owner,
+    taken_at: Timestamp,
+    pause: Duration,
+}
+
+/// When the writers were still, and how long they could not run.
+type Taken = (u64, Duration);
+
+impl Engine {
+    /// Checks the space, runs `options.before` and makes the first copy. `work` rises meanwhile, and during
+    /// [`PreparedSnapshot::take`]. Dropping the future cancels it.
+    ///
+    /// # Errors
+    /// When a volume is missing or on a device, the disk has too little space, a writer cannot be frozen, or the command
+    /// fails.
+    pub fn prepare_snapshot(
+        &self,
+        mut volumes: Vec<String>,
+        options: SnapshotOptions,
+        work: Arc<AtomicU64>,
+    ) -> BoxFuture<'static, Result<PreparedSnapshot, FilesError>> {
+        let engine = self.clone();
+        // Gates are locked in this order.
+        volumes.sort_unstable();
+        volumes.dedup();
+        Box::pin(async move {
+            for name in &volumes {
+                refuse_device(&engine.volume(name)?.volume)?;
+                engine.0.volumes.check_no_upload(name)?;
+            }
+            if !options.stop {
+                engine.check_freezable(&engine.writers_of(&volumes))?;
+            }
+            let host = engine.clone();
+            let area = blocking(move || Ok(Area::create(host, work)?)).await?;
+            let (names, shared) = (volumes.clone(), area.share());
+            let open = move || names.iter().map(|it| Copier::new(&shared, it)).collect();
+            let mut prepared = PreparedSnapshot {
+                copiers: blocking(open).await?,
+                engine,
+                volumes,
+                options,
+                area,
+            };
+            prepared.on_thread(copier::check_room).await?;
+            if !prepared.options.before.is_empty() {
+                let writers = prepared.engine.writers_of(&prepared.volumes);
+                let (command, area) = (&prepared.options.before, &prepared.area);
+                before::run(&prepared.engine, &writers, command, area).await?;
+                prepared.on_thread(copier::check_room).await?;
+            }
+            prepared.on_thread(copier::first_passes).await?;
+            Ok(prepared)
+        })
+    }
+}
+
+impl PreparedSnapshot {
+    /// Freezes the running writers for the last pass. With `stop`, it stops standalone containers and starts them again,
+    /// even if the future is dropped.
+    ///
+    /// # Errors
+    /// When the writers were not still until the end, the disk is nearly full, or with `stop`, a task is running.
+    pub fn take(mut self) -> BoxFuture<'static, Result<Snapshot, FilesError>> {
+        Box::pin(async move {
+            let (at, pause) = match self.options.stop {
+                true => self.take_stopped().await?,
+                false => self.take_frozen().await?,
+            };
+            let has_reflinks = self.copiers.iter().all(Copier::has_reflinks);
+            self.on_thread(copier::finish).await?;
+            tracing::info!(
+                volumes = self.volumes.join(","),
+                reflinks = has_reflinks,
+                pause_ms = pause.as_millis(),
+                "took a snapshot"
+            );
+            Ok(Snapshot {
+                engine: self.engine,
+                area: self.area,
+                taken_at: Timestamp(at.cast_signed()),
+                pause,
+            })
+        })
+    }
+
+    async fn take_frozen(&mut self) -> Result<Taken, FilesError> {
+        self.on_thread(copier::write_back).await?;
+        let (engine, limit) = (self.engine.clone(), self.options.max_pause);
+        let _gates = engine.close_gates(&self.volumes).await?;
+        let writers = engine.writers_of(&self.volumes);
+        let ids = engine.check_freezable(&writers)?;
+        if ids.is_empty() {
+            return Ok((self.last_pass().await?, Duration::ZERO));
+        }
+        let has_reflinks = self.copiers.iter().all(Copier::has_reflinks);
+        let _probes = Probes::suspend(writers);
+        let hold = engine.0.supervisor().hold_of(&ids, limit);
+        let (hold, begun) = (hold.map_err(unfrozen)?, Instant::now());
+        if let Some(end) = hold.freeze().await.map_err(unfrozen)? {
+            return Err(pauses::never_still(end, limit));
+        }
+        let left = limit.saturating_sub(begun.elapsed());
+        let copied = tokio::time::timeout(left, self.last_pass()).await;
+        let end = hold.release().await.map_err(unfrozen)?;
+        let (pause, pauses) = (begun.elapsed(), &engine.0.pauses);
+        match (end, copied) {
+            (HoldEnd::Stopped, _) => Err(pauses::interrupted()),
+            (HoldEnd::Deadline, _) | (_, Err(_)) => {
+                Err(pauses.missed(&self.volumes, limit, has_reflinks))
+            }
+            (HoldEnd::Released, Ok(at)) => {
+                let at = at?;
+                pauses.note(&self.volumes, pause, limit, has_reflinks);
+                Ok((at, pause))
+            }
+        }
+    }
+
+    async fn take_stopped(&mut self) -> Result<Taken, FilesError> {
+        let (engine, begun) = (self.engine.clone(), Instant::now());
+        let writers = engine.writers_of(&self.volumes);
+        let has_writers = !writers.is_empty();
+        let stopped = engine.stop_for_snapshot(writers).await?;
+        // Not before the stops: they wait for starts in progress, which would wait here.
+        let gates = engine.close_gates(&self.volumes).await?;
+        if let Some(writer) = engine.writers_of(&self.volumes).first() {
+            return Err(refusal(
+                writer,
+                "was started during the snapshot: try again",
+            ));
+        }
+        let at = self.last_pass().await;
+        drop(gates);
+        stopped.start_again().await;
+        let at = at?;
+        engine.0.pauses.forget(&self.volumes);
+        Ok((
+            at,
+            if has_writers {
+                begun.elapsed()
+            } else {
+                Duration::ZERO
+            },
+        ))
+    }
+
+    /// Returns the snapshot's point in time.
+    async fn last_pass(&mut self) -> Result<u64, FilesError> {
+        let at = clock::now();
+        self.on_thread(copier::last_pass).await.map(|()| at)
+    }
+
+    /// If the future is dropped, the work ends when the snapshot is.
+    async fn on_thread(&mut self, work: copier::Work) -> Result<(), FilesError> {
+        let (mut copiers, area) = (std::mem::take(&mut self.copiers), self.area.share());
+        let done = blocking(move || {
+            let done = work(&mut copiers, &area);
+            // An abort is the cause of any other error.
+            area.check().and(done).map(|()| copiers)
+        });
+        self.copiers = done.await?;
+        Ok(())
+    }
+}
+
+impl Snapshot {
+    /// The copy of one of its volumes.
+    pub fn directory(&self, volume: &str) -> PathBuf {
+        self.area.directory.join(volume).join(copier::CONTENT)
+    }
+
+    /// The directory of which [`Snapshot::directory`] is a copy.
+    pub fn live_directory(&self, volume: &str) -> PathBuf {
+        self.engine
+            .0
+            .paths
+            .volumes()
+            .join(volume)
+            .join(copier::CONTENT)
+    }
+
+    /// Its point in time, by this host's clock.
+    pub fn taken_at(&self) -> Timestamp {
+        self.taken_at
+    }
+
+    /// How long the writers were frozen, or standalone containers were stopped.
+    pub fn pause(&self) -> Duration {
+        self.pause
+    }
+
+    /// Succeeds if the snapshot has been complete at all times until now.
+    ///
+    /// # Errors
+    /// When it was aborted.
+    pub fn check(&self) -> Result<(), FilesError> {
+        self.area.check()
+    }
+
+    /// Returns the reason once the snapshot is aborted or dropped, before any of its files is deleted.
+    pub fn aborted(&self) -> BoxFuture<'static, FilesError> {
+        self.area.aborted()
+    }
+}
+
+fn unfrozen(error: sandbox::ClientError) -> FilesError {
+    io::Error::other(format!("cannot freeze the volume's writers: {error}")).into()
+}
+
+fn refusal(writer: &Container, why: &str) -> FilesError {
+    let name = &writer.record().config.name;
+    FilesError::Conflict(format!("container {name} writes to the volume, and {why}"))
+}

@@ -1,0 +1,96 @@
+//! The command that runs in a writer before a snapshot.
+
+use super::area::Area;
+use super::refusal;
+use crate::container::Container;
+use crate::contents::FilesError;
+use crate::engine::Engine;
+use crate::record::Phase;
+use model::volume_backup::BEFORE_LABEL;
+use sandbox::spec::MAX_EXEC_OUTPUT;
+use sandbox::{ExecResult, ExecSpec};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time after which the command is killed. It suffices for the dump of a large database.
+const TIME_LIMIT: Duration = Duration::from_secs(3600);
+/// The interval at which a running command counts as work.
+const SIGN_PERIOD: Duration = Duration::from_secs(1);
+/// The bytes of its output in an error, which is stored in the swarm's state.
+const SHOWN_BYTES: usize = 400;
+
+/// Runs the command in the writer that has it as a label, or else in a task, or else in any. It is skipped if none runs,
+/// and killed if the future is dropped.
+pub(super) async fn run(
+    engine: &Engine,
+    writers: &[Arc<Container>],
+    command: &str,
+    area: &Area,
+) -> Result<(), FilesError> {
+    let running = writers.iter().filter(|it| it.phase() == Phase::Running);
+    let writer = running.max_by_key(|writer| {
+        let config = &writer.record().config;
+        let has_label = config
+            .labels
+            .get(BEFORE_LABEL)
+            .is_some_and(|it| it == command);
+        (has_label, config.managed, config.name.clone())
+    });
+    let Some(writer) = writer.filter(|it| !it.state.borrow().paused) else {
+        return Ok(());
+    };
+    let spec = ExecSpec {
+        args: vec!["/bin/sh".into(), "-c".into(), command.into()],
+        max_output: MAX_EXEC_OUTPUT,
+        ..ExecSpec::default()
+    };
+    let supervisor = engine.0.supervisor();
+    let signs = async {
+        while area.step().is_ok() {
+            tokio::time::sleep(SIGN_PERIOD).await;
+        }
+    };
+    let ran = tokio::select! {
+        ran = tokio::time::timeout(TIME_LIMIT, supervisor.exec(&writer.id, spec)) => ran,
+        () = signs => return area.check(),
+    };
+    let how = match ran {
+        Ok(Ok(result)) if result.exit_code == 0 => return Ok(()),
+        Ok(Ok(result)) => failure(&result),
+        Ok(Err(error)) => format!("cannot be run there: {error}"),
+        Err(_) => format!("was killed after {} minutes", TIME_LIMIT.as_secs() / 60),
+    };
+    Err(refusal(
+        writer,
+        &format!("the command of {BEFORE_LABEL} {how}"),
+    ))
+}
+
+fn failure(result: &ExecResult) -> String {
+    let output = result.output.trim_ascii();
+    let end = String::from_utf8_lossy(&output[output.len().saturating_sub(SHOWN_BYTES)..]);
+    let lead = match (end.is_empty(), result.truncated) {
+        (true, _) => "",
+        (false, true) => "; the first MiB of its output ends with: ",
+        (false, false) => ": ",
+    };
+    let end = end.replace(char::is_control, " ");
+    format!("exited with code {}{lead}{end}", result.exit_code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_shows_the_end_of_the_output_on_one_line() {
+        let result = ExecResult {
+            exit_code: 3,
+            output: [&[b'x'; 9000][..], b"\nno such table\n"].concat(),
+            truncated: false,
+        };
+        let text = failure(&result);
+        assert!(text.starts_with("exited with code 3: xx") && text.ends_with("x no such table"));
+        assert!(text.len() < 2 * SHOWN_BYTES);
+    }
+}

@@ -1,0 +1,179 @@
+//! The passes of a snapshot over its volumes. Everything here blocks.
+
+use super::area::{Area, size};
+use crate::contents::FilesError;
+use crate::volumes::mirror::{self, Cloner, Receiver, Sender, Transfer};
+use crate::volumes::transfer::{BUFFER, INODES};
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Read};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// The name of a volume's content, and of its copy.
+pub(super) const CONTENT: &str = "_data";
+/// The most writebacks before a freeze. Each has only the pages that became dirty during the previous one.
+const MAX_WRITEBACKS: usize = 5;
+/// After a writeback that is this short, another one would not noticeably shorten the pause.
+const SHORT_WRITEBACK: Duration = Duration::from_millis(30);
+
+/// A stage of a snapshot.
+pub(super) type Work = fn(&mut [Copier], &Area) -> Result<(), FilesError>;
+
+/// Copies one volume.
+pub(super) struct Copier {
+    name: String,
+    live: PathBuf,
+    method: Method,
+}
+
+enum Method {
+    Reflinks(Cloner),
+    Blocks(Sender, Receiver),
+}
+
+/// Calls [`Area::step`] before each read, so that a copy cannot outrun the measurements of the disk.
+struct Watched<'a>(UnixStream, &'a Area);
+
+impl Read for Watched<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.step()?;
+        self.0.read(buffer)
+    }
+}
+
+impl Copier {
+    pub(super) fn new(area: &Area, name: &str) -> Result<Copier, FilesError> {
+        let live = area.engine.volume(name)?.volume.mountpoint;
+        let make = |part| {
+            let path = area.directory.join(name).join(part);
+            disk::create_private_dir(&path).and_then(|()| File::open(path))
+        };
+        let (root, inodes) = (make(CONTENT)?, make(INODES)?);
+        let source = File::open(&live).map_err(|error| explain(name, error))?;
+        let method = match mirror::can_clone(&source, &root) {
+            true => Method::Reflinks(Cloner::new(root, inodes)),
+            false => Method::Blocks(Sender::default(), Receiver::new(root, inodes)),
+        };
+        let name = name.to_owned();
+        Ok(Copier { name, live, method })
+    }
+
+    pub(super) fn has_reflinks(&self) -> bool {
+        matches!(self.method, Method::Reflinks(_))
+    }
+
+    /// Returns the bytes that were copied.
+    fn pass(&mut self, area: &Area, is_last: bool) -> io::Result<u64> {
+        // An import may have replaced the directory since the previous pass.
+        let root = &File::open(&self.live)?;
+        let settled = if is_last { None } else { mirror::settle(root)? };
+        let transfer = Transfer::default();
+        match &mut self.method {
+            Method::Reflinks(cloner) => cloner.pass(root, settled, is_last, &|| area.step())?,
+            Method::Blocks(sender, receiver) => std::thread::scope(|scope| {
+                let (ours, theirs) = UnixStream::pair()?;
+                let send = isolation::inherit(move || {
+                    let mut out = BufWriter::with_capacity(BUFFER, theirs);
+                    sender.pass(root, settled, is_last, &mut out)
+                });
+                let sending = std::thread::Builder::new().spawn_scoped(scope, send)?;
+                let mut stream = BufReader::with_capacity(BUFFER, Watched(ours, area));
+                let received = receiver.pass(&mut stream, is_last, &transfer);
+                drop(stream);
+                let sent = sending
+                    .join()
+                    .map_err(|_| io::Error::other("internal error"))?;
+                // The side that fails first closes the socket.
+                match received {
+                    Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
+                    received => sent.and(received),
+                }
+            })?,
+        }
+        if is_last {
+            area.engine.0.volumes.check_filled(&self.name)?;
+            // A volume that is being deleted looks like a smaller one.
+            if mirror::identity(&self.live.metadata()?) != mirror::identity(&root.metadata()?) {
+                return Err(io::Error::other("it was removed or replaced meanwhile"));
+            }
+        }
+        Ok(transfer.bytes.load(Relaxed))
+    }
+}
+
+fn explain(name: &str, error: io::Error) -> io::Error {
+    io::Error::other(format!("cannot take a snapshot of volume {name}: {error}"))
+}
+
+/// Refuses a snapshot that would not leave the disk's reserve free.
+pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    let (mut copied, mut shared) = (0, 0);
+    for copier in copiers.iter() {
+        let bytes = File::open(&copier.live).and_then(|root| mirror::measure(&root));
+        let bytes = bytes.map_err(|error| explain(&copier.name, error))?;
+        *(if copier.has_reflinks() {
+            &mut shared
+        } else {
+            &mut copied
+        }) += bytes;
+    }
+    let space = area.space()?;
+    // Reflinks take space only as the volume is written. Without room for that, they would soon be aborted.
+    let needed = copied + space.reserve.min(shared);
+    if needed + space.reserve <= space.free {
+        return Ok(());
+    }
+    let hint = match copied {
+        0 => "",
+        _ => ", or keep the data root on XFS, where a snapshot is no full copy",
+    };
+    Err(FilesError::Conflict(format!(
+        "the disk has too little space for a snapshot, which needs {} and leaves {} free: free another {}{hint}",
+        size(needed),
+        size(space.reserve),
+        size(needed + space.reserve - space.free)
+    )))
+}
+
+/// Copies what can be copied while the writers run.
+pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    for copier in copiers {
+        let copied = mirror::converge(|| copier.pass(area, false));
+        copied.map_err(|error| explain(&copier.name, error))?;
+    }
+    Ok(())
+}
+
+/// A clone waits for the writeback of its file, so most of that is done before the freeze.
+pub(super) fn write_back(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    if copiers.iter().any(Copier::has_reflinks) {
+        for _ in 0..MAX_WRITEBACKS {
+            area.step()?;
+            let begun = Instant::now();
+            // An error may concern any file of the disk. If it concerns the volume, the clone reports it.
+            if rustix::fs::syncfs(&area.disk).is_err() || begun.elapsed() < SHORT_WRITEBACK {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Completes the copies while the writers are still.
+pub(super) fn last_pass(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    for copier in copiers {
+        let copied = copier.pass(area, true);
+        copied.map_err(|error| explain(&copier.name, error))?;
+    }
+    Ok(())
+}
+
+/// Removes the additional hard links, which a reader would count.
+pub(super) fn finish(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    for copier in copiers {
+        rooted::remove_tree(&area.directory.join(&copier.name).join(INODES))?;
+    }
+    Ok(())
+}

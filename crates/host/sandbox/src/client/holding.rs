@@ -1,0 +1,96 @@
+//! Freezing containers for a limited time, which the supervisor enforces.
+
+use std::time::Duration;
+
+use super::Supervisor;
+use super::error::{ClientError, unexpected};
+use super::freezing::FREEZE_POLL;
+use super::link::Link;
+use crate::protocol::{Reply, Request};
+use crate::state::HoldEnd;
+
+/// The first protocol version that supports holds.
+const HOLDS_PROTOCOL: u32 = 6;
+
+/// Containers that are frozen together. Dropping it thaws them, except those that are paused.
+#[derive(Debug)]
+pub struct Hold {
+    parts: Vec<Part>,
+    limit: Duration,
+}
+
+/// The containers of one supervisor.
+#[derive(Debug)]
+struct Part {
+    link: Link,
+    hold: u64,
+    ids: Vec<String>,
+}
+
+impl Supervisor {
+    /// Whether the container's supervisor supports holds. That of an earlier version does not.
+    pub fn can_hold(&self, id: &str) -> bool {
+        self.link_of(id).hello.protocol >= HOLDS_PROTOCOL
+    }
+
+    /// Describes a hold of at most `limit`, which begins with [`Hold::freeze`].
+    pub fn hold_of(&self, ids: &[String], limit: Duration) -> Result<Hold, ClientError> {
+        let mut parts = Vec::<Part>::new();
+        for id in ids {
+            let link = self.link_since(HOLDS_PROTOCOL, id)?;
+            let is_same = |part: &&mut Part| part.link.hello.pid == link.hello.pid;
+            match parts.iter_mut().find(is_same) {
+                Some(part) => part.ids.push(id.clone()),
+                None => parts.push(Part {
+                    link: link.clone(),
+                    hold: link.next_seq(),
+                    ids: vec![id.clone()],
+                }),
+            }
+        }
+        Ok(Hold { parts, limit })
+    }
+}
+
+impl Hold {
+    /// Returns `None` once all processes are frozen, or else why the hold ended before that.
+    pub async fn freeze(&self) -> Result<Option<HoldEnd>, ClientError> {
+        for part in &self.parts {
+            loop {
+                let request = Request::Hold {
+                    hold: part.hold,
+                    ids: part.ids.clone(),
+                    limit_ms: u64::try_from(self.limit.as_millis()).unwrap_or(u64::MAX),
+                };
+                match part.link.request(request).await? {
+                    Ok(Reply::Done) => break,
+                    Ok(Reply::NotYet) => tokio::time::sleep(FREEZE_POLL).await,
+                    Ok(Reply::HoldEnded(end)) => return Ok(Some(end)),
+                    other => return Err(unexpected(other)),
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Thaws the containers. Only [`HoldEnd::Released`] means that none has run since [`Hold::freeze`].
+    pub async fn release(mut self) -> Result<HoldEnd, ClientError> {
+        while let Some(part) = self.parts.last() {
+            let request = Request::Release { hold: part.hold };
+            match part.link.request(request).await? {
+                Ok(Reply::HoldEnded(HoldEnd::Released)) => drop(self.parts.pop()),
+                Ok(Reply::HoldEnded(end)) => return Ok(end),
+                other => return Err(unexpected(other)),
+            }
+        }
+        Ok(HoldEnd::Released)
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        for Part { link, hold, .. } in &self.parts {
+            link.send_and_forget(Request::Release { hold: *hold });
+        }
+    }
+}
