@@ -36,6 +36,11 @@ impl RequestBody {
         self.0.as_ref().is_none_or(Incoming::is_end_stream)
     }
 
+    /// Moves the body out of a request whose other parts are still needed. It must not be read again.
+    pub(crate) fn detach(&mut self) -> RequestBody {
+        RequestBody(self.0.take())
+    }
+
     fn take(mut self) -> Incoming {
         self.0
             .take()

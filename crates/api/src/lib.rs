@@ -9,7 +9,8 @@
 //! `ROUTES` and calls `peer::admit` before the request is handled, forwarded or upgraded. A client of the host's
 //! sockets may use every route. A manager's tunnel may use only routes marked `Tunnel`: those of volume archives and of
 //! the removal of a copy, those of the router's counters and log, and those of containers that belong to tasks. A
-//! forwarded request is admitted again on the node that receives it.
+//! forwarded request is admitted again on the node that receives it. The routes marked `Manager` take the key of a
+//! repository. They are open to a tunnel and closed to all clients, and a manager does not forward them.
 //!
 //! Every list, map and string of a JSON body has a limit (`api::limits`), which is checked before the body is decoded,
 //! so a new field has one too. `model::validate::size` limits a service's totals. Work on a request is at most n log n

@@ -2,7 +2,7 @@
 
 use crate::login::Login;
 use crate::router::route::{Access, Resource, Route};
-use crate::router::{Call, roles};
+use crate::router::{Call, is_for_managers, roles};
 use crate::{Api, ApiError};
 use http::StatusCode;
 use model::actor::{Actor, Grant, UserRole};
@@ -47,11 +47,17 @@ pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError
     let caller = call.peer;
     tracing::trace!(?caller, route = route.name, action = ?route.action, "admitting a request");
     if !matches!(caller, Peer::Manager { .. }) {
+        if is_for_managers(route, call.method.as_str(), &call.uri) {
+            return Err(forbidden(
+                "only a manager may name a repository and its key: use /volume-backups",
+            ));
+        }
         return roles::admit(&call.api.actor, route, call.method.as_str(), &call.uri);
     }
     let id = match (route.access, route.resource) {
         // A manager can mount any volume in a task, so an archive or a removal gives it no further access.
         (Access::Tunnel, Resource::System | Resource::Volume) => return Ok(()),
+        (Access::Manager, _) => return Ok(()),
         (Access::Tunnel, Resource::Container) => id.to_owned(),
         (Access::Tunnel, Resource::Exec) => {
             let exec = call.engine()?.inspect_exec(id)?;
@@ -63,7 +69,7 @@ pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError
         }
         _ => {
             return Err(forbidden(
-                "a manager may only inspect, exec, attach, copy, and request stats and top of tasks, export and import volumes, remove copies of claimed ones, and read the router's counters and log: use the node's own socket for anything else",
+                "a manager may only inspect, exec, attach, copy, and request stats and top of tasks, export and import volumes, read their backups, remove copies of claimed ones, and read the router's counters and log: use the node's own socket for anything else",
             ));
         }
     };

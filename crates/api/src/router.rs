@@ -123,6 +123,15 @@ fn resolve(peer: Peer, method: &str, uri: &Uri) -> (&'static Route, String) {
     found.expect("the last route matches every request")
 }
 
+/// Whether only a manager may make this request. A node cannot tell what a manager has merely forwarded, so that counts too.
+pub(crate) fn is_for_managers(route: &Route, method: &str, uri: &Uri) -> bool {
+    let access = match Target::of(uri).filter(|_| route.action == Action::Forward) {
+        Some(target) => resolve(Peer::Client, method, &target.uri).0.access,
+        None => route.access,
+    };
+    access == route::Access::Manager
+}
+
 /// The decoded segments of a path, without the version prefix.
 pub(crate) fn segments(uri: &Uri) -> Vec<String> {
     let path = version::split(uri.path()).map_or(uri.path(), |(_, path)| path);

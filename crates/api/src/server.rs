@@ -1,7 +1,7 @@
 //! The HTTP server, which serves connections of any transport.
 
 use crate::address::LenientConnection;
-use crate::backend::{Host, Swarm, Volumes};
+use crate::backend::{Host, Swarm, VolumeBackups, Volumes};
 use crate::body::{self, Body};
 use crate::events::EventHub;
 use crate::hijack::Connection;
@@ -47,6 +47,8 @@ pub struct Api {
     pub swarm: Arc<dyn Swarm>,
     /// This host's volumes.
     pub volumes: Arc<dyn Volumes>,
+    /// This host's side of backups of volumes. A deployer's requests lack it.
+    pub volume_backups: Option<Arc<dyn VolumeBackups>>,
     /// This host.
     pub host: Arc<dyn Host>,
     /// The engine that runs this host's containers. Without it, cluster and image routes still work, and need no root.

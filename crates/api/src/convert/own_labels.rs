@@ -8,6 +8,7 @@ use model::image::SHARE_LABEL;
 use model::route::{ROUTE_LABEL, UNHEALTHY_LABEL, is_route_label};
 use model::service::STOP_DELAY_LABEL;
 use model::stack::SHARED_LABEL;
+use model::volume_backup::{BACKUP_LABEL, Policy, is_backup_label};
 use model::{Labels, ServiceSpec};
 
 /// What carries a label.
@@ -30,11 +31,13 @@ const ON_SERVICE: &str =
 
 /// Each label, where it has an effect, and that in words.
 #[rustfmt::skip]
-const OWN: [(&str, &[Labelled], &str); 7] = [
+const OWN: [(&str, &[Labelled], &str); 8] = [
     (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
     (ROUTE_LABEL, &[Labelled::Service],
         "a label of the service: use --route of `service create`, or `deploy.labels` in a stack file"),
+    (BACKUP_LABEL, &[Labelled::Service, Labelled::Container],
+        "a label of a service or a standalone container: use --label of `service create` or `run`, or `deploy.labels` in a stack file"),
     (UNHEALTHY_LABEL, &[Labelled::Service, Labelled::Task],
         "a label of a service or its containers: use --unhealthy of `service create`, or `labels` in a stack file"),
     (MONITOR_SOCKET_LABEL, &[Labelled::Task],
@@ -74,9 +77,11 @@ impl Labelled {
     }
 }
 
-/// Whether `key` is the label `own`. That of a route may have a name after it.
+/// Whether `key` is the label `own`. That of a route may have a name after it, and those of backups count as one.
 fn is_kind(own: &str, key: &str) -> bool {
-    key == own || (own == ROUTE_LABEL && is_route_label(key))
+    key == own
+        || (own == ROUTE_LABEL && is_route_label(key))
+        || (own == BACKUP_LABEL && is_backup_label(key))
 }
 
 /// Checks the labels of an object that has the `stored` ones so far. Returns warnings.
@@ -85,6 +90,10 @@ pub(crate) fn check(
     labels: &Labels,
     stored: Option<&Labels>,
 ) -> Result<Vec<String>, ApiError> {
+    // The leader checks the values of a service's labels.
+    if what == Labelled::Container {
+        Policy::of_labels(labels).map_err(ApiError::bad_request)?;
+    }
     let mut warnings = Vec::new();
     let has = |key: &String| stored.is_some_and(|it| it.contains_key(key));
     for (own, places, right) in OWN.into_iter().filter(|it| !it.1.contains(&what)) {
@@ -193,6 +202,19 @@ mod tests {
         let warnings = |key| check_service(&service(Labelled::Service, key), None).unwrap();
         assert!(warnings("starling.stopdelay")[0].contains(STOP_DELAY_LABEL));
         assert!(warnings("starling.stack.platform").is_empty());
+    }
+
+    #[test]
+    fn the_labels_for_backups_of_a_container_are_checked() {
+        let on =
+            |what, key: &str, value: &str| check(what, &[(key.into(), value.into())].into(), None);
+        assert_eq!(
+            on(Labelled::Container, BACKUP_LABEL, "every=1h"),
+            Ok(Vec::new())
+        );
+        assert!(on(Labelled::Container, BACKUP_LABEL, "hourly").is_err());
+        assert!(on(Labelled::Container, "starling.standby", "copies=1").is_err());
+        assert!(on(Labelled::Volume, "starling.snapshot", "mode=stop").is_err());
     }
 
     #[test]

@@ -38,6 +38,8 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.doctor"
         | "address.list"
         | "router.counters"
+        | "volume.backups"
+        | "volume.list_backups"
         | "swarm.backup_schedule" => &[Viewer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -118,6 +120,8 @@ mod tests {
         --d GET /distribution/{name..}/json
         -vd GET /volumes
         -vd GET /volumes/{name}
+        -v- GET /volume-backups
+        -v- GET /volume-backups/{name}/list
         mvd GET /networks
         --d POST /networks/create
         -vd GET /networks/{id}

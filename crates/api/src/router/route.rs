@@ -65,6 +65,8 @@ pub(crate) enum Access {
     Client,
     /// Also a manager through its tunnel. A container or exec must then belong to a task.
     Tunnel,
+    /// Only a manager's own requests through its tunnel. Their bodies name a repository and have its key.
+    Manager,
 }
 
 impl Route {

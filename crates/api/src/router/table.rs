@@ -5,6 +5,7 @@ use crate::routes::backup;
 use crate::routes::copies;
 use crate::routes::moves;
 use crate::routes::users;
+use crate::routes::volume_backups::{self, read, restore};
 use crate::routes::{addresses, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
@@ -16,6 +17,7 @@ use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
 use model::backup::BackupChange::{RemoveSchedule, RunNow, Saved};
+use model::volume_backup::VolumeBackupChange::{Cancel, Request};
 
 macro_rules! routes {
     ($($method:ident $path:literal $name:literal $action:ident $resource:ident $access:ident
@@ -133,6 +135,25 @@ pub(super) static ROUTES: &[Route] = routes! {
     DELETE "/swarm/claims/{name}/move" "volume.cancel_move" Write Volume Client |call, name| moves::cancel(call, name).await;
     POST   "/swarm/claims/{name}" "volume.claim"         Write Volume Client |call, name| copies::claim(call, name).await;
     DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::release(call, name).await;
+
+    GET    "/volume-backups"                "volume.backups"              Read  Volume Client |call| volume_backups::overview(call).await;
+    POST   "/volume-backups/labels"         "volume.check_backup_labels"  Read  Volume Client
+        |call| volume_backups::check_labels(call).await;
+    POST   "/volume-backups/target"         "volume.set_backup_target"    Write Volume Client
+        |call| volume_backups::set_target(call).await;
+    DELETE "/volume-backups/target"         "volume.remove_backup_target" Write Volume Client
+        |call| volume_backups::remove_target(call).await;
+    POST   "/volume-backups/{name}/run"     "volume.backup"               Write Volume Client
+        |call, name| volume_backups::change(call, Request(name.into())).await;
+    DELETE "/volume-backups/{name}/run"     "volume.cancel_backup"        Write Volume Client
+        |call, name| volume_backups::change(call, Cancel(name.into())).await;
+    GET    "/volume-backups/{name}/list"    "volume.list_backups"         Read  Volume Client |call, name| read::list(call, name).await;
+    POST   "/volume-backups/{name}/check"   "volume.check_backups"        Read  Volume Client |call, name| read::check(call, name).await;
+    POST   "/volume-backups/{name}/restore" "volume.restore"              Write Volume Client
+        |call, name| restore::restore(call, name).await;
+    POST "/repositories/{name}/list"    "repository.list"    Read  Volume Manager |call| read::list_for_manager(call).await;
+    POST "/repositories/{name}/check"   "repository.check"   Read  Volume Manager |call| read::check_for_manager(call).await;
+    POST "/repositories/{name}/restore" "repository.restore" Write Volume Manager |call, name| restore::for_manager(call, name).await;
 
     GET    "/networks"                 "network.list"       Read  Network Client |call| networks::list(call).await;
     POST   "/networks/create"          "network.create"     Write Network Client |call| networks::create(call).await;

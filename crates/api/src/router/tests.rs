@@ -52,7 +52,7 @@ fn get_and_head_only_read_or_attach() {
 
 #[test]
 fn only_listed_routes_are_allowed_through_a_tunnel() {
-    let open = ROUTES.iter().filter(|route| route.access == Access::Tunnel);
+    let open = ROUTES.iter().filter(|route| route.access != Access::Client);
     assert_eq!(
         Vec::from_iter(open.map(|route| format!("{} {}", route.method, route.path))),
         [
@@ -75,6 +75,9 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "GET /volumes/{name}/export",
             "POST /volumes/{name}/import",
             "DELETE /volumes/{name}",
+            "POST /repositories/{name}/list",
+            "POST /repositories/{name}/check",
+            "POST /repositories/{name}/restore",
             "GET /router/counters",
             "GET /router/logs",
         ]

@@ -67,19 +67,33 @@ pub(crate) async fn set_schedule(call: Call) -> Result<Response<Body>, ApiError>
         keep: asked.keep,
         recipients: asked.recipients,
         destination: asked.destination,
-        s3: asked.s3.map(|s3| S3Access {
-            endpoint: s3.endpoint,
-            region: s3.region,
-            ca_pem: s3.ca_cert,
-            access_key: s3.access_key,
-            secret_key: s3.secret_key,
-        }),
+        s3: asked.s3.map(s3_access),
         paused: false,
     };
     call.api.swarm.check_schedule(&schedule).await?;
     let change = BackupChange::SetSchedule(Box::new(schedule));
     call.api.write(Write::Backup(change)).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) fn s3_access(s3: types::S3) -> S3Access {
+    S3Access {
+        endpoint: s3.endpoint,
+        region: s3.region,
+        ca_pem: s3.ca_cert,
+        access_key: s3.access_key,
+        secret_key: s3.secret_key,
+    }
+}
+
+/// The server, without the keys.
+pub(super) fn s3_shown(s3: &S3Access) -> types::S3 {
+    types::S3 {
+        endpoint: s3.endpoint.clone(),
+        region: s3.region.clone(),
+        ca_cert: s3.ca_pem.clone(),
+        ..types::S3::default()
+    }
 }
 
 /// Route `swarm.backup_schedule`: Returns the schedule of backups and its progress.
@@ -95,12 +109,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
             keep: schedule.keep,
             recipients: schedule.recipients.clone(),
             destination: schedule.destination.clone(),
-            s3: schedule.s3.as_ref().map(|s3| types::S3 {
-                endpoint: s3.endpoint.clone(),
-                region: s3.region.clone(),
-                ca_cert: s3.ca_pem.clone(),
-                ..types::S3::default()
-            }),
+            s3: schedule.s3.as_ref().map(s3_shown),
         }),
         next_run: is_active.then(|| time(backups.next_run())),
         running_since: (backups.running_since(Timestamp(call.api.host.now()))).map(time),
@@ -123,6 +132,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
 /// - Query `availability` (`String`): `active`, `pause` or `drain`.
 /// - Query `clone` (`bool`): Creates a new swarm from the backup instead of recovering the old one.
 /// - Query `nodeWait` (`u64`): Seconds that a recovery waits for its nodes; 120 by default.
+/// - Query `hostsLost` (`bool`): Waits for no node, loads the pinned images from their backups, and holds each claimed volume's tasks until it is restored. If this host has restored the swarm already, returns what is left.
 /// - Query `dryRun` (`bool`): Changes nothing.
 /// - Body (`application/octet-stream`)
 /// - Response 200 (`backup::Restored`)
@@ -138,6 +148,7 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
         data_path_addr: query.get("dataPathAddr").into(),
         availability: availability(query.get("availability"))?,
         node_wait: node_wait.map_or(NODE_WAIT, Duration::from_secs),
+        hosts_lost: query.boolean("hostsLost")?,
     };
     if request.listen_addr.is_empty() {
         let text = "listenAddr must be given, such as 0.0.0.0:2377";
@@ -157,7 +168,7 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
         false => "swarm.restore".into(),
     };
     let restored = call.api.swarm.restore(request).await?;
-    if !restored.node_id.is_empty() {
+    if !restored.node_id.is_empty() && !restored.continued {
         let object = restored.cluster_id.clone();
         // The swarm is restored in any case, and the host's own log has the request.
         if let Err(error) = call.api.write(Write::Record { action, object }).await {

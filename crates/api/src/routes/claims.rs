@@ -29,7 +29,7 @@ pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, 
 }
 
 /// Queries with a timeout. The results are part of other responses, which must not wait for a leaderless cluster.
-async fn query_with_timeout(api: &Api, query: Query) -> Result<Found, ControlError> {
+pub(super) async fn query_with_timeout(api: &Api, query: Query) -> Result<Found, ControlError> {
     let answer = tokio::time::timeout(CLUSTER_WAIT, api.swarm.query(query)).await;
     answer.unwrap_or_else(|_| Err(ControlError::no_leader()))
 }
@@ -53,7 +53,7 @@ pub(super) fn status(node: &Node) -> &'static str {
 pub(super) async fn list(api: &Api) -> Result<StarlingVolumeList, ControlError> {
     let (found, here) = (query(api).await?, api.swarm.local().node_id);
     Ok(StarlingVolumeList {
-        claims: shown(&found, &here),
+        claims: shown(&found, &here, api),
         copies: super::copies::shown(&found, &here),
     })
 }
@@ -86,7 +86,8 @@ pub(super) async fn add_services(
     Ok(())
 }
 
-fn shown(found: &Found, here: &str) -> Vec<VolumeClaim> {
+fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
+    let now = model::Timestamp(api.host.now());
     let nodes = BTreeMap::from_iter(found.nodes.iter().map(|it| (&it.node.id, it.node.as_ref())));
     let shown = |claim: &Claim| {
         let node = nodes.get(&claim.node).copied();
@@ -104,6 +105,7 @@ fn shown(found: &Found, here: &str) -> Vec<VolumeClaim> {
                 volume: copy.name(&claim.volume),
             })),
             services: Vec::new(),
+            backups: (claim.backups.as_deref()).map(|it| super::volume_backups::shown(it, now)),
         }
     };
     found.claims.iter().map(|claim| shown(claim)).collect()
@@ -134,7 +136,7 @@ pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
         return Ok(Vec::from_iter(risk(api).await?));
     }
     let found = query(api).await?;
-    let claims = shown(&found, "").into_iter();
+    let claims = shown(&found, "", api).into_iter();
     let stranded = claims.filter(|c| c.status == REMOVED || c.status == NodeState::Down.name());
     let to_finding = |claim: VolumeClaim| {
         let VolumeClaim {

@@ -45,6 +45,14 @@ fn convert(diagnosis: Diagnosis) -> types::Diagnosis {
         checked: diagnosis.checked,
         findings: diagnosis.findings.into_iter().map(finding).collect(),
         not_checked: diagnosis.unchecked,
+        notes: diagnosis.notes.into_iter().map(note).collect(),
+    }
+}
+
+fn note(note: Finding) -> types::Finding {
+    types::Finding {
+        severity: "note".into(),
+        ..finding(note)
     }
 }
 

@@ -41,4 +41,5 @@ pub(crate) mod system;
 pub(crate) mod tasks;
 pub(crate) mod users;
 pub(crate) mod volume_archives;
+pub(crate) mod volume_backups;
 pub(crate) mod volumes;

@@ -10,8 +10,10 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use model::control::{Found, Query, Selector, Write};
 use model::copies::{VolumeCopy, chain, chain_after, import_command};
-use model::{Claim, Feature, Node, NodeState};
+use model::volume_backup::MAX_PAUSE;
+use model::{Claim, Feature, Node, NodeState, TaskId};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// The header in which a manager tells a node the mark of the volume's claim.
@@ -118,7 +120,7 @@ impl Destination {
 }
 
 /// What has happened to the claim's node, if it cannot be reached.
-fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
+pub(super) fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
     match found.nodes.iter().find(|it| it.node.id == claim.node) {
         None => Some("was removed"),
         Some(it) => (it.node.status.state == NodeState::Down).then_some("is down"),
@@ -128,9 +130,11 @@ fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
 /// Route `volume.export`: Returns a volume's files.
 /// - Query `node` (`String`): The node that has the volume. The default is the node of its claim, or else this host.
 /// - Query `noClaim` (`bool`): Ignores the volume's claim.
-/// - Query `live` (`bool`): Exports the volume although it is being written.
+/// - Query `live` (`bool`): Reads the files while they are being written, instead of a snapshot.
+/// - Query `maxPause` (`String`): The longest time for which a snapshot freezes the writers, such as `5s`.
 /// - Response 200 (`application/x-tar`)
 pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let max_pause = max_pause(call.query.get("maxPause"))?;
     if let Some(to) = Destination::of(&call, name)
         .await?
         .filter(|to| to.is_remote(&call.api))
@@ -139,9 +143,24 @@ pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, Api
     }
     let tar = call
         .engine()?
-        .export_volume(name, call.query.flag("live"))
+        .export_volume(name, call.query.flag("live"), max_pause)
         .await?;
     Ok(container_files::tar(tar))
+}
+
+fn max_pause(text: &str) -> Result<Option<Duration>, ApiError> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let nanos = notation::units::parse_positive_duration(text).map_err(ApiError::bad_request)?;
+    let pause = Duration::from_nanos(nanos.unsigned_abs());
+    if !MAX_PAUSE.contains(&pause) {
+        let (least, most) = (MAX_PAUSE.start(), MAX_PAUSE.end());
+        return Err(ApiError::bad_request(format!(
+            "--max-pause must be from {least:?} to {most:?}"
+        )));
+    }
+    Ok(Some(pause))
 }
 
 /// Route `volume.import`: Fills a volume from an archive. In a swarm, it also claims the volume.
@@ -152,59 +171,99 @@ pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, Api
 /// - Body (`application/x-tar`)
 /// - Response 200 (`starling::VolumeImported`)
 pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    if !matches!(call.peer, Peer::Manager { .. }) {
-        call.headers.remove(MARK_HEADER);
-    }
-    let mut answer = VolumeImported::default();
-    let Some(to) = Destination::of(&call, name).await? else {
-        import_here(call, name).await?;
-        return Ok(body::json(&answer));
-    };
-    let (api, host) = (call.api.clone(), to.node.hostname());
-    let force = call.query.flag("force");
-    let is_to_be_claimed = match &to.claim {
-        Some(claim) => to.takes_over(&api, claim, force).await?,
-        None if call.query.flag("noClaim") => false,
-        None => {
-            let objection = objection_to_claim(&api, name).await?;
-            answer.warnings.extend(objection.map(|why| {
-                format!("volume {name} is not claimed, because {why}: only tasks on {host} find the imported files")
-            }));
-            answer.warnings.is_empty()
-        }
-    };
-    // The mark is written with the files, so that a restored swarm learns of the import even if no task has run since.
-    let new_mark = is_to_be_claimed.then(|| copies::new_mark(&api));
-    let marks = match (&new_mark, &to.claim) {
-        (Some(mark), _) => Some((mark, to.chain(name, mark.as_str()))),
-        (None, claim) => claim.as_ref().map(|it| (&it.task, it.follows.clone())),
-    };
-    if let Some((mark, follows)) = marks {
-        for (header, text) in [
-            (MARK_HEADER, mark.as_str()),
-            (CHAIN_HEADER, &follows.join(" ")),
-        ] {
-            let value = HeaderValue::from_str(text);
-            let value = value.map_err(|error| ApiError::internal(error.to_string()))?;
-            call.headers.insert(header, value);
-        }
-    }
-    if to.is_remote(&api) {
-        let response = forward(call, &to.node).await?;
+    let import = Import::prepare(&mut call, name).await?;
+    if let Some(node) = import.remote_node() {
+        let response = forward(call, node).await?;
         if !response.status().is_success() {
             return Ok(response);
         }
     } else {
-        import_here(call, name).await?;
+        let (engine, how) = (call.engine()?, import_options(&call));
+        let tar = SyncIoBridge::new(StreamReader::new(Box::pin(body::incoming(call.body))));
+        engine.import_volume(name, how, tar).await?;
     }
-    if let Some(mark) = new_mark {
+    Ok(body::json(&import.finish().await?))
+}
+
+/// The swarm's part of an import or a restore, before and after the files are written.
+pub(super) struct Import {
+    api: Api,
+    name: String,
+    to: Option<Destination>,
+    /// The mark of the claim that is made afterwards.
+    new_mark: Option<TaskId>,
+    answer: VolumeImported,
+}
+
+impl Import {
+    /// Finds the node, refuses what the claim forbids, and puts the volume's marks into the request's headers.
+    pub(super) async fn prepare(call: &mut Call, name: &str) -> Result<Import, ApiError> {
+        if !matches!(call.peer, Peer::Manager { .. }) {
+            call.headers.remove(MARK_HEADER);
+        }
+        let mut import = Import {
+            api: call.api.clone(),
+            name: name.into(),
+            to: Destination::of(call, name).await?,
+            new_mark: None,
+            answer: VolumeImported::default(),
+        };
+        let Some(to) = &import.to else {
+            return Ok(import);
+        };
+        let (api, answer, host) = (&import.api, &mut import.answer, to.node.hostname());
+        let is_to_be_claimed = match &to.claim {
+            Some(claim) => to.takes_over(api, claim, call.query.flag("force")).await?,
+            None if call.query.flag("noClaim") => false,
+            None => {
+                let objection = objection_to_claim(api, name).await?;
+                answer.warnings.extend(objection.map(|why| {
+                    format!("volume {name} is not claimed, because {why}: only tasks on {host} find the imported files")
+                }));
+                answer.warnings.is_empty()
+            }
+        };
+        if is_to_be_claimed || to.claim.is_some() {
+            answer.claimed_on = host.into();
+        }
+        // The mark is written with the files, so that a restored swarm learns of the import even if no task has run since.
+        import.new_mark = is_to_be_claimed.then(|| copies::new_mark(api));
+        let marks = match (&import.new_mark, &to.claim) {
+            (Some(mark), _) => Some((mark, to.chain(name, mark.as_str()))),
+            (None, claim) => claim.as_ref().map(|it| (&it.task, it.follows.clone())),
+        };
+        if let Some((mark, follows)) = marks {
+            for (header, text) in [
+                (MARK_HEADER, mark.as_str()),
+                (CHAIN_HEADER, &follows.join(" ")),
+            ] {
+                let value = HeaderValue::from_str(text);
+                let value = value.map_err(|error| ApiError::internal(error.to_string()))?;
+                call.headers.insert(header, value);
+            }
+        }
+        Ok(import)
+    }
+
+    /// The node that gets the files, unless that is this host.
+    pub(super) fn remote_node(&self) -> Option<&Node> {
+        let to = self.to.as_ref().filter(|to| to.is_remote(&self.api))?;
+        Some(&to.node)
+    }
+
+    /// Claims the volume, once its files are in place.
+    pub(super) async fn finish(self) -> Result<VolumeImported, ApiError> {
+        let (Some(to), Some(mark)) = (self.to, self.new_mark) else {
+            return Ok(self.answer);
+        };
+        let (name, host) = (&self.name, to.node.hostname());
         let claim = Write::ClaimVolume {
-            volume: name.into(),
+            volume: name.clone(),
             node: to.node.id.clone(),
             mark,
             replace: to.claim.is_some(),
         };
-        api.write(claim).await.map_err(|error| {
+        self.api.write(claim).await.map_err(|error| {
             // While a manager or that node runs 0.3.0, the swarm knows no copy that could be claimed.
             let remedy = match to.node.copies.is_reported {
                 true => format!("then run 'starling volume claim {name} {host}'"),
@@ -216,14 +275,12 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
                 "volume {name} was imported on {host}, but not claimed: {error}; {remedy}"
             ))
         })?;
+        Ok(self.answer)
     }
-    if is_to_be_claimed || to.claim.is_some() {
-        answer.claimed_on = host.into();
-    }
-    Ok(body::json(&answer))
 }
 
-async fn import_here(call: Call, name: &str) -> Result<(), ApiError> {
+/// How this host's engine is to import the volume of a request.
+pub(super) fn import_options(call: &Call) -> VolumeImport {
     let label = |text: String| {
         let (key, value) = text.split_once('=').unwrap_or((&text, ""));
         (key.to_owned(), value.to_owned())
@@ -232,15 +289,12 @@ async fn import_here(call: Call, name: &str) -> Result<(), ApiError> {
     let mark = header(MARK_HEADER);
     let follows = header(CHAIN_HEADER).unwrap_or_default().split_whitespace();
     let follows = Vec::from_iter(follows.map(str::to_owned));
-    let how = VolumeImport {
+    VolumeImport {
         force: call.query.flag("force"),
         labels: call.query.all("label").into_iter().map(label).collect(),
         mark: mark.map(str::to_owned),
         follows: chain(mark.unwrap_or_default(), &follows),
-    };
-    let engine = call.engine()?;
-    let tar = SyncIoBridge::new(StreamReader::new(Box::pin(body::incoming(call.body))));
-    Ok(engine.import_volume(name, how, tar).await?)
+    }
 }
 
 /// Why an imported volume gets no claim, if so. A claim would gather replicas that now have a volume on each host.

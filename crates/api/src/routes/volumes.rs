@@ -34,7 +34,8 @@ fn has_labels(filters: &Filters, volume: &Volume) -> bool {
 }
 
 /// Route `volume.list`: Lists volumes.
-/// - Query `claims` (`bool`): On a manager, adds `Starling.Claims` and `Starling.Copies`.
+/// - Query `claims` (`bool`): On a manager, adds `Starling.Claims` and `Starling.Copies`. With a target for backups, also adds
+///   `StarlingBackups`, there and on a host without a swarm.
 /// - Query `services` (`bool`): With `claims`, adds the services that mount each claimed volume.
 /// - Response 200 (`volume::VolumeList`)
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
@@ -86,7 +87,15 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             Err(error) => answer.warnings = Some(vec![format!("claims are not shown: {error}")]),
         }
     }
-    answer.volumes = Some(volumes.into_iter().map(|v| v.volume).collect());
+    let volumes = Vec::from_iter(volumes.into_iter().map(|v| v.volume));
+    if call.query.flag("claims") {
+        let claims = answer.starling.as_ref().map(|it| it.claims.as_slice());
+        match super::volume_backups::of_volumes(&call.api, &volumes, claims).await {
+            Ok(backups) => answer.backups = backups,
+            Err(error) => answer.warnings = Some(vec![format!("backups are not shown: {error}")]),
+        }
+    }
+    answer.volumes = Some(volumes);
     Ok(json(&answer))
 }
 

@@ -34,6 +34,7 @@ pub(crate) fn confine(api: &mut Api) {
     // This host's containers and local networks belong to admins.
     api.engine = None;
     api.builds = None;
+    api.volume_backups = None;
 }
 
 /// Refuses a deployer `what`, which a route that is open to it can also do.

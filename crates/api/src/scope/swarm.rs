@@ -11,7 +11,7 @@ use model::cluster::{Cluster, LabelledToken, RootCa, UnlockKey};
 use model::control::{ControlError, Found, Query, Selector, Write, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::trust::Endorsement;
-use model::{Actor, Node, NodeId};
+use model::{Actor, Claim, Node, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +93,14 @@ impl Swarm for Scoped {
             .secrets_and_configs
             .retain(|it| access::sees(grant, &it.spec.labels));
         found.claims.retain(|it| names.contains(&it.service));
+        let has_failed = |it: &Claim| it.backups.as_ref().is_some_and(|it| it.failure.is_some());
+        for claim in found.claims.iter_mut().filter(|it| has_failed(it)) {
+            // The reason may name the bucket, or a path of the host.
+            let backups = Arc::make_mut(claim).backups.as_mut();
+            if let Some(failure) = backups.and_then(|it| it.failure.as_mut()) {
+                failure.error = "ask an admin to run 'starling volume backup ls'".into();
+            }
+        }
         let volumes = BTreeSet::from_iter(found.claims.iter().map(|it| &it.volume));
         for found in found
             .nodes

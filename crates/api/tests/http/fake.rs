@@ -14,6 +14,8 @@ use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use http::StatusCode;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use model::cluster::{Cluster, ClusterSpec, JoinSecret, LabelledToken, RootCa};
 use model::control::{
     ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector, Write, Written,
@@ -63,6 +65,11 @@ pub(crate) struct FakeState {
     pub(crate) access_log: Vec<String>,
     /// The nanoseconds that have passed since [`NOW`].
     pub(crate) elapsed: i64,
+    /// Replaces the membership of a manager.
+    pub(crate) local: Option<Local>,
+    pub(crate) backups: crate::volume_backups::FakeBackups,
+    /// The requests that nodes have received: the URI and the body.
+    pub(crate) node_requests: Vec<(String, bytes::Bytes)>,
 }
 
 #[derive(Clone)]
@@ -77,6 +84,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
         builds: None,
         swarm: Arc::new(fake.clone()),
         volumes: Arc::new(fake.clone()),
+        volume_backups: Some(Arc::new(fake.clone())),
         host: Arc::new(fake.clone()),
         engine: None,
         images,
@@ -370,6 +378,9 @@ impl FakeState {
     }
 
     fn query(&self, query: Query) -> Result<Found, ControlError> {
+        if self.local.as_ref().is_some_and(|it| !it.control_available) {
+            return Err(ControlError::NotManager("use a manager".into()));
+        }
         let mut found = Found::default();
         match query {
             Query::Cluster => found.cluster = self.cluster.clone(),
@@ -540,18 +551,24 @@ impl Swarm for Fake {
         "fingerprint".into()
     }
     fn local(&self) -> Local {
-        Local {
+        self.state().local.clone().unwrap_or(Local {
             state: LocalState::Active,
             node_id: "n1".into(),
             control_available: true,
             ..Default::default()
-        }
+        })
     }
     async fn tunnel(&self, node: &NodeId) -> Result<tokio::io::DuplexStream, ControlError> {
         let down = || ControlError::FailedPrecondition(format!("node {node} is down"));
         let answer = self.state().node_answer.clone().ok_or_else(down)?;
-        let service = hyper::service::service_fn(move |_| {
-            std::future::ready(http::Response::builder().body(answer.clone()))
+        let fake = self.clone();
+        let service = hyper::service::service_fn(move |request: http::Request<Incoming>| {
+            let (fake, answer, uri) = (fake.clone(), answer.clone(), request.uri().to_string());
+            async move {
+                let body = request.into_body().collect().await.unwrap_or_default();
+                fake.state().node_requests.push((uri, body.to_bytes()));
+                http::Response::builder().body(answer)
+            }
         });
         let (near, far) = tokio::io::duplex(4096);
         let server = hyper::server::conn::http1::Builder::new();

@@ -53,6 +53,10 @@ fn bodies() -> Vec<(Vec<Field>, &'static [&'static str])> {
             &["/swarm/backup/schedule"],
         ),
         (
+            fields::of::<api_types::volume_backup::Target>(),
+            &["/volume-backups/target"],
+        ),
+        (
             fields::of::<api_types::user::UserCreateRequest>(),
             &["/users/create"],
         ),

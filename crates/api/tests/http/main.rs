@@ -22,6 +22,7 @@ mod services;
 mod updates;
 mod users;
 mod versions;
+mod volume_backups;
 
 use client::Server;
 use fake::Fake;

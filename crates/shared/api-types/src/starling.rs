@@ -416,11 +416,13 @@ go_json! {
         findings: Vec<Finding> = "Findings",
         /// The checks that were skipped, each with the reason.
         not_checked: Vec<String> = "NotChecked",
+        /// What an operator should know, although nothing is wrong.
+        notes: Vec<Finding> = "Notes" omitempty,
     }
 
     /// A problem that a check found.
     pub struct Finding {
-        /// `error` or `warning`. An error breaks services now.
+        /// `error`, `warning` or `note`. An error breaks services now. Only `Notes` has notes.
         severity: String = "Severity",
         /// The name of the check, such as `tunnels` or `clocks`.
         check: String = "Check",

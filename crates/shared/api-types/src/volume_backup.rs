@@ -5,6 +5,14 @@ use crate::macros::go_json;
 use crate::starling::VolumeImported;
 use crate::{StringMap, Timestamp};
 
+/// Whether a label is about backups, snapshots or standby copies. Only the daemon knows which of them are valid.
+pub fn is_backup_label(key: &str) -> bool {
+    let kind = key
+        .strip_prefix("starling.")
+        .and_then(|it| it.split('.').next());
+    matches!(kind, Some("backup" | "snapshot" | "standby"))
+}
+
 go_json! {
     /// Where the repositories of volumes are. Responses contain neither the passphrase nor the keys for S3.
     pub struct Target {

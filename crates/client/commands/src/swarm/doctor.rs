@@ -45,14 +45,17 @@ pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> 
     }
 }
 
-/// Renders the findings as a table, or as one line if there are none.
+/// Renders the findings as a table, or as one line if there are none, and then the notes.
 fn text(diagnosis: &Diagnosis) -> String {
     let Diagnosis {
         hosts,
         checked,
         findings,
         not_checked,
+        notes,
     } = diagnosis;
+    let note = |it: &Finding| format!("Note: {}: {}\n", it.problem, it.remedy);
+    let notes: String = notes.iter().map(note).collect();
     let list = |what: &str, things: &[String]| match things {
         [] => String::new(),
         _ => format!("{what}: {}.", things.join("; ")),
@@ -68,7 +71,7 @@ fn text(diagnosis: &Diagnosis) -> String {
             list("Not checked", not_checked),
         ];
         let parts = parts.into_iter().filter(|part| !part.is_empty());
-        return parts.collect::<Vec<_>>().join(" ") + "\n";
+        return parts.collect::<Vec<_>>().join(" ") + "\n" + &notes;
     }
     let line = |finding: &Finding| {
         let Finding {
@@ -81,6 +84,9 @@ fn text(diagnosis: &Diagnosis) -> String {
     };
     let lines: String = findings.iter().map(line).collect();
     let mut text = align(&format!("SEVERITY\tFINDING\n{lines}"));
+    if !notes.is_empty() {
+        text.push_str(&format!("\n{notes}"));
+    }
     if !not_checked.is_empty() {
         text.push_str(&format!("\n{}\n", list("Not checked", not_checked)));
     }

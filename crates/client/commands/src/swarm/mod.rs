@@ -8,6 +8,9 @@ mod routing;
 mod token;
 mod unlock;
 
+pub(crate) use self::backup::print;
+pub(crate) use self::backup::s3::S3Flags;
+
 use crate::parse::csv;
 use api_types::starling::Change;
 use api_types::swarm::{ExternalCa, InitRequest, JoinRequest, Node, Spec, Swarm};

@@ -1,5 +1,6 @@
 //! Volume claims and copies, as `volume` and `node` show them.
 
+use super::backup;
 use super::moves::summary;
 use api_types::Timestamp;
 use api_types::starling::{StarlingVolumeList, VolumeClaim, VolumeCopy};
@@ -26,8 +27,14 @@ const CLAIMS: Layout = Layout {
         ("Phase", "PHASE"),
         ("Move", "MOVE"),
         ("Retired", "RETIRED"),
+        ("Backup", "BACKUP"),
     ],
     table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}",
+};
+
+const CLAIMS_WITH_BACKUPS: Layout = Layout {
+    table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}\t{{.Backup}}",
+    ..CLAIMS
 };
 
 const BOTH: Layout = Layout {
@@ -37,12 +44,23 @@ const BOTH: Layout = Layout {
         ("Claim", "CLAIM"),
         ("Size", "SIZE"),
         ("Age", "AGE"),
+        ("Backup", "BACKUP"),
     ],
     table: r"{{.Driver}}\t{{.Name}}\t{{.Claim}}\t{{.Size}}\t{{.Age}}",
 };
 
-/// `volume ls --cluster`.
-pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -> Result<()> {
+const BOTH_WITH_BACKUPS: Layout = Layout {
+    table: r"{{.Driver}}\t{{.Name}}\t{{.Claim}}\t{{.Size}}\t{{.Age}}\t{{.Backup}}",
+    ..BOTH
+};
+
+/// `volume ls --cluster`. With `backups_at`, it has the age of each last backup at that time.
+pub(crate) fn list(
+    session: &mut Session,
+    format: &Format,
+    answer: VolumeList,
+    backups_at: Option<Timestamp>,
+) -> Result<()> {
     let Some(ours) = answer.starling else {
         return Err(Error::Failed(
             "this host does not know the cluster's volume claims: run the command on a manager that has a leader"
@@ -57,7 +75,8 @@ pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -
             .iter()
             .map(|it| format!("{}:{}", it.host, it.volume));
         let phase = claim.moved.as_ref().map(|it| it.phase.clone());
-        row([
+        let last = backups_at.map(|now| backup::summary(claim.backups.as_ref(), now));
+        let mut row = row([
             ("Phase", phase.unwrap_or_default().into()),
             ("Move", summary(&claim).unwrap_or_default().into()),
             ("Retired", Vec::from_iter(retired).join(",").into()),
@@ -66,9 +85,12 @@ pub(crate) fn list(session: &mut Session, format: &Format, answer: VolumeList) -
             ("Status", claim.status.into()),
             ("Service", claim.service.into()),
             ("NodeID", claim.node_id.into()),
-        ])
+        ]);
+        row.extend(last.map(|it| ("Backup".into(), it.into())));
+        row
     };
-    format.write(session, &CLAIMS, claims.into_iter().map(line).collect())
+    let layout = backups_at.map_or(&CLAIMS, |_| &CLAIMS_WITH_BACKUPS);
+    format.write(session, layout, claims.into_iter().map(line).collect())
 }
 
 fn on(what: &str, host: &str, status: &str) -> String {
@@ -82,16 +104,20 @@ fn size(copy: &VolumeCopy) -> Option<String> {
     (copy.size >= 0).then(|| human_size(copy.size, SIZE_DIGITS))
 }
 
+/// A row's driver, name, claim, copy and last backup. Only claimed volumes have backups.
+type Line<'a> = (&'a str, &'a str, String, Option<&'a VolumeCopy>, String);
+
 /// The default table of `volume ls`: this host's volumes, and the claimed ones of all hosts with their other copies.
 pub(crate) fn table(
     volumes: &[Volume],
     ours: &StarlingVolumeList,
+    with_backups: bool,
     now: Timestamp,
 ) -> Result<String> {
     let mut copies =
         BTreeMap::from_iter(ours.copies.iter().map(|it| ((&it.name, &it.node_id), it)));
     let mut local = BTreeMap::from_iter(volumes.iter().map(|it| (&it.name, it)));
-    let mut lines: Vec<(&str, &str, String, Option<&VolumeCopy>)> = Vec::new();
+    let mut lines: Vec<Line<'_>> = Vec::new();
     for claim in &ours.claims {
         let key = (&claim.volume, &claim.node_id);
         let copy = copies.get(&key).copied().filter(|it| it.state == "claimed");
@@ -103,7 +129,8 @@ pub(crate) fn table(
         }
         let moving = summary(claim).map(|it| format!(", {it}"));
         let text = on(&claim.service, &claim.host, &claim.status) + &moving.unwrap_or_default();
-        lines.push(("local", &claim.volume, text, copy));
+        let last = backup::summary(claim.backups.as_ref(), now);
+        lines.push(("local", &claim.volume, text, copy, last));
         // Nodes of 0.3.0 report no copies.
         for old in &claim.retired {
             let mut named = ours.copies.iter().filter(|it| it.name == old.volume);
@@ -114,6 +141,7 @@ pub(crate) fn table(
                     &old.volume,
                     on("retired", &old.host, "ready"),
                     None,
+                    String::new(),
                 ));
             }
         }
@@ -123,13 +151,21 @@ pub(crate) fn table(
             local.remove(&copy.name);
         }
         let text = on(&copy.state, &copy.host, &copy.status);
-        lines.push(("local", &copy.name, text, Some(copy)));
+        lines.push(("local", &copy.name, text, Some(copy), String::new()));
     }
     let plain = local.into_values();
-    let plain = plain.map(|it| (it.driver.as_str(), it.name.as_str(), String::new(), None));
+    let plain = plain.map(|it| {
+        (
+            it.driver.as_str(),
+            it.name.as_str(),
+            String::new(),
+            None,
+            String::new(),
+        )
+    });
     let mut lines = Vec::from_iter(plain.chain(lines));
     lines.sort_by(|a, b| natural_order(a.1, b.1));
-    let line = |(driver, name, claim, copy): (&str, &str, String, Option<&VolumeCopy>)| -> Row {
+    let line = |(driver, name, claim, copy, last): Line<'_>| -> Row {
         let written_at = copy.and_then(|it| it.written_at);
         let age = written_at.map(|at| human_duration(now.since(at)));
         row([
@@ -138,9 +174,15 @@ pub(crate) fn table(
             ("Claim", claim.into()),
             ("Size", copy.and_then(size).unwrap_or_default().into()),
             ("Age", age.unwrap_or_default().into()),
+            ("Backup", last.into()),
         ])
     };
-    Format::default().render(&BOTH, lines.into_iter().map(line).collect())
+    let layout = if with_backups {
+        &BOTH_WITH_BACKUPS
+    } else {
+        &BOTH
+    };
+    Format::default().render(layout, lines.into_iter().map(line).collect())
 }
 
 /// The warnings about the volumes that the swarm loses with a node. If they cannot be read, the removal fails too.
@@ -228,7 +270,7 @@ mod tests {
             ],
         };
         let volumes = ["data", "wal", "wal.old"].map(volume);
-        let text = table(&volumes, &ours, now).unwrap();
+        let text = table(&volumes, &ours, false, now).unwrap();
         let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
         let expected = [
             "DRIVER    VOLUME NAME   CLAIM             SIZE      AGE",

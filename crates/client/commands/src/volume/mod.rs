@@ -1,6 +1,7 @@
 //! `volume`: manages this host's volumes and the swarm's volume claims.
 
 mod archive;
+pub mod backup;
 mod claim;
 pub(crate) mod claims;
 pub mod moves;
@@ -31,8 +32,13 @@ const LAYOUT: Layout = Layout {
         ("Availability", "AVAILABILITY"),
         ("Group", "GROUP"),
         ("Status", "STATUS"),
+        ("Backup", "BACKUP"),
     ],
     table: r"{{.Driver}}\t{{.Name}}",
+};
+const WITH_BACKUPS: Layout = Layout {
+    table: r"{{.Driver}}\t{{.Name}}\t{{.Backup}}",
+    ..LAYOUT
 };
 const SIZE_DIGITS: usize = 4;
 
@@ -54,7 +60,7 @@ pub enum VolumeCommand {
     Rm(RmArgs),
     /// Write the content of a volume to a tar archive
     #[command(
-        after_help = "On a manager, a claimed volume is read from its node.\n\nExamples:\n  starling volume export data -o data.tar\n  starling volume export data | gzip >data.tar.gz"
+        after_help = "Containers that write to the volume are frozen briefly, for a snapshot. On a manager, a claimed volume is read from its node.\n\nExamples:\n  starling volume export data -o data.tar\n  starling volume export data | gzip >data.tar.gz"
     )]
     Export(archive::ExportArgs),
     /// Create a volume, or replace its content, from a tar archive
@@ -62,6 +68,13 @@ pub enum VolumeCommand {
         after_help = "On a manager, a claimed volume is restored on its node. Any other volume is\nclaimed where it is imported, so that its service starts there. With --force\nand --node, the archive takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume import data data.tar.gz\n  starling volume import --force --node w2 data <data.tar"
     )]
     Import(archive::ImportArgs),
+    /// Manage backups of volumes
+    #[command(after_help = backup::HELP)]
+    Backup {
+        /// What to do.
+        #[command(subcommand)]
+        command: backup::BackupCommand,
+    },
     /// Remove unused local volumes
     Prune(PruneArgs),
     /// Move a claimed volume and its tasks to another node
@@ -110,8 +123,8 @@ pub struct ListArgs {
     /// Only display volume names
     #[arg(short, long)]
     pub quiet: bool,
-    /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service, NodeID, Phase, Move and
-    /// Retired
+    /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service, NodeID, Phase, Move,
+    /// Retired and Backup
     #[arg(long)]
     pub cluster: bool,
 }
@@ -173,6 +186,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
             }
             VolumeCommand::Export(args) => archive::export(session, args).await,
             VolumeCommand::Import(args) => archive::import(session, args).await,
+            VolumeCommand::Backup { command } => backup::run(session, command).await,
             VolumeCommand::Ls(args) => list(session, args).await,
             VolumeCommand::Inspect(args) => {
                 inspect(session, &args.names, &args.format, inspect_one).await
@@ -207,7 +221,10 @@ pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<byt
 async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     let wanted = filter_query(&filters(&args.filter)?);
     // Output for scripts lists only this host's volumes.
-    let with_claims = args.cluster || (!args.quiet && args.format.is_none());
+    let is_default = !args.quiet && args.format.is_none();
+    // Other formats get no new field, so that `json` stays as it is.
+    let names_backup = (args.format.as_ref()).is_some_and(|it| it.contains(".Backup"));
+    let with_claims = args.cluster || is_default || names_backup;
     let query: Vec<(&str, &str)> = wanted
         .iter()
         .map(|filters| ("filters", filters.as_str()))
@@ -231,19 +248,31 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         },
         quiet: false,
     };
+    let now = api_types::Timestamp::now();
     if args.cluster {
-        return claims::list(session, &format, answer);
+        let with_backups = names_backup || (is_default && answer.backups.is_some());
+        return claims::list(session, &format, answer, with_backups.then_some(now));
     }
     let mut volumes = answer.volumes.unwrap_or_default();
     if let Some(ours) = answer
         .starling
-        .filter(|it| !it.claims.is_empty() || !it.copies.is_empty())
+        .filter(|it| is_default && (!it.claims.is_empty() || !it.copies.is_empty()))
     {
-        let table = claims::table(&volumes, &ours, api_types::Timestamp::now())?;
+        let table = claims::table(&volumes, &ours, answer.backups.is_some(), now)?;
         return session.console.write(table.as_bytes());
     }
     volumes.sort_by(|a, b| natural_order(&a.name, &b.name));
-    format.write(session, &LAYOUT, volumes.iter().map(volume_row).collect())
+    let has_column = is_default && answer.backups.is_some();
+    let line = |volume: &Volume| {
+        let mut row = volume_row(volume);
+        if has_column || names_backup {
+            let state = answer.backups.as_ref().and_then(|it| it.get(&volume.name));
+            row.insert("Backup".into(), backup::summary(state, now).into());
+        }
+        row
+    };
+    let layout = if has_column { &WITH_BACKUPS } else { &LAYOUT };
+    format.write(session, layout, volumes.iter().map(line).collect())
 }
 
 pub(crate) fn volume_row(volume: &Volume) -> Row {

@@ -221,13 +221,18 @@ fn outcome(volume: &str, it: &VolumeMove) -> Option<std::result::Result<String, 
     })
 }
 
-fn phase(it: &VolumeMove) -> String {
+/// The end of a line of progress. A `total` of 0 is unknown.
+pub(super) fn bytes_of(bytes: u64, total: u64) -> String {
     let size = |bytes: u64| human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS);
-    let bytes = match (it.bytes, it.total) {
+    match (bytes, total) {
         (0, 0) => String::new(),
         (bytes, 0) => format!(", {}", size(bytes)),
         (bytes, total) => format!(", {} of {}", size(bytes), size(total)),
-    };
+    }
+}
+
+fn phase(it: &VolumeMove) -> String {
+    let bytes = bytes_of(it.bytes, it.total);
     match it.phase.as_str() {
         "waiting" => "waiting for other moves".into(),
         "copying" => format!("copying{bytes}"),

@@ -1,6 +1,7 @@
 //! Limits, devices and restart policies, combined from `deploy` and the older keys.
 
 use api_types::container::{self as api, DeviceMapping, HostConfig, ThrottleDevice};
+use api_types::volume_backup::is_backup_label;
 
 use super::{NOT_BUILT, ONLY_STACKS, given, list, signed};
 use crate::{
@@ -26,6 +27,9 @@ pub(super) fn apply(
     } = &service.deploy;
     let why = match crate::routes::of(labels).next() {
         Some(_) => "routes need a stack: run `stack deploy` in a swarm, or publish a port",
+        None if labels.keys().any(|key| is_backup_label(key)) => {
+            "no backups are made: without a stack, their labels belong in `labels`, outside of `deploy`"
+        }
         None => ONLY_STACKS,
     };
     remarks.ignore("deploy.labels", labels, why);

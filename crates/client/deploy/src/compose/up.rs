@@ -7,6 +7,7 @@ use super::images::ImageFlags;
 use super::ready::WaitFlags;
 use super::{ComposeArgs, Grace, Services};
 use crate::project::{Disk, invalid};
+use api_types::volume_backup::is_backup_label;
 use clap::Args;
 use client::{Error, Result};
 use compose::containers::{Templates, UpOptions, plan, templates};
@@ -173,6 +174,7 @@ pub(super) async fn up(session: &mut Session, all: &ComposeArgs, args: &UpArgs) 
         renew_volumes: args.renew_anon_volumes,
     };
     let templates = ctx.templates()?;
+    ctx.check_backup_labels(&templates).await?;
     if create.plan || all.dry_run {
         let plan = up.describe(&ctx, templates).await?;
         return ctx.progress.foresee(&mut session.console, &plan);
@@ -194,6 +196,29 @@ impl ProjectContext {
             .iter()
             .for_each(|warning| self.progress.warn(warning));
         Ok(templates)
+    }
+
+    /// Refuses bad labels for backups before anything changes, and so in a dry run too.
+    async fn check_backup_labels(&self, templates: &Templates) -> Result<()> {
+        for (name, template) in templates {
+            let mut labels = template.service.labels.clone();
+            labels.retain(|key, _| is_backup_label(key));
+            if labels.is_empty() {
+                continue;
+            }
+            let about = format!("services.{name}.labels");
+            match commands::volume::backup::check_labels(&self.client, &labels).await {
+                Ok(true) => {}
+                Ok(false) => self.progress.warn(&format!(
+                    "{about}: no backups are made: they need starling 0.4.0 or later"
+                )),
+                Err(Error::Api { message, .. }) => {
+                    return Err(Error::Failed(format!("{about}: {message}")));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Drops unused networks and volumes. Secrets are kept, since the build of another service's base image may need

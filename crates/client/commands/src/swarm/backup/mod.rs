@@ -2,6 +2,7 @@
 
 mod keys;
 pub(super) mod restore;
+pub(super) mod s3;
 pub(super) mod schedule;
 
 use backup::{Archive, Header};
@@ -180,7 +181,7 @@ fn describe(header: &Header) -> String {
 }
 
 /// Prints `value` as `--format` requests, or else `text`.
-fn print(
+pub(crate) fn print(
     session: &mut Session,
     format: Option<&str>,
     value: &impl Serialize,

@@ -1,7 +1,8 @@
 //! `volume backup check` and `restore`, which follow a stream of progress.
 
-use super::{bytes_of, path, short, size, time, unless_older};
+use super::{path, short, size, time, unless_older};
 use crate::volume::archive::report_import;
+use crate::volume::moves::bytes_of;
 use api_types::Timestamp;
 use api_types::volume_backup::Progress;
 use clap::Args;
@@ -68,16 +69,17 @@ pub(super) async fn check(session: &mut Session, args: &CheckArgs) -> Result<()>
 /// Status 404 means that the repository, the backup or the node does not exist.
 pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) -> Result<()> {
     let name = args.name.as_ref().unwrap_or(&args.volume);
+    let from = args.name.as_ref().map(|_| args.volume.clone());
     let values = [
         ("at", &args.at),
         ("id", &args.id),
-        ("as", &args.name),
+        ("from", &from),
         ("node", &args.node),
     ];
     let values = values.into_iter();
     let mut query = Vec::from_iter(values.filter_map(|(key, it)| Some((key, it.as_deref()?))));
     query.extend(args.force.then_some(("force", "1")));
-    let end = follow(session, &args.volume, "restore", &query, "restoring").await?;
+    let end = follow(session, name, "restore", &query, "restoring").await?;
     report_import(session, name, &end.imported.unwrap_or_default())
 }
 

@@ -1,0 +1,237 @@
+//! `/volume-backups`: the target, requests for backups, and their state.
+//!
+//! A manager works on the swarm's state, and a host without a swarm on its own. Every other host returns the swarm's
+//! refusal, which tells a worker's client to use a manager.
+
+mod progress;
+pub(crate) mod read;
+pub(crate) mod restore;
+
+use super::backup::{s3_access, s3_shown};
+use super::claims;
+use crate::backend::{LocalState, VolumeBackups};
+use crate::body::{self, Body, json, read_json};
+use crate::router::Call;
+use crate::{Api, ApiError};
+use api_types::starling::VolumeClaim;
+use api_types::volume::Volume;
+use api_types::volume_backup as types;
+use http::{Response, StatusCode};
+use model::control::{Query, Write};
+use model::validate::is_volume_name;
+use model::volume_backup::{self, ClaimBackups, Location, Policy, VolumeBackupChange};
+use model::{Labels, Timestamp};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn backend(api: &Api) -> Result<Arc<dyn VolumeBackups>, ApiError> {
+    let denied = || access::denied(&api.actor, "backups concern the whole swarm: ask an admin");
+    api.volume_backups.clone().ok_or_else(|| denied().into())
+}
+
+fn has_no_swarm(api: &Api) -> bool {
+    api.swarm.local().state == LocalState::Inactive
+}
+
+/// The target of the swarm, or of this host if it has none.
+async fn settings(api: &Api) -> Result<volume_backup::VolumeBackups, ApiError> {
+    if !has_no_swarm(api) {
+        return Ok(super::swarm::cluster(api).await?.volume_backups.clone());
+    }
+    Ok(volume_backup::VolumeBackups {
+        target: backend(api)?.local_target()?,
+        ..Default::default()
+    })
+}
+
+async fn apply(api: &Api, change: VolumeBackupChange) -> Result<(), ApiError> {
+    match has_no_swarm(api) {
+        true => backend(api)?.change_local(change).await?,
+        false => drop(api.write(Write::VolumeBackups(change)).await?),
+    }
+    Ok(())
+}
+
+/// Route `volume.set_backup_target`: Checks a location, and makes it the target of backups. In a clone, this ends the pause.
+/// - Body (`volume_backup::Target`)
+/// - Response 204
+pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
+    let asked: types::Target = read_json(&call.headers, call.body).await?;
+    if asked.passphrase.is_empty() {
+        let text = "the passphrase is empty: backups are always encrypted, so give one";
+        return Err(ApiError::bad_request(text));
+    }
+    let api = &call.api;
+    if !has_no_swarm(api) {
+        // A worker must refuse before it writes to the location.
+        super::swarm::cluster(api).await?;
+    }
+    let location = Location {
+        destination: asked.destination,
+        s3: asked.s3.map(s3_access),
+    };
+    let backend = backend(api)?;
+    let mut target = backend.open_target(location, &asked.passphrase).await?;
+    target.paused = false;
+    apply(api, VolumeBackupChange::SetTarget(Box::new(target))).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// Route `volume.remove_backup_target`: Removes the target, and cancels all backups. The repositories stay.
+/// - Query `local` (`bool`): Removes the target that this host had before it joined a swarm, instead of the swarm's.
+/// - Response 204
+pub(crate) async fn remove_target(call: Call) -> Result<Response<Body>, ApiError> {
+    let remove = VolumeBackupChange::RemoveTarget;
+    match call.query.flag("local") {
+        true => backend(&call.api)?.change_local(remove).await?,
+        false => apply(&call.api, remove).await?,
+    }
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// Route `volume.backup`: Asks for a backup. It is the first run in `GET /volume-backups` after `Requested` has gone.
+/// - Response 204
+///
+/// Route `volume.cancel_backup`: Cancels a volume's backup, and the request for one.
+/// - Response 204
+pub(crate) async fn change(
+    call: Call,
+    change: VolumeBackupChange,
+) -> Result<Response<Body>, ApiError> {
+    apply(&call.api, change).await?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// Route `volume.check_backup_labels`: Checks the labels for backups among those of a container that is yet to be created.
+/// - Body (`StringMap`)
+/// - Response 204
+pub(crate) async fn check_labels(call: Call) -> Result<Response<Body>, ApiError> {
+    let labels: Labels = read_json(&call.headers, call.body).await?;
+    Policy::of_labels(&labels).map_err(ApiError::bad_request)?;
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// Route `volume.backups`: Returns the target, and the state of each volume's backups.
+/// - Query `repositories` (`bool`): Also lists the repositories in the target, as this host sees it.
+/// - Response 200 (`volume_backup::Overview`)
+pub(crate) async fn overview(call: Call) -> Result<Response<Body>, ApiError> {
+    let api = &call.api;
+    let settings = settings(api).await?;
+    let mut answer = types::Overview::default();
+    if let Some(target) = &settings.target {
+        answer.target = Some(types::Target {
+            destination: target.location.destination.clone(),
+            s3: target.location.s3.as_ref().map(s3_shown),
+            passphrase: String::new(),
+            paused: target.paused,
+        });
+        if call.query.flag("repositories") {
+            match backend(api)?.repositories(target.location.clone()).await {
+                Ok(names) => answer.repositories = names,
+                Err(error) => answer.warnings.push(format!(
+                    "cannot list the repositories: {}",
+                    ApiError::from(error)
+                )),
+            }
+            answer.repositories.retain(|name| is_volume_name(name));
+        }
+    }
+    if has_no_swarm(api) {
+        let mut states = local_states(api)?;
+        if !answer.repositories.is_empty() {
+            answer.repositories.sort();
+            for name in (api.volumes.list().await?.into_iter()).map(|it| it.volume.name) {
+                if answer.repositories.binary_search(&name).is_ok() {
+                    states.entry(name).or_default();
+                }
+            }
+        }
+        let status = |(name, backups)| types::VolumeStatus {
+            name,
+            backups,
+            ..Default::default()
+        };
+        answer.volumes = states.into_iter().map(status).collect();
+    } else {
+        let status = |claim: VolumeClaim| types::VolumeStatus {
+            name: claim.volume,
+            host: claim.host,
+            status: claim.status,
+            backups: claim.backups.unwrap_or_default(),
+        };
+        let claims = claims::list(api).await?.claims;
+        answer.volumes = claims.into_iter().map(status).collect();
+    }
+    if settings.active_target().is_none() {
+        (answer.volumes.iter_mut()).for_each(|it| it.backups.next_run = None);
+    }
+    answer.images_error = settings.images_failure.unwrap_or_default().error;
+    Ok(json(&answer))
+}
+
+fn local_states(api: &Api) -> Result<BTreeMap<String, types::State>, ApiError> {
+    let now = Timestamp(api.host.now());
+    let states = backend(api)?.local_states().into_iter();
+    Ok(states.map(|(name, it)| (name, shown(&it, now))).collect())
+}
+
+/// The backups of these volumes of this host, if a target is set. `claims` is absent if this host does not know them.
+pub(super) async fn of_volumes(
+    api: &Api,
+    volumes: &[Volume],
+    claims: Option<&[VolumeClaim]>,
+) -> Result<Option<BTreeMap<String, types::State>>, ApiError> {
+    let mut states = match claims {
+        Some(claims) => {
+            let found = claims::query_with_timeout(api, Query::Cluster).await?;
+            if (found.cluster).is_none_or(|it| it.volume_backups.target.is_none()) {
+                return Ok(None);
+            }
+            let here = claims.iter().filter(|it| it.local);
+            here.filter_map(|it| Some((it.volume.clone(), it.backups.clone()?)))
+                .collect()
+        }
+        None if has_no_swarm(api) && backend(api)?.local_target()?.is_some() => local_states(api)?,
+        None => return Ok(None),
+    };
+    let listed = volumes.iter().map(|it| &it.name);
+    Ok(Some(
+        listed.filter_map(|it| states.remove_entry(it)).collect(),
+    ))
+}
+
+fn time(at: Timestamp) -> api_types::Timestamp {
+    api_types::Timestamp::from_unix_nanos(at.0)
+}
+
+pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
+    let nanos = |it: Duration| i64::try_from(it.as_nanos()).unwrap_or(i64::MAX);
+    types::State {
+        every: it.policy.every.map_or(0, nanos),
+        requested: it.requested.map(time),
+        run: it.run.as_ref().map(|run| types::Run {
+            id: run.id.to_string(),
+            began: time(run.began),
+            phase: run.phase.name().into(),
+            bytes: run.progress.bytes,
+            total: run.progress.total,
+        }),
+        last_good: it.last_good.as_ref().map(|saved| types::Saved {
+            run: saved.run.to_string(),
+            id: saved.id.clone(),
+            time: time(saved.at),
+            size: saved.bytes,
+            added: saved.added,
+            pause: nanos(saved.pause),
+        }),
+        failure: it.failure.as_ref().map(|failure| types::Failure {
+            run: failure.run.to_string(),
+            time: time(failure.at),
+            count: failure.count,
+            error: failure.error.clone(),
+        }),
+        next_run: it.next_run().map(time),
+        overdue: it.is_overdue(now),
+    }
+}

@@ -1,0 +1,206 @@
+//! Reads of a repository. They run on this host, or a manager sends them to `/repositories` of a node, together with
+//! what opens that one repository.
+
+use super::{backend, has_no_swarm, progress, settings, time};
+use crate::backend::StoredBackup;
+use crate::body::{self, Body, json, read_json};
+use crate::router::Call;
+use crate::routes::backup::{s3_access, s3_shown};
+use crate::routes::{copies, node_engine, nodes};
+use crate::{Api, ApiError};
+use api_types::volume_backup as types;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::BodyExt;
+use model::control::Query;
+use model::validate::is_volume_name;
+use model::volume_backup::{Access, KeyBytes, Location, Progress};
+use model::{Feature, Node, NodeState};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// Refuses a name that could lead out of the target, or out of a node's route.
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+    match is_volume_name(name) {
+        true => Ok(()),
+        false => Err(ApiError::bad_request(format!(
+            "{:?} is not the name of a volume: see 'starling volume backup ls'",
+            model::audit::object_name(name)
+        ))),
+    }
+}
+
+/// What opens the repository of a volume. A clone may read, so the target may be paused.
+pub(super) async fn access(api: &Api, volume: &str) -> Result<Access, ApiError> {
+    check_name(volume)?;
+    let target = settings(api).await?.target.ok_or_else(|| {
+        let text = "no target for backups is set: run 'starling volume backup target set'";
+        ApiError::new(StatusCode::CONFLICT, text)
+    })?;
+    Ok(backend(api)?.access(&target, volume))
+}
+
+/// The access that a manager has sent.
+pub(super) async fn received(call: &mut Call) -> Result<Access, ApiError> {
+    let sent: types::Access = read_json(&call.headers, call.body.detach()).await?;
+    check_name(&sent.name)?;
+    let key = STANDARD.decode(&sent.master_key);
+    let key = key.map_err(|_| ApiError::bad_request("MasterKey is not base64"))?;
+    Ok(Access {
+        location: Location {
+            destination: sent.destination,
+            s3: sent.s3.map(s3_access),
+        },
+        name: sent.name,
+        master_key: KeyBytes(key),
+        // Only a run creates a repository.
+        key_file: Vec::new(),
+    })
+}
+
+/// Sends the request to `/repositories/VOLUME/ACTION` of a node. The caller has checked the volume's name.
+pub(super) async fn send(
+    call: &Call,
+    node: &Node,
+    volume: &str,
+    action: &str,
+    access: Access,
+) -> Result<Response<Body>, ApiError> {
+    let host = node.hostname();
+    if !node.has(Feature::VolumeBackups) {
+        let lacked = Feature::VolumeBackups.name();
+        let text =
+            format!("node {host} runs a version of starling without {lacked}: upgrade it first");
+        return Err(ApiError::new(StatusCode::CONFLICT, text));
+    }
+    let sent = types::Access {
+        destination: access.location.destination,
+        s3: access.location.s3.map(|s3| api_types::backup::S3 {
+            access_key: s3.access_key.clone(),
+            secret_key: s3.secret_key.clone(),
+            ..s3_shown(&s3)
+        }),
+        name: access.name,
+        master_key: STANDARD.encode(access.master_key.0),
+    };
+    let query = call.uri.query().unwrap_or_default();
+    let uri = format!("/repositories/{volume}/{action}?{query}").parse();
+    let mut request = Request::new(body::json_bytes(&sent));
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = uri.map_err(|_| ApiError::bad_request("the query is too long"))?;
+    *request.headers_mut() = call.headers.clone();
+    for of_body in [
+        header::CONTENT_LENGTH,
+        header::CONTENT_TYPE,
+        header::TRANSFER_ENCODING,
+    ] {
+        request.headers_mut().remove(of_body);
+    }
+    let response = node_engine::exchange(&call.api, &node.id, request).await?;
+    node_engine::refuse_redirect(host, response.status())?;
+    Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()))
+}
+
+/// The node that lists or checks a repository, unless that is this host. A directory is on the host of the claim.
+async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>>, ApiError> {
+    let api = &call.api;
+    let node = match call.query.get("node") {
+        "" if has_no_swarm(api) => None,
+        "" => {
+            let found = api.swarm.query(Query::Claims).await?;
+            let holder = copies::claim_of(&found, volume).map(|claim| &claim.node);
+            let mut nodes = found.nodes.iter().map(|it| &it.node);
+            let node = nodes.find(|node| Some(&node.id) == holder).cloned();
+            node.filter(|it| it.status.state == NodeState::Ready && it.has(Feature::VolumeBackups))
+        }
+        named => Some(nodes::find(api, named).await?.node),
+    };
+    Ok(node.filter(|node| node.id.as_str() != api.swarm.local().node_id))
+}
+
+/// A repository's backups, oldest first.
+pub(super) async fn stored(api: &Api, access: Access) -> Result<Vec<StoredBackup>, ApiError> {
+    let is_per_host = access.location.s3.is_none() && !has_no_swarm(api);
+    backend(api)?.list(access).await.map_err(|error| {
+        let mut error = ApiError::from(error);
+        if is_per_host && error.status == StatusCode::NOT_FOUND {
+            error.message += "; the target is a directory, so another host may have it: use --node";
+        }
+        error
+    })
+}
+
+/// A backup without its labels.
+pub(super) fn shown(backup: &StoredBackup) -> types::Backup {
+    types::Backup {
+        id: backup.id.clone(),
+        time: time(backup.at),
+        host: backup.host.clone(),
+        size: backup.bytes,
+        added: backup.added,
+        labels: Default::default(),
+    }
+}
+
+/// Route `volume.list_backups`: Lists the backups in a volume's repository, oldest first. The volume need not exist.
+/// - Query `node` (`String`): The node that reads. The default is the node of the claim if it is ready, or else this host.
+/// - Response 200 (`Vec<volume_backup::Backup>`)
+pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let access = access(&call.api, volume).await?;
+    match reader(&call, volume).await? {
+        Some(node) => send(&call, &node, volume, "list", access).await,
+        None => list_here(&call.api, access).await,
+    }
+}
+
+/// Route `repository.list`: Lists a repository for a manager. Clients are refused.
+/// - Body (`volume_backup::Access`)
+/// - Response 200 (`Vec<volume_backup::Backup>`)
+pub(crate) async fn list_for_manager(mut call: Call) -> Result<Response<Body>, ApiError> {
+    let access = received(&mut call).await?;
+    list_here(&call.api, access).await
+}
+
+async fn list_here(api: &Api, access: Access) -> Result<Response<Body>, ApiError> {
+    let with_labels = |backup: &StoredBackup| types::Backup {
+        labels: backup.labels.clone(),
+        ..shown(backup)
+    };
+    let backups = stored(api, access).await?;
+    Ok(json(&Vec::from_iter(backups.iter().map(with_labels))))
+}
+
+/// Route `volume.check_backups`: Checks a volume's repository.
+/// - Query `node` (`String`): The node that reads. The default is the node of the claim if it is ready, or else this host.
+/// - Query `readData` (`bool`): Also downloads and verifies all data.
+/// - Response 200 (`volume_backup::Progress`): One on each line.
+pub(crate) async fn check(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let access = access(&call.api, volume).await?;
+    match reader(&call, volume).await? {
+        Some(node) => send(&call, &node, volume, "check", access).await,
+        None => check_here(&call, access).await,
+    }
+}
+
+/// Route `repository.check`: Checks a repository for a manager. Clients are refused.
+/// - Query `readData` (`bool`): Also downloads and verifies all data.
+/// - Body (`volume_backup::Access`)
+/// - Response 200 (`volume_backup::Progress`): One on each line.
+pub(crate) async fn check_for_manager(mut call: Call) -> Result<Response<Body>, ApiError> {
+    let access = received(&mut call).await?;
+    check_here(&call, access).await
+}
+
+async fn check_here(call: &Call, access: Access) -> Result<Response<Body>, ApiError> {
+    let (backend, read_data) = (backend(&call.api)?, call.query.flag("readData"));
+    let (reporter, reported) = watch::channel(types::Progress::default());
+    let report = move |now: Progress| {
+        reporter.send_modify(|it| (it.bytes, it.total) = (now.bytes, now.total));
+    };
+    let work = async move {
+        backend.check(access, read_data, Arc::new(report)).await?;
+        Ok(None)
+    };
+    progress::respond(Box::pin(work), reported).await
+}

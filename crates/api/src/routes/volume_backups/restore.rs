@@ -1,0 +1,208 @@
+//! A restore is an import whose archive comes from a repository. The node that gets the volume chooses and reads the
+//! backup, so no data passes through a manager.
+
+use super::progress::{self, Reporter};
+use super::{backend, has_no_swarm, read};
+use crate::backend::StoredBackup;
+use crate::body::Body;
+use crate::router::Call;
+use crate::routes::copies;
+use crate::routes::volume_archives::{Import, import_options, loss};
+use crate::{Api, ApiError};
+use api_types::volume_backup::Progress;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::{Response, StatusCode};
+use model::Timestamp;
+use model::control::Query;
+use model::volume_backup::Access;
+use std::io;
+use tokio::sync::watch;
+use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+
+/// The bytes that are read from the repository at a time: the capacity of a pipe.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Which backup is restored.
+enum Choice {
+    Newest,
+    /// The newest at or before this time.
+    At(Timestamp),
+    /// The one whose ID begins with this.
+    Id(String),
+}
+
+impl Choice {
+    fn of(call: &Call) -> Result<Choice, ApiError> {
+        match (call.query.get("at"), call.query.get("id")) {
+            ("", "") => Ok(Choice::Newest),
+            ("", id) => Ok(Choice::Id(id.into())),
+            (at, "") => {
+                let point = notation::time::point(at, call.api.host.now());
+                let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
+                // Lists show whole seconds, and the time of a row must choose that row.
+                let nanos = if nanos == 0 { 999_999_999 } else { nanos };
+                let at = api_types::Timestamp::new(seconds, nanos);
+                Ok(Choice::At(Timestamp(at.unix_nanos())))
+            }
+            _ => Err(ApiError::bad_request("use either --at or --id")),
+        }
+    }
+
+    /// `backups` are those of `volume`, oldest first.
+    fn among<'a>(
+        &self,
+        backups: &'a [StoredBackup],
+        volume: &str,
+    ) -> Result<&'a StoredBackup, ApiError> {
+        let see = format!("see 'starling volume backup ls {volume}'");
+        let mut fitting = backups.iter().rev().filter(|backup| match self {
+            Choice::Newest => true,
+            Choice::At(at) => backup.at <= *at,
+            Choice::Id(id) => backup.id.starts_with(id),
+        });
+        let missing = match (fitting.next(), self) {
+            (Some(_), Choice::Id(id)) if fitting.next().is_some() => {
+                let text = format!("the IDs of several backups begin with {id}: {see}");
+                return Err(ApiError::bad_request(text));
+            }
+            (Some(backup), _) => return Ok(backup),
+            (None, Choice::Newest) => "backup".into(),
+            (None, Choice::At(_)) => format!("backup that is so old: {see}"),
+            (None, Choice::Id(_)) => format!("backup with this ID: {see}"),
+        };
+        let text = format!("volume {volume} has no {missing}");
+        Err(ApiError::not_found(text))
+    }
+}
+
+/// Route `volume.restore`: Fills a volume from a backup, as an import does from an archive. A new volume gets the labels
+/// in the backup.
+/// - Query `from` (`String`): The volume that was backed up, if its name differs.
+/// - Query `at` (`String`): Takes the newest backup at or before this time, instead of the newest of all.
+/// - Query `id` (`String`): Takes the backup whose ID begins with this.
+/// - Query `node` (`String`): The node that gets the volume. The default is the node of its claim, or else this host.
+/// - Query `force` (`bool`): Replaces the volume's files, and takes the claim from a node that is lost.
+/// - Response 200 (`volume_backup::Progress`): One on each line.
+pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    read::check_name(name)?;
+    let choice = Choice::of(&call)?;
+    let source = match call.query.get("from") {
+        "" => name,
+        source => source,
+    };
+    let access = read::access(&call.api, source).await?;
+    if call.query.get("node").is_empty() && !has_no_swarm(&call.api) {
+        refuse_lost_node(&call.api, name).await?;
+    }
+    let import = Import::prepare(&mut call, name).await?;
+    let (reporter, reported) = watch::channel(Progress::default());
+    let mut remote = None;
+    if let Some(node) = import.remote_node() {
+        let response = read::send(&call, node, name, "restore", access.clone()).await?;
+        if !response.status().is_success() {
+            return Ok(response);
+        }
+        remote = Some((response.into_body(), node.hostname().to_owned()));
+    }
+    let name = name.to_owned();
+    let work = async move {
+        match remote {
+            Some((lines, host)) => progress::relay(lines, &host, &reporter).await?,
+            None => restore_here(call, &name, access, choice, reporter).await?,
+        }
+        import.finish().await.map(Some)
+    };
+    progress::respond(Box::pin(work), reported).await
+}
+
+/// An import refuses this too, but advises to use an archive.
+async fn refuse_lost_node(api: &Api, name: &str) -> Result<(), ApiError> {
+    let found = api.swarm.query(Query::Claims).await?;
+    let claim = copies::claim_of(&found, name);
+    let Some((host, lost)) = claim.and_then(|it| Some((&it.host, loss(&found, it)?))) else {
+        return Ok(());
+    };
+    let text = format!(
+        "volume {name} is claimed on {host}, which {lost}: bring it back, or restore on another node with --force --node NODE"
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, text))
+}
+
+/// Route `repository.restore`: Restores a volume of this host for a manager. Clients are refused.
+/// - Query `at` (`String`): Takes the newest backup at or before this time, instead of the newest of all.
+/// - Query `id` (`String`): Takes the backup whose ID begins with this.
+/// - Query `force` (`bool`): Replaces the volume's files.
+/// - Body (`volume_backup::Access`)
+/// - Response 200 (`volume_backup::Progress`): One on each line.
+pub(crate) async fn for_manager(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let (choice, name) = (Choice::of(&call)?, name.to_owned());
+    let access = read::received(&mut call).await?;
+    let (reporter, reported) = watch::channel(Progress::default());
+    let work = async move {
+        restore_here(call, &name, access, choice, reporter).await?;
+        Ok(None)
+    };
+    progress::respond(Box::pin(work), reported).await
+}
+
+async fn restore_here(
+    call: Call,
+    name: &str,
+    access: Access,
+    choice: Choice,
+    reporter: Reporter,
+) -> Result<(), ApiError> {
+    let backups = read::stored(&call.api, access.clone()).await?;
+    let backup = choice.among(&backups, &access.name)?;
+    let mut how = import_options(&call);
+    how.labels = backup.labels.clone();
+    let (backend, shown, counter) = (backend(&call.api)?, read::shown(backup), reporter.clone());
+    // This runs at the engine's first read, which follows its refusals.
+    let open = async move {
+        let id = shown.id.clone();
+        reporter.send_modify(|it| (it.total, it.backup) = (shown.size, Some(shown)));
+        match backend.read(access, id).await {
+            Ok(tar) => Ok(ReaderStream::with_capacity(tar, CHUNK_BYTES)),
+            Err(error) => Err(io::Error::other(ApiError::from(error))),
+        }
+    };
+    let chunks = stream::once(open).try_flatten().map(move |chunk| {
+        let chunk = chunk?;
+        // The engine reads on a thread of its own, which would download all the rest.
+        if counter.is_closed() {
+            return Err(io::Error::other("the client has gone"));
+        }
+        // The archive has headers, which the total lacks.
+        let read = chunk.len() as u64;
+        counter.send_modify(|it| it.bytes = it.total.min(it.bytes.saturating_add(read)));
+        Ok(chunk)
+    });
+    let tar = SyncIoBridge::new(StreamReader::new(Box::pin(chunks)));
+    Ok(call.engine()?.import_volume(name, how, tar).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_chosen_by_its_time_or_the_start_of_its_id() {
+        let backups = [("aa1", 10), ("ab2", 20), ("c3", 30)].map(|(id, at)| StoredBackup {
+            id: id.into(),
+            at: Timestamp(at),
+            ..StoredBackup::default()
+        });
+        let chosen = |choice: Choice| {
+            let backup = choice.among(&backups, "data");
+            (backup.map(|it| it.id.as_str())).map_err(|it| it.status.as_u16())
+        };
+        assert_eq!(chosen(Choice::Newest), Ok("c3"));
+        assert_eq!(chosen(Choice::At(Timestamp(20))), Ok("ab2"));
+        assert_eq!(chosen(Choice::At(Timestamp(19))), Ok("aa1"));
+        assert_eq!(chosen(Choice::At(Timestamp(9))), Err(404));
+        assert_eq!(chosen(Choice::Id("ab".into())), Ok("ab2"));
+        assert_eq!(chosen(Choice::Id("a".into())), Err(400));
+        assert_eq!(chosen(Choice::Id("b".into())), Err(404));
+        assert!(Choice::Newest.among(&[], "data").is_err());
+    }
+}

@@ -1,0 +1,327 @@
+//! `/volume-backups` and `/repositories`.
+
+use crate::client::{Server, TestResponse};
+use crate::fake::{self, Fake, NOW};
+use api::backend::{Error, Local, LocalState, OnProgress, StoredBackup, VolumeBackups};
+use async_trait::async_trait;
+use futures_util::stream;
+use http::StatusCode;
+use model::control::Write;
+use model::volume_backup::{
+    Access, ClaimBackups, Failure, KeyBytes, Location, Progress, Target, VolumeBackupChange,
+};
+use model::{Claim, ClaimState, Feature, NodeState, Timestamp};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::io::AsyncRead;
+
+/// The state of the backend for backups. Only the volume `data` has a repository.
+#[derive(Default)]
+pub(crate) struct FakeBackups {
+    target: Option<Target>,
+    states: BTreeMap<String, ClaimBackups>,
+    /// The repositories that this host has listed.
+    opened: Vec<Access>,
+}
+
+#[async_trait]
+impl VolumeBackups for Fake {
+    async fn open_target(&self, location: Location, _: &str) -> Result<Target, Error> {
+        let key = KeyBytes(b"hunter2".into());
+        Ok(Target {
+            location,
+            key,
+            ..Target::default()
+        })
+    }
+    fn access(&self, target: &Target, name: &str) -> Access {
+        Access {
+            location: target.location.clone(),
+            name: name.into(),
+            master_key: KeyBytes(name.into()),
+            key_file: Vec::new(),
+        }
+    }
+    async fn repositories(&self, _: Location) -> Result<Vec<String>, Error> {
+        Ok(vec![".images".into(), "data".into()])
+    }
+    async fn list(&self, access: Access) -> Result<Vec<StoredBackup>, Error> {
+        self.state().backups.opened.push(access.clone());
+        let backup = StoredBackup {
+            id: "ab12".into(),
+            at: Timestamp(NOW),
+            ..StoredBackup::default()
+        };
+        match access.name.as_str() {
+            "data" => Ok(vec![backup]),
+            _ => Err(Error::Status(StatusCode::NOT_FOUND, "no repository".into())),
+        }
+    }
+    /// Only reading the data finds the damage.
+    async fn check(
+        &self,
+        access: Access,
+        read_data: bool,
+        progress: OnProgress,
+    ) -> Result<(), Error> {
+        VolumeBackups::list(self, access).await?;
+        progress(Progress::default());
+        match read_data {
+            true => Err(Error::Status(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "damaged".into(),
+            )),
+            false => Ok(()),
+        }
+    }
+    async fn read(&self, _: Access, _: String) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+        unreachable!("there is no engine to read it")
+    }
+    async fn restore_images(&self, _: Access, ids: Vec<String>) -> Result<Vec<String>, Error> {
+        Ok(ids)
+    }
+    fn local_target(&self) -> Result<Option<Target>, Error> {
+        Ok(self.state().backups.target.clone())
+    }
+    async fn change_local(&self, change: VolumeBackupChange) -> Result<(), Error> {
+        let backups = &mut self.state().backups;
+        match change {
+            VolumeBackupChange::SetTarget(target) => backups.target = Some(*target),
+            VolumeBackupChange::Request(volume) => {
+                backups.states.entry(volume).or_default().requested = Some(Timestamp(NOW));
+            }
+            _ => backups.target = None,
+        }
+        Ok(())
+    }
+    fn local_states(&self) -> BTreeMap<String, ClaimBackups> {
+        self.state().backups.states.clone()
+    }
+}
+
+async fn set_target(server: &Server) -> TestResponse {
+    let s3 = json!({"Endpoint": "https://s3.test", "AccessKey": "hunter2", "SecretKey": "hunter2"});
+    let target =
+        json!({"Destination": "s3://b/v", "S3": s3, "Passphrase": "hunter2", "Paused": true});
+    server.post("/volume-backups/target", target).await
+}
+
+/// A swarm with a target, in which `data` is claimed on the worker `beta`.
+async fn swarm() -> (Server, Fake) {
+    let (server, fake) = crate::start();
+    set_target(&server).await.expect(204);
+    let Write::VolumeBackups(VolumeBackupChange::SetTarget(target)) = fake.last_write() else {
+        panic!("the target was not written");
+    };
+    assert!(!target.paused);
+    let mut state = fake.state();
+    let cluster = Arc::make_mut(state.cluster.as_mut().expect("a cluster"));
+    cluster.volume_backups.target = Some(*target);
+    let beta = Arc::make_mut(&mut state.nodes[1].node);
+    let description = beta.description.as_mut().expect("a description");
+    description.features = [Feature::VolumeBackups].into_iter().collect();
+    let claim = Claim::with_mark("data".into(), "t1".into(), "db", beta, ClaimState::Marked);
+    state.claims.push(Arc::new(claim));
+    drop(state);
+    (server, fake)
+}
+
+fn last_line(response: TestResponse) -> Value {
+    let text = response.expect(200).text();
+    serde_json::from_str(text.lines().last().expect("a line")).expect("JSON")
+}
+
+#[tokio::test]
+async fn the_state_is_shown_without_keys() {
+    let (server, fake) = swarm().await;
+    let failure = Failure {
+        error: "full".into(),
+        ..Failure::default()
+    };
+    let backups = ClaimBackups {
+        failure: Some(failure),
+        ..ClaimBackups::default()
+    };
+    Arc::make_mut(&mut fake.state().claims[0]).backups = Some(Box::new(backups));
+    let all = server
+        .get("/volume-backups?repositories=1")
+        .await
+        .expect(200)
+        .json();
+    let s3 = json!({"Endpoint": "https://s3.test", "Region": ""});
+    assert_eq!(all["Target"], json!({"Destination": "s3://b/v", "S3": s3}));
+    assert_eq!(all["Repositories"], json!(["data"]));
+    assert_eq!(all["Volumes"][0]["Backups"]["Failure"]["Error"], "full");
+    let listed = server.get("/volumes?claims=1").await.expect(200).json();
+    assert_eq!(
+        listed["Starling"]["Claims"][0]["Backups"],
+        all["Volumes"][0]["Backups"]
+    );
+    assert_eq!(listed["StarlingBackups"], json!({}));
+    let empty = json!({"Destination": "/backups"});
+    server
+        .post("/volume-backups/target", empty)
+        .await
+        .expect(400);
+    let labels = json!({"starling.backup": "hourly"});
+    server
+        .post("/volume-backups/labels", labels)
+        .await
+        .expect(400);
+}
+
+#[tokio::test]
+async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
+    let (server, fake) = crate::start();
+    fake.state().local = Some(Local {
+        state: LocalState::Active,
+        ..Local::default()
+    });
+    set_target(&server).await.expect(503);
+    server.get("/volume-backups/data/list").await.expect(503);
+
+    fake.state().local = Some(Local::default());
+    server.get("/volume-backups/data/list").await.expect(409);
+    server
+        .post("/volumes/create", json!({"Name": "data"}))
+        .await
+        .expect(201);
+    let states = async || server.get("/volumes?claims=1").await.json()["StarlingBackups"].take();
+    assert_eq!(states().await, Value::Null);
+    set_target(&server).await.expect(204);
+    server
+        .post("/volume-backups/data/run", json!({}))
+        .await
+        .expect(204);
+    assert!(states().await["data"]["Requested"].is_string());
+    assert_eq!(
+        server.get("/volume-backups/data/list").await.json()[0]["ID"],
+        "ab12"
+    );
+    server
+        .get("/volume-backups/..%2Fdata/list")
+        .await
+        .expect(400);
+
+    let check = async |path: &str| {
+        server
+            .post(&format!("/volume-backups/{path}"), json!({}))
+            .await
+    };
+    assert_eq!(last_line(check("data/check").await)["Done"], true);
+    let damaged = last_line(check("data/check?readData=1").await);
+    assert_eq!(damaged, json!({"Bytes": 0, "Total": 0, "Error": "damaged"}));
+    check("other/check").await.expect(404);
+    check("data/restore?at=1h").await.expect(404);
+
+    fake.state().local = None;
+    let removed = server.delete("/volume-backups/target?local=1").await;
+    removed.expect(204);
+    assert!(fake.state().backups.target.is_none());
+    assert!(fake.state().writes.is_empty());
+}
+
+#[tokio::test]
+async fn only_a_manager_sends_the_key_of_a_repository_to_a_node() {
+    let (server, fake) = swarm().await;
+    fake.state().node_answer = Some("[]".into());
+    assert_eq!(
+        server.get("/volume-backups/data/list").await.json(),
+        json!([])
+    );
+    let (uri, access) = fake.state().node_requests.remove(0);
+    let access: Value = serde_json::from_slice(&access).expect("JSON");
+    for action in ["list", "check", "restore"] {
+        for node in ["", "/nodes/beta/engine", "/nodes/beta/engine/v1.41"] {
+            let path = format!("{node}/repositories/data/{action}");
+            server.post(&path, access.clone()).await.expect(403);
+        }
+    }
+    assert!(fake.state().node_requests.is_empty() && fake.state().backups.opened.is_empty());
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let (api, node) = fake::api(directory.path());
+    let tunnel = Server::with(directory, |listener, stop| {
+        let accept = move |cx: &mut std::task::Context<'_>| {
+            listener.poll_accept(cx).map_ok(|it| it.0).map(Some)
+        };
+        let manager = api::Peer::Manager {
+            allows_privileged: false,
+        };
+        api::serve_connections(api, stream::poll_fn(accept), manager, stop)
+    });
+    tunnel.post(&uri, access).await.expect(200);
+    tunnel.get("/volume-backups").await.expect(403);
+    let target = fake
+        .state()
+        .cluster
+        .as_ref()
+        .and_then(|it| it.volume_backups.target.clone());
+    let expected = fake.access(&target.expect("a target"), "data");
+    assert_eq!(node.state().backups.opened, [expected]);
+}
+
+#[tokio::test]
+async fn an_old_node_is_refused_by_name() {
+    let (server, fake) = swarm().await;
+    let beta = fake.state().nodes[1].node.description.clone();
+    let old = beta.map(|it| model::NodeDescription {
+        features: Default::default(),
+        ..it
+    });
+    Arc::make_mut(&mut fake.state().nodes[1].node).description = old;
+    let refusal = server.post("/volume-backups/data/restore", json!({})).await;
+    assert!(refusal.expect(409).message().starts_with("node beta runs"));
+    server
+        .get("/volume-backups/data/list?node=beta")
+        .await
+        .expect(409);
+    server.get("/volume-backups/data/list").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_restore_takes_the_claim_of_a_lost_node_only_with_force_and_after_the_last_line() {
+    let (server, fake) = swarm().await;
+    Arc::make_mut(&mut fake.state().claims[0]).node = "n1".into();
+    Arc::make_mut(&mut fake.state().nodes[0].node).status.state = NodeState::Down;
+    let restore = async |query: &str, answer: &str| {
+        fake.state().node_answer = Some(answer.into());
+        server
+            .post(&format!("/volume-backups/data/restore?{query}"), json!({}))
+            .await
+    };
+    let claims = || {
+        let writes = fake.state().writes.clone().into_iter();
+        writes
+            .filter(|it| matches!(it, Write::ClaimVolume { replace: true, .. }))
+            .count()
+    };
+    assert!(
+        restore("", "")
+            .await
+            .expect(409)
+            .message()
+            .contains("--force --node")
+    );
+    restore("node=beta", "").await.expect(409);
+    assert!(fake.state().node_requests.is_empty());
+
+    let forced = "node=beta&force=1";
+    for (answer, why) in [
+        ("{}\n", "sent no result"),
+        ("{}\n{\"Error\":\"full\"}\n", "on beta: full"),
+    ] {
+        let last = last_line(restore(forced, answer).await);
+        assert!(
+            last["Error"].to_string().contains(why) && last["Done"].is_null(),
+            "{last}"
+        );
+    }
+    assert_eq!(claims(), 0);
+    let last = last_line(restore(forced, "{}\n{\"Done\":true}\n").await);
+    assert_eq!(
+        (&last["Imported"]["ClaimedOn"], claims()),
+        (&json!("beta"), 1)
+    );
+}

@@ -1,0 +1,127 @@
+//! The flags and variables that name an S3 server and its credentials.
+
+use super::keys::read_text;
+use api_types::backup::S3;
+use clap::Args;
+use client::{Error, Result};
+use std::path::PathBuf;
+
+/// The region that servers without regions expect.
+const DEFAULT_REGION: &str = "us-east-1";
+
+/// How to reach the server of a destination that is a bucket.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct S3Flags {
+    /// The URL of the S3 server
+    #[arg(long, value_name = "URL")]
+    s3_endpoint: Option<String>,
+    /// The region of the bucket (default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1)
+    #[arg(long, value_name = "REGION", requires = "s3_endpoint")]
+    s3_region: Option<String>,
+    /// Trust only the authorities in this PEM file for the S3 server
+    #[arg(long, value_name = "FILE", requires = "s3_endpoint")]
+    s3_ca: Option<PathBuf>,
+    /// A file with the lines aws_access_key_id=... and aws_secret_access_key=...
+    #[arg(long, value_name = "FILE", requires = "s3_endpoint")]
+    s3_credentials_file: Option<PathBuf>,
+}
+
+impl S3Flags {
+    /// The server and its credentials; `None` without `--s3-endpoint`.
+    pub(crate) fn read(&self) -> Result<Option<S3>> {
+        let Some(endpoint) = &self.s3_endpoint else {
+            return Ok(None);
+        };
+        let file = self.s3_credentials_file.as_deref().map(read_text);
+        let variable = |name: &str| std::env::var(name).ok();
+        let region = self.s3_region.clone();
+        let ca_cert = self.s3_ca.as_deref().map(read_text).transpose()?;
+        Ok(Some(S3 {
+            endpoint: endpoint.clone(),
+            ca_cert: ca_cert.unwrap_or_default(),
+            ..account(file.transpose()?.as_deref(), &variable, region)?
+        }))
+    }
+}
+
+/// The keys and the region. They come from the text of a credentials file if there is one, or else from variables.
+fn account(
+    file: Option<&str>,
+    variable: &dyn Fn(&str) -> Option<String>,
+    region: Option<String>,
+) -> Result<S3> {
+    let setting = |name: &str| {
+        let value = file.map_or_else(|| variable(name), |text| only_value(text, name));
+        value.filter(|it| !it.is_empty())
+    };
+    let credential = |name: &str| {
+        setting(name).ok_or_else(|| {
+            Error::usage(match file {
+                Some(_) => format!("--s3-credentials-file must have one line {name}=..."),
+                None => format!("set {name}, or use --s3-credentials-file"),
+            })
+        })
+    };
+    if setting("AWS_SESSION_TOKEN").is_some() {
+        return Err(Error::usage(
+            "credentials with an AWS_SESSION_TOKEN expire, and the schedule would then fail: use a permanent access key, without that token",
+        ));
+    }
+    let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+    let in_file = || only_value(file?, "region");
+    let region = region.or_else(|| regions.into_iter().find_map(setting).or_else(in_file));
+    Ok(S3 {
+        region: region.unwrap_or_else(|| DEFAULT_REGION.into()),
+        access_key: credential("AWS_ACCESS_KEY_ID")?,
+        secret_key: credential("AWS_SECRET_ACCESS_KEY")?,
+        ..S3::default()
+    })
+}
+
+/// The value of `name` in an environment file or a credentials file of AWS, unless several profiles have one.
+fn only_value(text: &str, name: &str) -> Option<String> {
+    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    let mut values = pairs.filter_map(|(key, value)| {
+        let key = key.trim().trim_start_matches("export ");
+        let value = value.trim().trim_matches(['"', '\'']);
+        key.eq_ignore_ascii_case(name).then(|| value.to_owned())
+    });
+    values.next().filter(|_| values.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_read_from_the_usual_files() {
+        let name = "AWS_ACCESS_KEY_ID";
+        for text in [
+            "[default]\r\naws_access_key_id = a=\r\n",
+            "export AWS_ACCESS_KEY_ID='a='",
+        ] {
+            assert_eq!(only_value(text, name).as_deref(), Some("a="));
+        }
+        let two = "[a]\naws_access_key_id=1\n[b]\naws_access_key_id=2";
+        assert_eq!(only_value(two, name), None);
+    }
+
+    #[test]
+    fn the_region_comes_with_the_keys_and_a_session_token_is_refused() {
+        let keys = "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\n";
+        let region = |more: &str, flag: Option<&str>| {
+            let (text, flag) = (format!("{keys}{more}"), flag.map(String::from));
+            let of_variables = account(None, &|name| only_value(&text, name), flag.clone());
+            let of_file = account(Some(&text), &|_| Some("other".into()), flag);
+            let [first, second] = [of_variables, of_file]
+                .map(|s3| s3.map_or_else(|error| error.to_string(), |s3| s3.region));
+            assert_eq!(first, second);
+            first
+        };
+        assert_eq!(region("AWS_REGION=\nAWS_SESSION_TOKEN=", None), "us-east-1");
+        assert_eq!(region("AWS_DEFAULT_REGION=b", None), "b");
+        assert_eq!(region("AWS_DEFAULT_REGION=b\nAWS_REGION=a", None), "a");
+        assert_eq!(region("AWS_REGION=a", Some("flag")), "flag");
+        assert!(region("AWS_SESSION_TOKEN=t", None).contains("expire"));
+    }
+}

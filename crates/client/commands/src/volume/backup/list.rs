@@ -1,0 +1,154 @@
+//! `volume backup ls`, and the column of `volume ls`.
+
+use super::create::activity;
+use super::target::{NO_TARGET, PAUSED};
+use super::{overview, path, short, size, time, unless_older};
+use api_types::Timestamp;
+use api_types::volume_backup::{Backup, Overview, State};
+use clap::Args;
+use client::{Error, Result};
+use console::listing::{Format, Layout, Row, natural_order, row};
+use console::session::Session;
+use notation::units::{format_duration, human_duration};
+use std::collections::BTreeSet;
+
+const BACKUPS: Layout = Layout {
+    headings: &[
+        ("Time", "TIME"),
+        ("ID", "ID"),
+        ("Size", "SIZE"),
+        ("Added", "ADDED"),
+        ("Host", "HOST"),
+    ],
+    table: r"{{.Time}}\t{{.ID}}\t{{.Size}}\t{{.Added}}\t{{.Host}}",
+};
+
+const VOLUMES: Layout = Layout {
+    headings: &[
+        ("Name", "VOLUME NAME"),
+        ("Host", "HOST"),
+        ("Every", "EVERY"),
+        ("Last", "LAST BACKUP"),
+        ("Size", "SIZE"),
+        ("Status", "STATUS"),
+    ],
+    table: r"{{.Name}}\t{{.Host}}\t{{.Every}}\t{{.Last}}\t{{.Size}}\t{{.Status}}",
+};
+
+/// Flags of `volume backup ls`.
+#[derive(Debug, Clone, Args)]
+pub struct ListArgs {
+    /// Volume name (default: one row for each volume)
+    #[arg(value_name = "VOLUME")]
+    volume: Option<String>,
+    /// Read the repository on this node (default: the node of the claim, or this host)
+    #[arg(long, value_name = "NODE", requires = "volume", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    node: Option<String>,
+    /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.Size}}'
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+    /// Only display the IDs of backups, or the names of volumes
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
+    let mut format = Format {
+        format: args.format.clone(),
+        quiet: args.quiet,
+    };
+    if let Some(volume) = &args.volume {
+        let query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
+        let listed = session.client.get(&path(volume, "list")?, &query).await;
+        let backups: Vec<Backup> = listed.map_err(unless_older)?;
+        return format.write(session, &BACKUPS, backups.iter().map(backup_row).collect());
+    }
+    if args.quiet && args.format.as_deref().is_none_or(|it| it == "table") {
+        format.format = Some("{{.Name}}".into());
+    }
+    let all = overview(session, &[("repositories", "1")]).await?;
+    format.write(session, &VOLUMES, volume_rows(&all, Timestamp::now()))?;
+    match &all.target {
+        None => session.console.line_err(format!("WARNING: {NO_TARGET}")),
+        Some(target) if target.paused => session.console.line_err(PAUSED),
+        Some(_) => {}
+    }
+    if !all.images_error.is_empty() {
+        let why = &all.images_error;
+        (session.console).line_err(format!("WARNING: the backup of images failed: {why}"));
+    }
+    match all.warnings.is_empty() {
+        true => Ok(()),
+        // The list is incomplete.
+        false => Err(Error::Failed(all.warnings.join("\n"))),
+    }
+}
+
+fn backup_row(backup: &Backup) -> Row {
+    row([
+        ("Time", time(backup.time).into()),
+        ("ID", short(&backup.id).into()),
+        ("Size", size(backup.size).into()),
+        ("Added", size(backup.added).into()),
+        ("Host", backup.host.as_str().into()),
+    ])
+}
+
+fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
+    let mut stored = BTreeSet::from_iter(all.repositories.iter().map(String::as_str));
+    let line = |name: &str, host: &str, state: &State, is_stored: bool, status: String| {
+        let every = (state.every > 0).then(|| format_duration(state.every));
+        // A repository may be older than the claim, or another swarm's.
+        let none = if is_stored { "unknown" } else { "never" };
+        let last = last(state, now).unwrap_or(none.into());
+        let size = state.last_good.as_ref().map(|it| size(it.size));
+        let row = row([
+            ("Name", name.into()),
+            ("Host", host.into()),
+            ("Every", every.unwrap_or_default().into()),
+            ("Last", last.into()),
+            ("Size", size.unwrap_or_default().into()),
+            ("Status", status.into()),
+        ]);
+        (name.to_owned(), row)
+    };
+    let mut rows = Vec::new();
+    for volume in &all.volumes {
+        let (name, state) = (volume.name.as_str(), &volume.backups);
+        let why = state.failure.as_ref().map(|it| format!(": {}", it.error));
+        let trouble = trouble(state).map(|it| it.to_owned() + &why.unwrap_or_default());
+        let status = Vec::from_iter(activity(state).into_iter().chain(trouble)).join("; ");
+        rows.push(line(name, &volume.host, state, stored.remove(name), status));
+    }
+    for name in stored {
+        let status = "only a repository".into();
+        rows.push(line(name, "", &State::default(), true, status));
+    }
+    rows.sort_by(|a, b| natural_order(&a.0, &b.0));
+    rows.into_iter().map(|it| it.1).collect()
+}
+
+fn last(state: &State, now: Timestamp) -> Option<String> {
+    let saved = state.last_good.as_ref()?;
+    Some(format!("{} ago", human_duration(now.since(saved.time))))
+}
+
+fn trouble(state: &State) -> Option<&'static str> {
+    let saved = state.last_good.as_ref().map(|it| &it.run);
+    match (&state.failure, state.overdue) {
+        (None, false) => None,
+        (None, true) => Some("overdue"),
+        (Some(it), false) if Some(&it.run) == saved => Some("pruning failed"),
+        (Some(_), false) => Some("failed"),
+        (Some(_), true) => Some("overdue, failed"),
+    }
+}
+
+/// A volume's last backup, for `volume ls`.
+pub(in crate::volume) fn summary(state: Option<&State>, now: Timestamp) -> String {
+    let last = state.and_then(|it| last(it, now)).unwrap_or("none".into());
+    match state.and_then(trouble) {
+        Some(trouble) => format!("{last} ({trouble})"),
+        None => last,
+    }
+}

@@ -1,0 +1,121 @@
+//! `volume backup`. The commands are the same on a manager and on a host without a swarm.
+
+mod create;
+mod list;
+mod read;
+mod target;
+
+pub(super) use list::summary;
+pub(crate) use read::{RestoreArgs, restore_volume};
+
+use api_types::Timestamp;
+use api_types::volume_backup::Overview;
+use clap::Subcommand;
+use client::{BoxedFuture, Error, Query, Result};
+use console::session::{Session, object};
+use notation::reason::Code;
+use notation::units::human_size;
+
+const PATH: &str = "/volume-backups";
+const SIZE_DIGITS: usize = 3;
+/// The characters of a backup's ID that are shown, as in restic.
+const SHORT_ID: usize = 8;
+
+pub(super) const HELP: &str = "\
+Run this on a manager, or on a host without a swarm. Each volume has a restic
+repository in the target. The label starling.backup schedules backups.
+
+Examples:
+  starling volume backup target set /mnt/backups --passphrase-file pass.txt
+  starling service update --label-add starling.backup=every=1h,keep-last=24 db
+  starling volume backup restore data --as data-copy";
+
+/// The subcommands for backups of volumes.
+#[derive(Debug, Clone, Subcommand)]
+pub enum BackupCommand {
+    /// Manage where backups are stored
+    Target {
+        /// What to do.
+        #[command(subcommand)]
+        command: target::TargetCommand,
+    },
+    /// Back up volumes now
+    #[command(
+        after_help = "In a swarm, the volumes must be claimed.\n\nExamples:\n  starling volume backup create data\n  starling volume backup create --cancel data"
+    )]
+    Create(create::CreateArgs),
+    /// List the backups of a volume, or the last one of each volume
+    #[command(
+        visible_alias = "list",
+        after_help = "Examples:\n  starling volume backup ls\n  starling volume backup ls data"
+    )]
+    Ls(list::ListArgs),
+    /// Check the backups of a volume for damage
+    #[command(after_help = "Example:\n  starling volume backup check --read-data data")]
+    Check(read::CheckArgs),
+    /// Create a volume, or replace its content, from a backup
+    #[command(
+        after_help = "This works like 'volume import', with the newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data"
+    )]
+    Restore(RestoreArgs),
+}
+
+pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Result<()> {
+    match command {
+        BackupCommand::Target { command } => target::run(session, command).await,
+        BackupCommand::Create(args) => create::run(session, args).await,
+        BackupCommand::Ls(args) => list::run(session, args).await,
+        BackupCommand::Check(args) => read::check(session, args).await,
+        BackupCommand::Restore(args) => restore_volume(session, args).await,
+    }
+}
+
+/// Has the daemon check the labels for backups among those of a container, before anything is created. Returns false if
+/// it has no backups, and so would ignore them.
+pub fn check_labels<'a>(
+    client: &'a client::Client,
+    labels: &'a api_types::StringMap,
+) -> BoxedFuture<'a, bool> {
+    Box::pin(async move {
+        let path = format!("{PATH}/labels");
+        match client.post(&path, &[], Some(labels)).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.is_not_found() => Ok(false),
+            Err(error) => Err(error),
+        }
+    })
+}
+
+fn path(volume: &str, action: &str) -> Result<String> {
+    object(PATH, volume, &format!("/{action}"))
+}
+
+async fn overview(session: &Session, query: Query<'_>) -> Result<Overview> {
+    session.client.get(PATH, query).await.map_err(unless_older)
+}
+
+/// Explains the answer of a daemon that lacks the route.
+fn unless_older(error: Error) -> Error {
+    match &error {
+        Error::Api {
+            code: Some(Code::NoSuchRoute),
+            ..
+        } => Error::Failed(
+            "this daemon has no backups of volumes: they need starling 0.4.0 or later".into(),
+        ),
+        _ => error,
+    }
+}
+
+fn short(id: &str) -> &str {
+    id.get(..SHORT_ID).unwrap_or(id)
+}
+
+fn size(bytes: u64) -> String {
+    human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS)
+}
+
+/// A time in whole seconds, as `--at` takes it.
+fn time(at: Timestamp) -> String {
+    Timestamp::new(at.unix_seconds(), 0).to_string()
+}

@@ -1,0 +1,163 @@
+//! `volume backup target`.
+
+use super::{PATH, overview, unless_older};
+use crate::swarm::{S3Flags, print};
+use api_types::volume_backup::Target;
+use clap::{Args, Subcommand};
+use client::{Error, Result};
+use console::session::Session;
+use std::io::{IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+/// The bytes of a passphrase's file. A longer one is some other file.
+const MAX_PASSPHRASE_BYTES: usize = 4096;
+
+const SET_HELP: &str = "\
+Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups.
+The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
+
+Example:
+  starling volume backup target set s3://backups/volumes --passphrase-file pass.txt \\
+      --s3-endpoint https://s3.example.com";
+
+/// The subcommands for the target.
+#[derive(Debug, Clone, Subcommand)]
+pub enum TargetCommand {
+    /// Set or replace the target; in a clone, this also resumes backups
+    #[command(after_help = SET_HELP)]
+    Set(Box<SetArgs>),
+    /// Display the target
+    #[command(visible_alias = "inspect")]
+    Show {
+        /// Format the output: 'json', or a Go TEMPLATE such as '{{.Destination}}'
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<String>,
+    },
+    /// Remove the target, which ends all backups; those that are stored stay
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Remove the target that this host had before it joined a swarm
+        #[arg(long)]
+        local: bool,
+    },
+}
+
+/// Flags of `volume backup target set`.
+#[derive(Debug, Clone, Args)]
+pub struct SetArgs {
+    /// An absolute directory that exists on every host, or s3://BUCKET/FOLDER
+    #[arg(value_name = "DESTINATION")]
+    destination: String,
+    /// Encrypt with the passphrase in this file, or on STDIN
+    #[arg(long, value_name = "FILE|-")]
+    passphrase_file: PathBuf,
+    #[command(flatten)]
+    s3: S3Flags,
+}
+
+pub(super) async fn run(session: &mut Session, command: &TargetCommand) -> Result<()> {
+    let path = format!("{PATH}/target");
+    match command {
+        TargetCommand::Set(args) => {
+            let target = Target {
+                destination: args.destination.clone(),
+                s3: args.s3.read()?,
+                passphrase: read_passphrase(&args.passphrase_file)?,
+                paused: false,
+            };
+            let set = session.client.post(&path, &[], Some(&target)).await;
+            set.map_err(unless_older)?;
+            session.console.line(
+                "The target is set. Keep the passphrase elsewhere: a restore on new hosts needs it.",
+            )
+        }
+        TargetCommand::Show { format } => {
+            let target = overview(session, &[]).await?.target.ok_or_else(no_target)?;
+            let server = target.s3.as_ref().map(|s3| format!(" at {}", s3.endpoint));
+            let mut text = target.destination.clone() + &server.unwrap_or_default();
+            if target.paused {
+                text = format!("{text}\n{PAUSED}");
+            }
+            print(session, format.as_deref(), &target, &text)
+        }
+        TargetCommand::Rm { local } => {
+            let query = Vec::from_iter(local.then_some(("local", "1")));
+            let removed = session.client.delete(&path, &query).await;
+            removed.map_err(unless_older)?;
+            (session.console).line("The target is removed. Its backups stay.")
+        }
+    }
+}
+
+pub(super) const PAUSED: &str = "Backups are paused, because this swarm is a clone: give it a target of its own with 'starling volume backup target set'.";
+pub(super) const NO_TARGET: &str =
+    "no target for backups is set: run 'starling volume backup target set'";
+
+fn no_target() -> Error {
+    Error::Failed(NO_TARGET.into())
+}
+
+/// Reads a passphrase from a file, or from stdin if that is `-`.
+fn read_passphrase(file: &Path) -> Result<String> {
+    let (mut bytes, limit) = (Vec::new(), MAX_PASSPHRASE_BYTES as u64 + 1);
+    let (name, read) = if file != Path::new("-") {
+        let read = std::fs::File::open(file).and_then(|it| it.take(limit).read_to_end(&mut bytes));
+        (file.display().to_string(), read)
+    } else if std::io::stdin().is_terminal() {
+        return Err(Error::usage(
+            "a terminal would show the passphrase: name its file, or send it through a pipe",
+        ));
+    } else {
+        let read = std::io::stdin().take(limit).read_to_end(&mut bytes);
+        ("STDIN".into(), read)
+    };
+    read.map_err(Error::file(format!("cannot read {name}")))?;
+    passphrase(&bytes)
+        .map_err(|why| Error::usage(format!("cannot use the passphrase in {name}: {why}")))
+}
+
+/// The passphrase in a file. It is refused if restic might read another one from the same file.
+fn passphrase(bytes: &[u8]) -> std::result::Result<String, String> {
+    if bytes.len() > MAX_PASSPHRASE_BYTES {
+        return Err(format!(
+            "it has over {MAX_PASSPHRASE_BYTES} bytes: check the file's name"
+        ));
+    }
+    if matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]) {
+        return Err("it is in UTF-16: save the file as UTF-8".into());
+    }
+    let text = client::text::decode(bytes)?;
+    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
+    match line.unwrap_or(&text) {
+        line if line.trim().is_empty() => Err("it is empty: write one".into()),
+        line if line.contains(['\r', '\n']) => Err("it has several lines: write one".into()),
+        line if line.trim() != line => {
+            Err("it begins or ends with white space, which restic would drop: remove that".into())
+        }
+        line => Ok(line.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_passphrase_is_one_line_of_utf_8() {
+        for file in ["ä b", "ä b\n", "ä b\r\n", "\u{feff}ä b\r\n"] {
+            assert_eq!(passphrase(file.as_bytes()).as_deref(), Ok("ä b"));
+        }
+        for (file, why) in [
+            (&b""[..], "empty"),
+            (b"\xEF\xBB\xBF\r\n", "empty"),
+            (b"a\n\n", "several lines"),
+            (b"a \n", "white space"),
+            (b"\xFF\xFEa\0", "UTF-16"),
+            (b"a\0b\0", "UTF-16"),
+            (b"\xE4", "not UTF-8"),
+            (&[b'a'; MAX_PASSPHRASE_BYTES + 1], "bytes"),
+        ] {
+            assert!(passphrase(file).unwrap_err().contains(why), "{why}");
+        }
+    }
+}
