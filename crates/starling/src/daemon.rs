@@ -173,7 +173,11 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let tasks = executor::Tasks::new(engine.clone());
     let kept_logs = tasks.kept_logs().clone();
     isolation::plain::spawn(kept_logs.maintain(config.kept_logs, host.disk_space.subscribe()));
+    let backups = node::Backups::new(engine.clone(), swarm.clone(), host.local_backups.clone());
+    let schedule = backups.clone().keep_schedule();
+    isolation::plain::spawn(stop.clone().run_until_cancelled_owned(schedule));
     let parts = Parts {
+        backups: backups.clone(),
         tasks: tasks.clone(),
         swarm: swarm.clone(),
         engine: engine.clone(),
@@ -213,6 +217,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         engine: Some(engine.clone()),
         builds: builder.clone().map(api::Builds::new),
         volumes: Arc::new(EngineVolumes(engine.clone(), swarm.clone())),
+        volume_backups: Some(Arc::new(backups)),
         host,
         images,
         events: hub,

@@ -12,7 +12,7 @@ use model::NodeDescription;
 use model::routing::RouteCounters;
 use model::task::GenericResource;
 use nix::sys::utsname::uname;
-use node::{DiskSpace, HostSettings, Routing, unix_nanos};
+use node::{DiskSpace, HostSettings, LocalBackups, Routing, unix_nanos};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, RwLock};
@@ -29,6 +29,7 @@ pub(crate) struct Host {
     pub(crate) devices: crate::devices::Devices,
     pub(crate) disk_space: DiskSpace,
     pub(crate) routing: Routing,
+    pub(crate) local_backups: LocalBackups,
 }
 
 impl Host {
@@ -39,6 +40,7 @@ impl Host {
             devices: crate::devices::Devices::new(config.defaults.cdi.clone()),
             disk_space: DiskSpace::of(config.data_root.clone()),
             routing: Routing::new(&config.data_root, &config.exec_root),
+            local_backups: LocalBackups::open(&config.data_root),
             config: RwLock::new(Arc::new(config)),
             network_warnings: RwLock::default(),
         }
@@ -83,6 +85,10 @@ impl node::Host for Host {
 
     fn routing(&self) -> &Routing {
         &self.routing
+    }
+
+    fn local_backups(&self) -> &LocalBackups {
+        &self.local_backups
     }
 
     fn set_network_warnings(&self, warnings: Vec<String>) {
@@ -201,6 +207,12 @@ impl api::backend::Host for Host {
                 .chain(crate::dockerd::warning(&config.data_root)),
         );
         of_host.extend(self.disk_space.problem().map(|it| it.to_string()));
+        of_host.extend(
+            self.local_backups
+                .problems()
+                .iter()
+                .map(ToString::to_string),
+        );
         let own = config.warnings.iter().chain(&of_host);
         let own = own.map(|text| format!("WARNING: {text}"));
         let labels = config

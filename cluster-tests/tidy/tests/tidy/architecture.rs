@@ -23,6 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "metrics",
             "pki",
+            "backup",
             "leader",
             "access",
             "model",
@@ -195,6 +196,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "lifecycle",
             "pki",
             "peers",
+            "repository",
             "backup",
             "manager",
             "agent",

@@ -57,12 +57,10 @@ pub trait VolumeBackups: Send + Sync + 'static {
         access: Access,
         id: String,
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
-    /// Loads these images from the repository of images, and returns the IDs that it lacks.
-    async fn restore_images(&self, access: Access, ids: Vec<String>) -> Result<Vec<String>, Error>;
     /// The target that was set while this host was not in a swarm. Fails if its file cannot be read.
     fn local_target(&self) -> Result<Option<Target>, Error>;
-    /// Applies `SetTarget`, `RemoveTarget`, `Request` or `Cancel`. In a swarm it fails with 409, except that the target
-    /// can still be removed. A request is in [`Self::local_states`] when this returns.
+    /// Applies `SetTarget`, `RemoveTarget`, `Request` or `Cancel`. In a swarm it fails with 409.
+    /// A request is in [`Self::local_states`] when this returns.
     async fn change_local(&self, change: VolumeBackupChange) -> Result<(), Error>;
     /// The backups of this host's volumes that have a policy, a request or a result, by name. Claimed ones are left out.
     fn local_states(&self) -> BTreeMap<String, ClaimBackups>;

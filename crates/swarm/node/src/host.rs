@@ -17,6 +17,8 @@ pub trait Host: Send + Sync {
     fn disk_space(&self) -> &crate::DiskSpace;
     /// This node's router and floating addresses.
     fn routing(&self) -> &crate::Routing;
+    /// This host's own backups of volumes.
+    fn local_backups(&self) -> &crate::LocalBackups;
     /// Replaces the network warnings that `info` shows.
     fn set_network_warnings(&self, warnings: Vec<String>);
 }

@@ -8,6 +8,7 @@
 
 mod address;
 mod announce;
+mod backups;
 mod ca;
 mod claims;
 mod copies;
@@ -21,6 +22,7 @@ pub mod membership;
 pub mod monitor;
 mod moves;
 mod networks;
+mod orders;
 mod presence;
 mod problems;
 mod routing;
@@ -34,6 +36,7 @@ mod tests;
 mod transfers;
 mod volumes;
 
+pub use backups::{Backups, LocalBackups};
 pub use disk_space::DiskSpace;
 pub use host::{Host, HostSettings, unix_nanos};
 pub use peers::PORT as PEER_PORT;

@@ -67,6 +67,8 @@ pub struct Parts {
     pub host_ends: Arc<AtomicBool>,
     /// Connects standalone containers to overlay networks.
     pub standalone_containers: Arc<StandaloneContainers>,
+    /// Backs up volumes on the leader's orders.
+    pub backups: crate::Backups,
     /// Passes tunneled connections from managers to the API server.
     pub tunnels: mpsc::Sender<DuplexStream>,
     /// Passes connections from the monitor sockets of workers to the API server.
@@ -309,7 +311,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         copies.clone(),
         presence_port,
     );
-    let managers = membership.connector.clone();
+    let (managers, member) = (membership.connector.clone(), membership.clone());
     let agent = agent::run(AgentConfig {
         epoch: membership.epoch,
         node: membership.node.clone(),
@@ -337,6 +339,9 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let moves = transfers.moves(parts, copies.clone());
     watchers.push(isolation::plain::spawn(
         moves.follow(agent.status(), transfers.port()),
+    ));
+    watchers.push(isolation::plain::spawn(
+        parts.backups.clone().follow(member, agent.status()),
     ));
     watchers.push(isolation::plain::spawn(
         copies.follow(agent.status(), transfers.port()),

@@ -7,8 +7,10 @@ mod send;
 pub(crate) use send::Grants;
 
 use crate::copies::{Copies, back_off};
+use crate::orders::{self, CALL_AGAIN, Call, REPORT_LIMIT};
 use agent::AgentStatus;
 use engine::Engine;
+use futures_util::stream::{StreamExt, try_unfold};
 use manager::Connector;
 use model::MoveId;
 use model::moves::{News, Order, Orders, Report};
@@ -20,12 +22,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Status;
 
-/// The first pause before the leader is called again after an error. Tasks may be stopped meanwhile.
-const CALL_AGAIN: Duration = Duration::from_millis(200);
-/// The time limit of a report, which is enough for an entry on a slow disk.
-const REPORT_LIMIT: Duration = Duration::from_secs(10);
 /// The pause before an order is repeated that failed on the disk.
 const OBEY_AGAIN: Duration = Duration::from_secs(10);
 
@@ -91,29 +88,9 @@ impl Moves {
     }
 
     /// Follows each leader while the agent runs. `port` is the one on which this node serves volumes.
-    pub(crate) async fn follow(self, mut agent: watch::Receiver<AgentStatus>, port: u16) {
+    pub(crate) async fn follow(self, agent: watch::Receiver<AgentStatus>, port: u16) {
         let (orders, to_obey) = watch::channel(Orders::default());
-        let listen = async {
-            loop {
-                let leader = agent.borrow_and_update().leader.clone();
-                let calls = async {
-                    let Some(leader) = &leader else {
-                        return std::future::pending::<()>().await;
-                    };
-                    let mut pause = CALL_AGAIN;
-                    loop {
-                        let ended = self.call(leader, port, &orders, &mut pause).await;
-                        tracing::debug!(?ended, "the leader sends no orders about volumes");
-                        back_off(&mut pause).await;
-                    }
-                };
-                let changed = async { agent.wait_for(|it| it.leader != leader).await.is_ok() };
-                tokio::select! {
-                    () = calls => {}
-                    runs = changed => if !runs { return },
-                }
-            }
-        };
+        let listen = orders::listen(agent, |it| self.call(it, port), |it| it.index, orders);
         // A new leader must not interrupt an order: its thread would go on, and could undo a later order.
         tokio::select! {
             () = listen => {}
@@ -122,22 +99,15 @@ impl Moves {
         }
     }
 
-    async fn call(
-        &self,
-        leader: &str,
-        port: u16,
-        orders: &watch::Sender<Orders>,
-        pause: &mut Duration,
-    ) -> Result<(), Status> {
-        let mut incoming = self.managers.follow_moves(leader, port).await?;
-        self.leader.send_replace(Some(leader.into()));
-        while let Some(next) = incoming.next().await? {
-            *pause = CALL_AGAIN;
-            if next.index >= orders.borrow().index {
-                orders.send_replace(next);
-            }
-        }
-        Ok(())
+    fn call(&self, leader: String, port: u16) -> Call<'_, Orders> {
+        Box::pin(async move {
+            let incoming = self.managers.follow_moves(&leader, port).await?;
+            self.leader.send_replace(Some(leader));
+            let lists = try_unfold(incoming, |mut incoming| async move {
+                Ok(incoming.next().await?.map(|next| (next, incoming)))
+            });
+            Ok(lists.boxed())
+        })
     }
 
     async fn obey_all(&self, mut orders: watch::Receiver<Orders>) {

@@ -14,7 +14,9 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
         tokio::join!(engine.network_problems(), lost_address(swarm, &info));
     problems.extend(address);
     problems.extend(host.disk_space().problem());
+    problems.extend(engine.snapshot_problems());
     problems.extend(host.routing().problems());
+    problems.extend(host.local_backups().problems());
     problems.extend(swarm.user_port_problem());
     problems.extend(swarm.peer_port_problem());
     problems.extend(swarm.set_aside_problem());

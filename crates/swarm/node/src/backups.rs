@@ -1,0 +1,121 @@
+//! This host's part in backups of volumes: it carries out the leader's orders, or its own schedule without a swarm.
+//!
+//! Both begin a [`job::Job`], which reports to whoever began it, and ends when that one no longer wants it. A job prunes
+//! only right after its report of that was accepted. Keys from the leader are only in memory.
+
+mod follow;
+pub(crate) mod images;
+mod job;
+mod local;
+mod run;
+mod turns;
+
+pub use local::LocalBackups;
+
+use crate::Swarm;
+use async_trait::async_trait;
+use backend::{Error, OnProgress, StoredBackup};
+use engine::Engine;
+use http::StatusCode;
+use model::volume_backup::{Access, ClaimBackups, Location, Target, VolumeBackupChange};
+use repository::ErrorKind;
+use std::collections::BTreeMap;
+use tokio::io::AsyncRead;
+use turns::Turns;
+
+/// The backups of one daemon. Cheap to clone.
+#[derive(Clone)]
+pub struct Backups {
+    engine: Engine,
+    swarm: Swarm,
+    local: LocalBackups,
+    turns: Turns,
+}
+
+impl Backups {
+    /// Nothing runs until [`Backups::keep_schedule`] is called, or the node follows a leader.
+    pub fn new(engine: Engine, swarm: Swarm, local: LocalBackups) -> Backups {
+        Backups {
+            engine,
+            swarm,
+            local,
+            turns: Turns::default(),
+        }
+    }
+}
+
+fn refused(error: repository::Error) -> Error {
+    let status = match error.kind {
+        ErrorKind::NoRepository | ErrorKind::NoBackup => StatusCode::NOT_FOUND,
+        ErrorKind::WrongKey => StatusCode::BAD_REQUEST,
+        ErrorKind::Locked => StatusCode::CONFLICT,
+        ErrorKind::Damaged | ErrorKind::Other => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Error::Status(status, error.text)
+}
+
+fn shown(backup: repository::Backup) -> StoredBackup {
+    StoredBackup {
+        id: backup.id,
+        at: backup.description.at,
+        host: backup.description.host,
+        bytes: backup.bytes,
+        added: backup.added,
+        labels: backup.description.labels,
+        lineage: backup.description.lineage,
+    }
+}
+
+#[async_trait]
+impl backend::VolumeBackups for Backups {
+    async fn open_target(&self, location: Location, passphrase: &str) -> Result<Target, Error> {
+        let opened = backup::open_target(location, passphrase).await;
+        opened.map_err(|error| Error::Status(StatusCode::BAD_REQUEST, error.to_string()))
+    }
+
+    fn access(&self, target: &Target, name: &str) -> Access {
+        backup::repository_access(target, name)
+    }
+
+    async fn repositories(&self, location: Location) -> Result<Vec<String>, Error> {
+        let names = backup::repositories(&location).await;
+        names.map_err(|error| Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+    }
+
+    async fn list(&self, access: Access) -> Result<Vec<StoredBackup>, Error> {
+        let all = repository::list(access).await.map_err(refused)?;
+        Ok(all.into_iter().map(shown).collect())
+    }
+
+    async fn check(
+        &self,
+        access: Access,
+        read_data: bool,
+        progress: OnProgress,
+    ) -> Result<(), Error> {
+        let checked = repository::check(access, read_data, progress).await;
+        checked.map_err(refused)
+    }
+
+    async fn read(
+        &self,
+        access: Access,
+        id: String,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+        repository::read(access, id).await.map_err(refused)
+    }
+
+    fn local_target(&self) -> Result<Option<Target>, Error> {
+        self.local.target()
+    }
+
+    async fn change_local(&self, change: VolumeBackupChange) -> Result<(), Error> {
+        let this = self.clone();
+        let changed = isolation::plain::spawn_blocking(move || this.change(change)).await;
+        changed.map_err(|it| Error::Status(StatusCode::INTERNAL_SERVER_ERROR, it.to_string()))?
+    }
+
+    fn local_states(&self) -> BTreeMap<String, ClaimBackups> {
+        self.local.states()
+    }
+}

@@ -1,0 +1,240 @@
+//! Follows the leader's orders about backups. An order that is repeated, by any leader, continues its job.
+
+use super::job::{Answer, Job, Owner, Part};
+use super::run::{Identity, Run, Terms};
+use super::{Backups, images};
+use crate::orders::{self, Call, REPORT_LIMIT};
+use crate::swarm::Membership;
+use agent::AgentStatus;
+use async_trait::async_trait;
+use futures_util::stream::{StreamExt, try_unfold};
+use manager::Connector;
+use model::volume_backup::{Access, IMAGES_REPOSITORY, Order, Orders, Phase, Report};
+use model::{BackupRunId, ClusterId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::Code;
+
+/// Whichever manager the agent has its session with.
+struct Leader {
+    cluster: ClusterId,
+    managers: Connector,
+    agent: watch::Receiver<AgentStatus>,
+}
+
+impl Leader {
+    fn call(&self, address: String) -> Call<'_, Orders> {
+        Box::pin(async move {
+            let incoming = self.managers.follow_backups(&address).await?;
+            let lists = try_unfold(incoming, |mut incoming| async move {
+                Ok(incoming.next().await?.map(|next| (next, incoming)))
+            });
+            Ok(lists.boxed())
+        })
+    }
+}
+
+#[async_trait]
+impl Owner for Leader {
+    async fn tell(&self, report: Report) -> Answer {
+        let Some(leader) = self.agent.borrow().leader.clone() else {
+            return Answer::Unknown;
+        };
+        match timeout(REPORT_LIMIT, self.managers.report_backup(&leader, &report)).await {
+            Ok(Ok(())) => Answer::Accepted,
+            Ok(Err(status)) if status.code() == Code::FailedPrecondition => Answer::Refused,
+            Ok(Err(_)) | Err(_) => Answer::Unknown,
+        }
+    }
+}
+
+/// The jobs of the last list. One that has ended stays until its order is gone, so that it does not begin again.
+#[derive(Default)]
+struct Jobs(BTreeMap<BackupRunId, (Job, watch::Sender<Terms>)>);
+
+/// Starts the job of an order, unless the list lacks the keys for it.
+type Start<'a> = &'a dyn Fn(&Order, watch::Receiver<Terms>) -> Option<Job>;
+
+fn terms_of(order: &Order) -> (&BackupRunId, Terms) {
+    match order {
+        Order::Volumes {
+            id,
+            volumes,
+            may_snapshot,
+            ..
+        } => {
+            let retention = volumes.iter().map(|(it, kept)| (it.volume.clone(), *kept));
+            let terms = Terms {
+                may_snapshot: *may_snapshot,
+                retention: retention.collect(),
+            };
+            (id, terms)
+        }
+        Order::Images { id, .. } => (id, Terms::default()),
+    }
+}
+
+impl Jobs {
+    fn obey(&mut self, orders: &[Order], start: Start<'_>) {
+        let mut former = std::mem::take(&mut self.0);
+        for order in orders {
+            let (id, terms) = terms_of(order);
+            if let Some((job, known)) = former.remove(id) {
+                job.keep_only(&|it| it == IMAGES_REPOSITORY || terms.retention.contains_key(it));
+                known.send_replace(terms);
+                self.0.insert(id.clone(), (job, known));
+                continue;
+            }
+            let (known, terms) = watch::channel(terms);
+            match start(order, terms) {
+                Some(job) => drop(self.0.insert(id.clone(), (job, known))),
+                None => {
+                    tracing::warn!(run = %id, "an order for a backup has come without its keys")
+                }
+            }
+        }
+    }
+}
+
+impl Backups {
+    /// Follows each leader while the agent runs.
+    pub(crate) async fn follow(self, membership: Membership, agent: watch::Receiver<AgentStatus>) {
+        let leader = Arc::new(Leader {
+            cluster: membership.cluster,
+            managers: membership.connector,
+            agent: agent.clone(),
+        });
+        let (sender, mut lists) = watch::channel(Orders::default());
+        let listen = orders::listen(agent, |it| leader.call(it), |it| it.index, sender);
+        let obey = async {
+            let mut jobs = Jobs::default();
+            while lists.changed().await.is_ok() {
+                let list = lists.borrow_and_update().clone();
+                jobs.obey(&list.orders, &|order, terms| {
+                    self.start(order, &list.repositories, terms, leader.clone())
+                });
+            }
+        };
+        tokio::select! {
+            () = listen => {}
+            () = obey => {}
+        }
+    }
+
+    fn start(
+        &self,
+        order: &Order,
+        repositories: &BTreeMap<String, Access>,
+        terms: watch::Receiver<Terms>,
+        owner: Arc<Leader>,
+    ) -> Option<Job> {
+        match order.clone() {
+            Order::Volumes {
+                id,
+                volumes,
+                snapshot,
+                ..
+            } => {
+                let volumes = volumes.into_iter().map(|(claim, _)| {
+                    let access = repositories.get(&claim.volume)?.clone();
+                    Some((Identity::Claimed(claim), access))
+                });
+                let run = Run {
+                    id,
+                    volumes: volumes.collect::<Option<_>>()?,
+                    snapshot,
+                    terms,
+                };
+                Some(run.start(self, owner))
+            }
+            Order::Images { id, images } => {
+                let access = repositories.get(IMAGES_REPOSITORY)?.clone();
+                Some(self.save_images(id, images, access, owner))
+            }
+        }
+    }
+
+    fn save_images(
+        &self,
+        id: BackupRunId,
+        ids: BTreeSet<String>,
+        access: Access,
+        owner: Arc<Leader>,
+    ) -> Job {
+        let part = Part::new(IMAGES_REPOSITORY.into(), Phase::Saving, Arc::default());
+        let (this, parts) = (self.clone(), vec![Arc::clone(&part)]);
+        let swarm = owner.cluster.to_string();
+        let work = Box::pin(async move {
+            let turn = this.turns.take(vec![part.name.clone()]).await.remove(0);
+            let (host, progress) = (engine::host::hostname(), part.on_progress(Arc::new(turn)));
+            part.announce(images::save(&this.engine, access, ids, &swarm, host, progress).await);
+        });
+        Job::start(id, parts, owner, work)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::volume_backup::{Retention, SnapshotOptions};
+    use model::{Claim, ClaimState, Meta};
+    use std::cell::RefCell;
+
+    struct Absent;
+
+    #[async_trait]
+    impl Owner for Absent {
+        async fn tell(&self, _: Report) -> Answer {
+            Answer::Unknown
+        }
+    }
+
+    fn order(id: &str, volumes: &[&str], may_snapshot: bool) -> Order {
+        let claim = |volume: &&str| Claim {
+            volume: (*volume).into(),
+            meta: Meta::default(),
+            node: "node".into(),
+            host: String::new(),
+            service: String::new(),
+            task: "mark".into(),
+            follows: Vec::new(),
+            state: ClaimState::Marked,
+            moved: None,
+            retired: Vec::new(),
+            discarded: Vec::new(),
+            backups: None,
+        };
+        let volumes = volumes.iter().map(claim);
+        Order::Volumes {
+            id: id.into(),
+            volumes: Vec::from_iter(volumes.map(|it| (Arc::new(it), Retention::default()))),
+            snapshot: SnapshotOptions::default(),
+            may_snapshot,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_repeated_order_continues_its_job_and_what_it_does_not_name_ends() {
+        let started = RefCell::new(Vec::new());
+        let start = |order: &Order, terms: watch::Receiver<Terms>| {
+            let names = terms.borrow().retention.clone().into_keys();
+            let parts =
+                Vec::from_iter(names.map(|it| Part::new(it, Phase::Saving, Arc::default())));
+            started.borrow_mut().push((parts.clone(), terms));
+            let (id, work) = (terms_of(order).0.clone(), Box::pin(std::future::pending()));
+            Some(Job::start(id, parts, Arc::new(Absent), work))
+        };
+        let mut jobs = Jobs::default();
+        jobs.obey(&[order("one", &["a", "b"], false)], &start);
+        jobs.obey(&[order("one", &["b"], true)], &start);
+        assert_eq!(started.borrow().len(), 1);
+        let (parts, terms) = started.borrow()[0].clone();
+        assert!(terms.borrow().may_snapshot);
+        assert!(!parts[0].is_open() && parts[1].is_open());
+        jobs.obey(&[order("two", &["b"], true)], &start);
+        assert_eq!(started.borrow().len(), 2);
+        assert!(terms.has_changed().is_err(), "the first job is gone");
+    }
+}

@@ -1,0 +1,266 @@
+//! A job works on some repositories, and reports on each of them for as long as it is wanted.
+
+use super::turns::Turn;
+use crate::copies::back_off;
+use crate::orders::CALL_AGAIN;
+use async_trait::async_trait;
+use futures_util::future::{BoxFuture, join_all};
+use model::BackupRunId;
+use model::volume_backup::{News, Phase, Progress, Report};
+use repository::OnProgress;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+/// The time between two reports in one phase. It is also how soon a new leader has the latest one.
+const REPORT_PERIOD: Duration = Duration::from_secs(2);
+
+/// What has become of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// The run is still this host's.
+    Accepted,
+    /// It is not.
+    Refused,
+    /// Nobody has answered.
+    Unknown,
+}
+
+/// Whoever has begun a job: the leader, or this host's schedule.
+#[async_trait]
+pub(super) trait Owner: Send + Sync {
+    async fn tell(&self, report: Report) -> Answer;
+}
+
+/// A job's work on one repository.
+pub(super) struct Part {
+    pub(super) name: String,
+    /// Its receivers are woken only by a new phase and by the result.
+    news: watch::Sender<News>,
+    /// The last phase whose report was accepted.
+    accepted: watch::Sender<Option<Phase>>,
+    unwanted: CancellationToken,
+    /// Shared by the parts of a job, so that one that waits for another does not appear to be stuck.
+    pub(super) work: Arc<AtomicU64>,
+}
+
+impl Part {
+    pub(super) fn new(name: String, phase: Phase, work: Arc<AtomicU64>) -> Arc<Part> {
+        Arc::new(Part {
+            name,
+            news: watch::Sender::new(News::Progress(phase, Progress::default())),
+            accepted: watch::Sender::default(),
+            unwanted: CancellationToken::new(),
+            work,
+        })
+    }
+
+    /// Whether it is wanted and has no result yet.
+    pub(super) fn is_open(&self) -> bool {
+        !self.unwanted.is_cancelled() && matches!(*self.news.borrow(), News::Progress(..))
+    }
+
+    /// Reports this from now on, unless it has a result already.
+    pub(super) fn announce(&self, news: News) {
+        if self.is_open() {
+            self.news.send_replace(news);
+        }
+    }
+
+    pub(super) fn enter(&self, phase: Phase) {
+        self.announce(News::Progress(phase, Progress::default()));
+    }
+
+    /// Enters a phase, and returns as soon as the owner has accepted that.
+    pub(super) async fn enter_with_consent(&self, phase: Phase) {
+        self.enter(phase);
+        let mut accepted = self.accepted.subscribe();
+        // `self` has the sender, so the channel is open.
+        let _ = accepted.wait_for(|it| *it == Some(phase)).await;
+    }
+
+    /// Runs `work` unless or until this part is no longer wanted.
+    pub(super) async fn while_wanted<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.unwanted.cancelled() => None,
+            done = work => Some(done),
+        }
+    }
+
+    /// Records the progress of a child process. `repository` keeps the callback until that process has exited, also after
+    /// its call was dropped, so the callback holds the turn.
+    pub(super) fn on_progress(self: &Arc<Self>, turn: Arc<Turn>) -> OnProgress {
+        let part = Arc::clone(self);
+        Arc::new(move |progress| {
+            let _held = &turn;
+            part.news.send_if_modified(|news| {
+                if let News::Progress(_, known) = news
+                    && std::mem::replace(known, progress) != progress
+                {
+                    part.work.fetch_add(1, Ordering::Relaxed);
+                }
+                false
+            });
+        })
+    }
+
+    /// Repeats the latest news until the owner refuses it. One report is under way at a time, so none overtakes another.
+    async fn keep_reporting(&self, id: &BackupRunId, owner: &dyn Owner) {
+        let (mut latest, mut pause) = (self.news.subscribe(), CALL_AGAIN);
+        loop {
+            let (mut news, mut phase) = (latest.borrow_and_update().clone(), None);
+            if let News::Progress(now, progress) = &mut news {
+                let work = self.work.load(Ordering::Relaxed);
+                (phase, progress.steps) = (Some(*now), progress.steps.wrapping_add(work));
+            }
+            let (id, volume) = (id.clone(), self.name.clone());
+            let answer = owner.tell(Report { id, volume, news }).await;
+            match answer {
+                Answer::Refused => return self.unwanted.cancel(),
+                Answer::Accepted => {
+                    self.accepted.send_replace(phase);
+                    pause = CALL_AGAIN;
+                }
+                Answer::Unknown => {}
+            }
+            tokio::select! {
+                _ = latest.changed() => {}
+                () = sleep(REPORT_PERIOD), if answer == Answer::Accepted => {}
+                () = back_off(&mut pause), if answer == Answer::Unknown => {}
+            }
+        }
+    }
+}
+
+/// Dropping it ends its work, its child processes and its reports.
+pub(super) struct Job {
+    parts: Vec<Arc<Part>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Job {
+    /// `work` must give each part a result, and is dropped once no part is wanted.
+    pub(super) fn start(
+        id: BackupRunId,
+        parts: Vec<Arc<Part>>,
+        owner: Arc<dyn Owner>,
+        work: BoxFuture<'static, ()>,
+    ) -> Job {
+        let reported = parts.clone();
+        let task = isolation::plain::spawn(async move {
+            let reports =
+                (reported.iter()).map(|it| it.while_wanted(it.keep_reporting(&id, &*owner)));
+            let reports = join_all(Vec::from_iter(reports));
+            let work = async {
+                work.await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                _ = reports => {}
+                () = work => {}
+            }
+        });
+        let _task = AbortOnDropHandle::new(task);
+        Job { parts, _task }
+    }
+
+    /// Ends the parts whose names `is_wanted` rejects, and returns whether any other is left.
+    pub(super) fn keep_only(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+        let ended = self.parts.iter().filter(|it| !is_wanted(&it.name));
+        ended.for_each(|it| it.unwanted.cancel());
+        self.parts.iter().any(|it| !it.unwanted.is_cancelled())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::{mpsc, oneshot};
+
+    type Question = (Report, oneshot::Sender<Answer>);
+
+    struct Asked(mpsc::UnboundedSender<Question>);
+
+    #[async_trait]
+    impl Owner for Asked {
+        async fn tell(&self, report: Report) -> Answer {
+            let (answer, answered) = oneshot::channel();
+            self.0.send((report, answer)).unwrap();
+            answered.await.unwrap_or(Answer::Unknown)
+        }
+    }
+
+    /// A job that prunes once it is told to go on. The last channel gets a value if it prunes, and closes if it is ended.
+    fn pruning_job() -> (
+        Job,
+        mpsc::UnboundedReceiver<Question>,
+        oneshot::Sender<()>,
+        oneshot::Receiver<()>,
+    ) {
+        let (ask, questions) = mpsc::unbounded_channel();
+        let ((go, may_go), (prune, pruned)) = (oneshot::channel(), oneshot::channel());
+        let part = Part::new("data".into(), Phase::Saving, Arc::default());
+        let parts = vec![Arc::clone(&part)];
+        let work = Box::pin(async move {
+            may_go.await.unwrap();
+            part.enter_with_consent(Phase::Pruning).await;
+            prune.send(()).unwrap();
+            let (saved, error) = (None, "full".into());
+            part.announce(News::Ended { saved, error });
+        });
+        let job = Job::start("run".into(), parts, Arc::new(Asked(ask)), work);
+        (job, questions, go, pruned)
+    }
+
+    async fn next_pruning(
+        questions: &mut mpsc::UnboundedReceiver<Question>,
+    ) -> oneshot::Sender<Answer> {
+        loop {
+            let (report, answer) = questions.recv().await.unwrap();
+            match report.news {
+                News::Progress(Phase::Pruning, _) => return answer,
+                _ => answer.send(Answer::Accepted).unwrap(),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_prune_begins_only_once_its_own_report_is_accepted() {
+        let (_job, mut questions, go, mut pruned) = pruning_job();
+        let (_, of_saving) = questions.recv().await.unwrap();
+        go.send(()).unwrap();
+        tokio::task::yield_now().await;
+        of_saving.send(Answer::Accepted).unwrap();
+        let unanswered = next_pruning(&mut questions).await;
+        unanswered.send(Answer::Unknown).unwrap();
+        let repeated = next_pruning(&mut questions).await;
+        assert!(pruned.try_recv().is_err());
+        repeated.send(Answer::Accepted).unwrap();
+        pruned.await.unwrap();
+        for _ in 0..2 {
+            let (result, _unanswered) = questions.recv().await.unwrap();
+            assert!(matches!(result.news, News::Ended { .. }), "it is repeated");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refused_report_or_a_withdrawn_order_ends_the_work() {
+        for is_refused in [true, false] {
+            let (job, mut questions, go, pruned) = pruning_job();
+            go.send(()).unwrap();
+            let answer = next_pruning(&mut questions).await;
+            assert!(job.keep_only(&|name| name == "data"));
+            match is_refused {
+                true => answer.send(Answer::Refused).unwrap(),
+                false => assert!(!job.keep_only(&|_| false)),
+            }
+            assert!(pruned.await.is_err());
+            assert!(questions.recv().await.is_none());
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! `<data root>/volume-backups.json`: the target with its keys, and what the schedule needs after a restart.
+
+use super::plan::problem;
+use super::state::{Entry, State};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use model::Timestamp;
+use model::backup::S3Access;
+use model::doctor::Problem;
+use model::volume_backup::{ClaimBackups, Failure, KeyBytes, Location, Saved, Target};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+pub(super) const NAME: &str = "volume-backups.json";
+const FORMAT: u32 = 1;
+
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Checked {
+    format: u32,
+    /// CRC-32C of the content's text. With a changed key, new backups would not open with the passphrase.
+    sum: u32,
+    content: Box<RawValue>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    target: Option<StoredTarget>,
+    volumes: BTreeMap<String, StoredVolume>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredTarget {
+    destination: String,
+    s3: Option<StoredS3>,
+    /// In Base64, like `key`.
+    salt: String,
+    key: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredS3(#[serde(with = "S3Fields")] S3Access);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "S3Access")]
+struct S3Fields {
+    endpoint: String,
+    region: String,
+    ca_pem: String,
+    access_key: String,
+    secret_key: String,
+}
+
+/// Times are in nanoseconds since 1970.
+#[derive(Serialize, Deserialize)]
+struct StoredVolume {
+    created_at: u64,
+    scheduled_since: Option<i64>,
+    requested: Option<i64>,
+    last_good: Option<StoredSaved>,
+    failure: Option<StoredFailure>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredSaved {
+    run: String,
+    id: String,
+    at: i64,
+    bytes: u64,
+    added: u64,
+    pause: Duration,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredFailure {
+    run: String,
+    at: i64,
+    count: u32,
+    error: String,
+}
+
+impl StoredVolume {
+    fn of(entry: &Entry) -> StoredVolume {
+        let backups = entry.backups.clone();
+        // The next daemon begins a run again that this one does not end.
+        let requested = backups.run.map(|it| it.began).or(backups.requested);
+        StoredVolume {
+            created_at: entry.created_at,
+            scheduled_since: backups.scheduled_since.map(|it| it.0),
+            requested: requested.map(|it| it.0),
+            last_good: backups.last_good.map(|it| StoredSaved {
+                run: it.run.to_string(),
+                id: it.id,
+                at: it.at.0,
+                bytes: it.bytes,
+                added: it.added,
+                pause: it.pause,
+            }),
+            failure: backups.failure.map(|it| StoredFailure {
+                run: it.run.to_string(),
+                at: it.at.0,
+                count: it.count,
+                error: it.error,
+            }),
+        }
+    }
+
+    fn into_entry(self) -> Entry {
+        let backups = ClaimBackups {
+            scheduled_since: self.scheduled_since.map(Timestamp),
+            requested: self.requested.map(Timestamp),
+            last_good: self.last_good.map(|it| Saved {
+                run: it.run.into(),
+                id: it.id,
+                at: Timestamp(it.at),
+                bytes: it.bytes,
+                added: it.added,
+                pause: it.pause,
+            }),
+            failure: self.failure.map(|it| Failure {
+                run: it.run.into(),
+                at: Timestamp(it.at),
+                count: it.count,
+                error: it.error,
+            }),
+            ..ClaimBackups::default()
+        };
+        Entry {
+            created_at: self.created_at,
+            backups,
+        }
+    }
+}
+
+/// Without a target it is always the same, so a host that never had one writes no file.
+pub(super) fn encode(state: &State) -> Vec<u8> {
+    let volumes = state.volumes.iter().filter(|_| state.target.is_some());
+    let content = Content {
+        target: state.target.as_ref().map(|it| StoredTarget {
+            destination: it.location.destination.clone(),
+            s3: it.location.s3.clone().map(StoredS3),
+            salt: STANDARD.encode(&it.salt),
+            key: STANDARD.encode(&it.key.0),
+        }),
+        volumes: (volumes.map(|(name, it)| (name.clone(), StoredVolume::of(it)))).collect(),
+    };
+    let content = serde_json::value::to_raw_value(&content).expect("all keys are strings");
+    let checked = Checked {
+        format: FORMAT,
+        sum: crc32c::crc32c(content.get().as_bytes()),
+        content,
+    };
+    serde_json::to_vec(&checked).expect("the content is JSON")
+}
+
+/// `None` if it is damaged. The parser's message is not passed on, because it may quote a key.
+fn decode(text: &str) -> Option<State> {
+    let Checked {
+        format,
+        sum,
+        content,
+    } = serde_json::from_str(text).ok()?;
+    if format != FORMAT || sum != crc32c::crc32c(content.get().as_bytes()) {
+        return None;
+    }
+    let Content { target, volumes } = serde_json::from_str(content.get()).ok()?;
+    let mut state = State::default();
+    if let Some(it) = target {
+        state.target = Some(Target {
+            location: Location {
+                destination: it.destination,
+                s3: it.s3.map(|it| it.0),
+            },
+            salt: STANDARD.decode(it.salt).ok()?,
+            key: KeyBytes(STANDARD.decode(it.key).ok()?),
+            paused: false,
+        });
+    }
+    state.volumes = (volumes
+        .into_iter()
+        .map(|(name, it)| (name, it.into_entry())))
+    .collect();
+    Some(state)
+}
+
+pub(super) fn read(path: &Path) -> Result<State, Problem> {
+    let unusable = |why: &str, remedy: &str| {
+        let path = path.display();
+        problem(
+            format!("this host makes no backups of volumes, because {path} {why}"),
+            remedy,
+        )
+    };
+    let start_over = "repair the file or move it away, restart the daemon, and set the target again with the same passphrase";
+    let text = disk::read_if_exists(path);
+    let Some(text) = text.map_err(|it| unusable(&format!("cannot be read ({it})"), start_over))?
+    else {
+        return Ok(State::default());
+    };
+    if serde_json::from_str(&text).is_ok_and(|it: Version| it.format > FORMAT) {
+        return Err(unusable("is from a later version", "run that version"));
+    }
+    decode(&text).ok_or_else(|| unusable("is damaged", start_over))
+}
+
+/// Replaces the file, unless `written` says that it has this content.
+pub(super) fn write(path: &Path, content: Vec<u8>, written: &mut Vec<u8>) -> Result<(), Problem> {
+    if content != *written {
+        // A replacement that fails may still have happened.
+        written.clear();
+        disk::replace_key(path, &content).map_err(|error| {
+            let text = format!("cannot write {} ({error})", path.display());
+            problem(text, "check the disk of the data root")
+        })?;
+        *written = content;
+    }
+    Ok(())
+}

@@ -1,0 +1,245 @@
+//! Decides on this host's own backups, as the leader and the store do in a swarm. It uses no I/O and no clock.
+
+use super::plan::{Plan, problem};
+use crate::backups::job::Answer;
+use backend::Error;
+use http::StatusCode;
+use leader::backups::STALL_LIMIT;
+use model::doctor::Problem;
+use model::volume_backup::{
+    BACKUP_LABEL, ClaimBackups, Failure, News, Phase, Progress, Report, Retention, Run,
+    SnapshotOptions, Target, VolumeBackupChange,
+};
+use model::{BackupRunId, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long the failure of a volume without a schedule is a problem. No later run would end that.
+pub(super) const FAILURE_SHOWN: Duration = Duration::from_secs(24 * 3600);
+const SET_TARGET: &str = "set one with 'starling volume backup target set'";
+
+/// The backups of one volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Entry {
+    /// Of the volume. A later one of the same name does not inherit the results.
+    pub(super) created_at: u64,
+    pub(super) backups: ClaimBackups,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct State {
+    pub(super) target: Option<Target>,
+    /// The volumes that have a policy, a request or a result.
+    pub(super) volumes: BTreeMap<String, Entry>,
+    pub(super) plan: Plan,
+    /// Why the file cannot be used. There is no target then, and so nothing that would be written to the file.
+    pub(super) unreadable: Option<Problem>,
+    /// Why the file lacks the latest results.
+    pub(super) unsaved: Option<Problem>,
+}
+
+impl State {
+    pub(super) fn check_readable(&self) -> Result<(), Error> {
+        let status = StatusCode::INTERNAL_SERVER_ERROR;
+        (self.unreadable.as_ref()).map_or(Ok(()), |it| Err(Error::Status(status, it.to_string())))
+    }
+
+    /// Adopts a new plan. The run of a volume that is gone ends with its entry.
+    pub(super) fn follow(&mut self, plan: Plan, now: Timestamp) {
+        self.plan = plan;
+        let existing = &self.plan.volumes;
+        (self.volumes).retain(|name, it| existing.get(name) == Some(&it.created_at));
+        for name in Vec::from_iter(self.plan.covered.keys().cloned()) {
+            self.entry(&name);
+        }
+        self.update_policies(now);
+    }
+
+    fn update_policies(&mut self, now: Timestamp) {
+        self.volumes.retain(|name, Entry { backups, .. }| {
+            let covered = self.plan.covered.get(name);
+            backups.policy = covered.map(|it| it.policy.clone()).unwrap_or_default();
+            let is_scheduled = backups.policy.every.is_some() && self.target.is_some();
+            backups.scheduled_since = is_scheduled.then(|| backups.scheduled_since.unwrap_or(now));
+            covered.is_some() || *backups != ClaimBackups::default()
+        });
+    }
+
+    /// The backups of a volume that the plan has.
+    fn entry(&mut self, name: &str) -> Option<&mut ClaimBackups> {
+        let new = Entry {
+            created_at: *self.plan.volumes.get(name)?,
+            backups: ClaimBackups::default(),
+        };
+        Some(&mut self.volumes.entry(name.into()).or_insert(new).backups)
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        change: VolumeBackupChange,
+        now: Timestamp,
+    ) -> Result<(), Error> {
+        self.check_readable()?;
+        let refuse = |status, text| Err(Error::Status(status, text));
+        match change {
+            VolumeBackupChange::SetTarget(target) => self.set_target(Some(*target), now),
+            VolumeBackupChange::RemoveTarget => self.set_target(None, now),
+            VolumeBackupChange::Request(_) if self.target.is_none() => {
+                let text = format!("this host has no target for backups of volumes: {SET_TARGET}");
+                return refuse(StatusCode::CONFLICT, text);
+            }
+            VolumeBackupChange::Request(name) => {
+                let Some(backups) = self.entry(&name) else {
+                    let text = format!(
+                        "this host has no volume {name} with its files in the data root: see 'starling volume ls'"
+                    );
+                    return refuse(StatusCode::NOT_FOUND, text);
+                };
+                backups.requested.get_or_insert(now);
+            }
+            VolumeBackupChange::Cancel(name) => {
+                if let Some(Entry { backups, .. }) = self.volumes.get_mut(&name) {
+                    backups.requested = None;
+                    backups.end_run(None, Failure::CANCELED, now);
+                }
+            }
+            _ => {
+                return refuse(
+                    StatusCode::BAD_REQUEST,
+                    "only a leader makes this change".into(),
+                );
+            }
+        }
+        self.update_policies(now);
+        Ok(())
+    }
+
+    fn set_target(&mut self, target: Option<Target>, now: Timestamp) {
+        let both = self.target.as_ref().zip(target.as_ref());
+        if !both.is_some_and(|(old, new)| old.has_repositories_of(new)) {
+            for Entry { backups, .. } in self.volumes.values_mut() {
+                (backups.last_good, backups.failure, backups.scheduled_since) = (None, None, None);
+                backups.end_run(None, "the target was changed or removed", now);
+                backups.requested = backups.requested.filter(|_| target.is_some());
+            }
+        }
+        self.target = target;
+    }
+
+    pub(super) fn run_of(&self, volume: &str) -> Option<&Run> {
+        self.volumes.get(volume)?.backups.run.as_ref()
+    }
+
+    pub(super) fn retention_of_run(&self) -> BTreeMap<String, Retention> {
+        let running = (self.volumes.iter()).filter(|(_, it)| it.backups.run.is_some());
+        (running.map(|(name, it)| (name.clone(), it.backups.policy.retention))).collect()
+    }
+
+    /// When the run counts as stalled, if there is one.
+    fn deadline(&self) -> Option<Timestamp> {
+        let runs = (self.volumes.values()).filter_map(|it| it.backups.run.as_ref());
+        runs.map(|it| it.since + STALL_LIMIT).max()
+    }
+
+    /// The volume whose run is next, and when. Nothing is due without a target.
+    fn next_run(&self) -> Option<(Timestamp, &String)> {
+        let due = self.volumes.iter();
+        (due.filter_map(|(name, it)| Some((it.backups.next_run()?, name)))).min()
+    }
+
+    /// When something is to be done, unless an event comes first.
+    pub(super) fn next_time(&self) -> Option<Timestamp> {
+        self.deadline().or_else(|| Some(self.next_run()?.0))
+    }
+
+    pub(super) fn end_stalled(&mut self, now: Timestamp) {
+        if self.deadline().is_some_and(|it| it <= now) {
+            let error = "it has stopped making progress: check the target and the command that runs before it";
+            (self.volumes.values_mut()).for_each(|it| it.backups.end_run(None, error, now));
+        }
+    }
+
+    /// Begins the run that has been due longest, unless one goes on. Returns its volumes with their creation times.
+    pub(super) fn begin(
+        &mut self,
+        id: &BackupRunId,
+        now: Timestamp,
+    ) -> Option<(BTreeMap<String, u64>, SnapshotOptions)> {
+        let is_due = |(at, _): &(Timestamp, &String)| *at <= now && self.deadline().is_none();
+        let first = self.next_run().filter(is_due)?.1.clone();
+        let covered = self.plan.covered.get(&first).cloned().unwrap_or_default();
+        let (mut volumes, snapshot) = (BTreeMap::new(), covered.policy.snapshot);
+        for (name, entry) in &mut self.volumes {
+            if *name == first || covered.group.contains(name) {
+                entry.backups.requested = None;
+                entry.backups.run = Some(Run {
+                    id: id.clone(),
+                    node: "".into(),
+                    began: now,
+                    stops: snapshot.stop,
+                    phase: Phase::Snapshot,
+                    progress: Progress::default(),
+                    since: now,
+                });
+                volumes.insert(name.clone(), entry.created_at);
+            }
+        }
+        Some((volumes, snapshot))
+    }
+
+    pub(super) fn note(&mut self, report: Report, now: Timestamp) -> Answer {
+        let Some(Entry { backups, .. }) = self.volumes.get_mut(&report.volume) else {
+            return Answer::Refused;
+        };
+        let Some(run) = backups.run.as_mut().filter(|it| it.id == report.id) else {
+            return Answer::Refused;
+        };
+        match report.news {
+            News::Progress(phase, progress) if (phase, progress) != (run.phase, run.progress) => {
+                (run.phase, run.progress, run.since) = (phase, progress, now);
+            }
+            News::Ended { saved, error } => backups.end_run(saved, &error, now),
+            News::Progress(..) | News::Images { .. } => {}
+        }
+        Answer::Accepted
+    }
+
+    pub(super) fn problems(&self, now: Timestamp) -> Vec<Problem> {
+        let of_file = self.unreadable.iter().chain(&self.unsaved);
+        let of_volumes = (self.volumes.iter()).filter_map(|(name, it)| self.problem(name, it, now));
+        let known = of_file.chain(&self.plan.problems).cloned();
+        known.chain(of_volumes).collect()
+    }
+
+    fn problem(&self, name: &str, entry: &Entry, now: Timestamp) -> Option<Problem> {
+        let (backups, in_swarm) = (&entry.backups, self.plan.in_swarm);
+        let is_scheduled = backups.policy.every.is_some();
+        if self.target.is_none() {
+            let (why, remedy) = match in_swarm {
+                true => (
+                    "a swarm backs up only the volumes of services",
+                    format!("run its container as a service with the label {BACKUP_LABEL}"),
+                ),
+                false => ("this host has no target", SET_TARGET.into()),
+            };
+            let text = format!("the volume {name} is not backed up, because {why}");
+            return (is_scheduled && self.unreadable.is_none()).then(|| problem(text, remedy));
+        }
+        let is_shown = |it: &&Failure| is_scheduled || now.since(it.at) < FAILURE_SHOWN;
+        let text = match backups.failure.as_ref().filter(is_shown) {
+            Some(it) => format!(
+                "the last backup of the volume {name} has failed ({})",
+                it.error
+            ),
+            None if backups.is_overdue(now) => {
+                format!("the backup of the volume {name} is overdue")
+            }
+            None => return None,
+        };
+        let remedy = match in_swarm {
+            true => "check the target that this host had before it joined the swarm".into(),
+            false => format!("try it with 'starling volume backup create {name}'"),
+        };
+        Some(problem(text, remedy))
+    }
+}

@@ -1,0 +1,253 @@
+//! One run: a snapshot of some volumes, a backup of each, and then the pruning of their repositories.
+
+use super::Backups;
+use super::job::{Job, Owner, Part};
+use super::turns::Turn;
+use engine::{Engine, Snapshot, VolumeMark};
+use model::volume_backup::{Access, News, Phase, Retention, Saved, SnapshotOptions};
+use model::{BackupRunId, Claim, ClaimState, Labels};
+use notation::error::with_causes;
+use repository::{Description, OnProgress, Source};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::sync::watch;
+
+/// Tells a volume from others that have had its name.
+#[derive(Clone)]
+pub(super) enum Identity {
+    /// The copy that this claim is about.
+    Claimed(Arc<Claim>),
+    /// The volume that was created at this time. An import or a restore into it keeps that time.
+    Local(u64),
+}
+
+impl Identity {
+    /// The lineage of its new backups, and then those of the copies that it succeeds.
+    fn lineage(&self) -> Vec<String> {
+        match self {
+            Identity::Claimed(claim) => [&[claim.task.to_string()], &claim.follows[..]].concat(),
+            Identity::Local(created_at) => vec![format!("local-{created_at}")],
+        }
+    }
+
+    /// Checks that this host has that volume under this name, and returns its labels. Blocks.
+    fn verify(&self, engine: &Engine, name: &str) -> Result<Labels, String> {
+        let failed = |error| format!("cannot check the volume {name}: {error}");
+        let mark = engine.volume_mark(name).map_err(failed)?;
+        if let Identity::Claimed(claim) = self {
+            // The check would create an empty volume for a new claim.
+            if claim.state == ClaimState::New && mark != VolumeMark::Marked(claim.task.to_string())
+            {
+                return Err(format!(
+                    "no task has used the volume {name} yet: let one start first"
+                ));
+            }
+            executor::check_claim(engine, claim).map_err(|error| error.to_string())?;
+        }
+        if engine.is_leaving(name).map_err(failed)? {
+            return Err(format!(
+                "the volume {name} may be outdated, because its move has not ended on this host: see 'starling volume ls'"
+            ));
+        }
+        let volume = engine.volume(name).map_err(|it| with_causes(&it))?.volume;
+        match self {
+            Identity::Local(at) if *at != volume.created_at || mark == VolumeMark::Missing => Err(
+                format!("the volume {name} was removed or replaced: try again"),
+            ),
+            _ => Ok(volume.labels),
+        }
+    }
+}
+
+/// What a later copy of an order may change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Terms {
+    pub(super) may_snapshot: bool,
+    /// By volume. One that is absent keeps all its backups.
+    pub(super) retention: BTreeMap<String, Retention>,
+}
+
+/// What a run is to do.
+pub(super) struct Run {
+    pub(super) id: BackupRunId,
+    /// The name of each repository is its volume's.
+    pub(super) volumes: Vec<(Identity, Access)>,
+    pub(super) snapshot: SnapshotOptions,
+    pub(super) terms: watch::Receiver<Terms>,
+}
+
+/// A volume of a run.
+struct Member {
+    part: Arc<Part>,
+    identity: Identity,
+    access: Access,
+    turn: Arc<Turn>,
+    labels: Labels,
+}
+
+impl Member {
+    fn end(&self, saved: Option<Saved>, error: String) {
+        if !error.is_empty() {
+            let (volume, is_stored) = (&self.part.name, saved.is_some());
+            tracing::warn!(volume, is_stored, error, "a volume's backup has failed");
+        }
+        self.part.announce(News::Ended { saved, error });
+    }
+
+    fn on_progress(&self) -> OnProgress {
+        self.part.on_progress(Arc::clone(&self.turn))
+    }
+}
+
+/// Ends the members that are not the right volumes, and keeps those that are still open.
+async fn keep_verified(engine: &Engine, members: &mut Vec<Member>) {
+    for member in members.iter_mut().filter(|it| it.part.is_open()) {
+        let (engine, identity) = (engine.clone(), member.identity.clone());
+        let name = member.part.name.clone();
+        let verified = isolation::plain::spawn_blocking(move || identity.verify(&engine, &name));
+        match verified.await.unwrap_or_else(|it| Err(it.to_string())) {
+            Ok(labels) => member.labels = labels,
+            Err(error) => member.end(None, error),
+        }
+    }
+    members.retain(|it| it.part.is_open());
+}
+
+impl Run {
+    pub(super) fn start(mut self, backups: &Backups, owner: Arc<dyn Owner>) -> Job {
+        let phase = match self.terms.borrow().may_snapshot {
+            true => Phase::Snapshot,
+            false => Phase::Preparing,
+        };
+        let (volumes, work) = (std::mem::take(&mut self.volumes), Arc::default());
+        let names = Vec::from_iter(volumes.iter().map(|(_, access)| access.name.clone()));
+        let part = |name: &String| Part::new(name.clone(), phase, Arc::clone(&work));
+        let parts = Vec::from_iter(names.iter().map(part));
+        let (id, reported, backups) = (self.id.clone(), parts.clone(), backups.clone());
+        let run = Box::pin(async move {
+            let turns = backups.turns.take(names).await;
+            let mut members = Vec::new();
+            for (((identity, access), part), turn) in volumes.into_iter().zip(parts).zip(turns) {
+                members.push(Member {
+                    part,
+                    identity,
+                    access,
+                    turn: Arc::new(turn),
+                    labels: Labels::new(),
+                });
+            }
+            self.carry_out(&backups.engine, members, work).await;
+        });
+        Job::start(id, reported, owner, run)
+    }
+
+    async fn carry_out(mut self, engine: &Engine, mut members: Vec<Member>, work: Arc<AtomicU64>) {
+        keep_verified(engine, &mut members).await;
+        if members.is_empty() {
+            return;
+        }
+        let snapshot = match self.take_snapshot(engine, &members, work).await {
+            Ok(snapshot) => snapshot,
+            Err(error) => return members.iter().for_each(|it| it.end(None, error.clone())),
+        };
+        // A volume may have been replaced meanwhile, and its files must not enter the other one's lineage.
+        keep_verified(engine, &mut members).await;
+        members.iter().for_each(|it| it.part.enter(Phase::Saving));
+        let mut stored = Vec::new();
+        for member in members {
+            let store = self.store(&member, &snapshot);
+            match member.part.while_wanted(store).await {
+                Some(Ok(saved)) => stored.push((member, saved)),
+                Some(Err(error)) => member.end(None, error),
+                None => {}
+            }
+        }
+        // It takes up space, and pruning may wait long for a leader.
+        drop(snapshot);
+        for (member, saved) in stored {
+            match member.part.while_wanted(self.prune(&member)).await {
+                Some(Ok(())) => member.end(Some(saved), String::new()),
+                Some(Err(repository::Error { text, .. })) => member.end(
+                    Some(saved),
+                    format!("the backup is stored, but older ones were not removed: {text}"),
+                ),
+                None => {}
+            }
+        }
+    }
+
+    async fn take_snapshot(
+        &mut self,
+        engine: &Engine,
+        members: &[Member],
+        work: Arc<AtomicU64>,
+    ) -> Result<Snapshot, String> {
+        let names = members.iter().map(|it| it.part.name.clone()).collect();
+        let prepared = engine.prepare_snapshot(names, self.snapshot.clone(), work);
+        let prepared = prepared.await.map_err(|error| with_causes(&error))?;
+        if !self.terms.borrow().may_snapshot {
+            members.iter().for_each(|it| it.part.enter(Phase::Stopping));
+            let stopped = self.terms.wait_for(|it| it.may_snapshot).await.map(drop);
+            stopped.map_err(|_| "the run has ended")?;
+            members.iter().for_each(|it| it.part.enter(Phase::Snapshot));
+        }
+        prepared.take().await.map_err(|error| with_causes(&error))
+    }
+
+    async fn store(&self, member: &Member, snapshot: &Snapshot) -> Result<Saved, String> {
+        let (name, at) = (&member.part.name, snapshot.taken_at());
+        let source = Source::Directory {
+            snapshot: snapshot.directory(name),
+            live: Some(snapshot.live_directory(name)),
+        };
+        let description = Description {
+            at,
+            host: engine::host::hostname(),
+            lineage: member.identity.lineage().swap_remove(0),
+            run: self.id.to_string(),
+            labels: member.labels.clone(),
+        };
+        let (access, progress) = (member.access.clone(), member.on_progress());
+        let backup = tokio::select! {
+            biased;
+            why = snapshot.aborted() => return Err(with_causes(&why)),
+            backup = repository::back_up(access, source, description, progress) => backup,
+        };
+        let backup = backup.map_err(|error| error.text)?;
+        if let Err(why) = snapshot.check() {
+            let (id, why) = (backup.id, with_causes(&why));
+            return Err(format!("the backup {id} may lack files: {why}"));
+        }
+        Ok(Saved {
+            run: self.id.clone(),
+            id: backup.id,
+            at,
+            bytes: backup.bytes,
+            added: backup.added,
+            pause: snapshot.pause(),
+        })
+    }
+
+    async fn prune(&self, member: &Member) -> Result<(), repository::Error> {
+        let retention = || {
+            let terms = self.terms.borrow();
+            (terms.retention.get(&member.part.name).copied()).unwrap_or_default()
+        };
+        if retention().keeps_all() {
+            return Ok(());
+        }
+        let all = repository::list(member.access.clone()).await?;
+        let lineage = member.identity.lineage();
+        if repository::expired(&all, &lineage, retention()).is_empty() {
+            return Ok(());
+        }
+        member.part.enter_with_consent(Phase::Pruning).await;
+        // The retention may have changed while there was no leader.
+        let expired = repository::expired(&all, &lineage, retention());
+        if expired.is_empty() {
+            return Ok(());
+        }
+        repository::forget(member.access.clone(), expired, member.on_progress()).await
+    }
+}
