@@ -98,6 +98,7 @@ install_test_tools() {
         apparmor_parser curl iptables sshd sudo
     need prometheus promtool
     need pebble
+    need restic
     install_web_tools
     install_log_receivers
     # The package would create a database cluster, and start it at the next boot. Tests create their own.

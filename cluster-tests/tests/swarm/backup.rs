@@ -1,7 +1,7 @@
 //! `swarm backup` and `swarm restore`. Needs root, Docker's CLI and the programs `age` and `age-keygen`.
 
 mod rotation;
-mod schedule;
+pub(super) mod schedule;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,9 +30,9 @@ services:
 ";
 
 /// A directory with a key that `age-keygen` made.
-struct Files {
+pub(super) struct Files {
     dir: tempfile::TempDir,
-    recipient: String,
+    pub(super) recipient: String,
 }
 
 fn program(name: &str, args: &[&str]) -> Result<Vec<u8>> {
@@ -43,7 +43,7 @@ fn program(name: &str, args: &[&str]) -> Result<Vec<u8>> {
 }
 
 impl Files {
-    fn new() -> Result<Files> {
+    pub(super) fn new() -> Result<Files> {
         let dir = tempfile::tempdir_in("/var/tmp")?;
         let key = dir.path().join("key").display().to_string();
         program("age-keygen", &["-o", &key])?;
@@ -52,7 +52,7 @@ impl Files {
         Ok(Files { dir, recipient })
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
     }
 
@@ -67,7 +67,7 @@ impl Files {
     }
 }
 
-fn has(text: &str, part: &str) -> Result<()> {
+pub(super) fn has(text: &str, part: &str) -> Result<()> {
     ensure!(text.contains(part), "{part:?} is not in: {text}");
     Ok(())
 }

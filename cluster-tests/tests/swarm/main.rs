@@ -47,5 +47,6 @@ mod stacks;
 mod transfers;
 mod upgrade;
 mod users;
+mod volume_backups;
 mod volume_claims;
 mod volume_copies;

@@ -12,8 +12,8 @@ use test_support::{DEADLINE, not_checked};
 use super::{Files, has, warnings};
 
 const SCHEDULE: &str = "/swarm/backup/schedule";
-const ACCESS_KEY: &str = "backup-access";
-const SECRET_KEY: &str = "backup-secret";
+pub(crate) const ACCESS_KEY: &str = "backup-access";
+pub(crate) const SECRET_KEY: &str = "backup-secret";
 const FOREIGN: &str = "starling-other-20200101T000000Z.age";
 
 fn names(dir: &str) -> Result<BTreeSet<String>> {
@@ -123,7 +123,7 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
     let cluster = Cluster::builder().managers(1).workers(0).without_image();
     let cluster = cluster.start()?;
     let host = cluster.host("m1");
-    let command = server(&weed, &files)?;
+    let command = server(&weed, &files, "127.0.0.1")?;
     let server = host.run("weed", &command)?;
     let shell = |line: &str| {
         let script = format!("echo '{line}' | timeout 10 {weed} shell -master=127.0.0.1:9333");
@@ -175,10 +175,10 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
     cluster.take_down()
 }
 
-/// Writes the files of an S3 server on a host's loopback interface, and returns its command. The server gets its own
+/// Writes the files of an S3 server at a host's address `ip`, and returns its command. The server gets its own
 /// `/tmp`, where it puts sockets with fixed names. It stores its first large file only 15 s after its start.
-fn server(weed: &str, files: &Files) -> Result<Vec<String>> {
-    let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+pub(crate) fn server(weed: &str, files: &Files, ip: &str) -> Result<Vec<String>> {
+    let tls = rcgen::generate_simple_self_signed([ip.to_owned()])?;
     fs::write(files.path("cert"), tls.cert.pem())?;
     fs::write(files.path("tls-key"), tls.signing_key.serialize_pem())?;
     let identities = json!({"identities": [{
@@ -190,7 +190,7 @@ fn server(weed: &str, files: &Files) -> Result<Vec<String>> {
     let dir = files.dir.path().display();
     let line = format!(
         "exec 3<{weed} && mount -t tmpfs tmpfs /tmp && exec /proc/self/fd/3 \
-         server -volume.max=2 -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
+         server -volume.max=2 -ip={ip} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
          -dir={dir} -s3 -s3.port.iceberg=0 \
          -s3.config={dir}/s3.json -s3.cert.file={dir}/cert -s3.key.file={dir}/tls-key"
     );

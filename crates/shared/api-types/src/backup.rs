@@ -59,6 +59,31 @@ go_json! {
         workers: Vec<String> = "Workers" omitempty,
         /// The consequences for the operator, one sentence each.
         notes: Vec<String> = "Notes",
+        /// Whether the former hosts were declared lost.
+        hosts_lost: bool = "HostsLost" omitempty,
+        /// Whether an earlier request had restored the swarm, so that this one only returns what is left.
+        continued: bool = "Continued" omitempty,
+        /// Whether the swarm has a target for backups of volumes and images.
+        has_target: bool = "HasTarget" omitempty,
+        /// The claimed volumes that are on former hosts.
+        volumes: Vec<SavedVolume> = "Volumes" omitempty,
+        /// What else keeps services from running without the former hosts, each with its remedy.
+        obstacles: Vec<String> = "Obstacles" omitempty,
+    }
+
+    /// A claimed volume of a former host, and its newest backup.
+    pub struct SavedVolume {
+        volume: String = "Volume",
+        host: String = "Host",
+        /// Empty if it has no backup, or that is unknown.
+        backup_id: String = "BackupID" omitempty,
+        backed_up_at: Option<Timestamp> = "BackedUpAt" omitempty,
+        /// Whether that backup is of a copy that the swarm's backup does not know.
+        other_lineage: bool = "OtherLineage" omitempty,
+        /// Whether this host has a volume with that name, which a restore would replace.
+        exists_here: bool = "ExistsHere" omitempty,
+        /// Why its backups cannot be listed.
+        error: String = "Error" omitempty,
     }
 
     /// What is left of a restore.

@@ -139,6 +139,9 @@ pub struct Restore {
     pub availability: Availability,
     /// How long a recovery waits for its nodes before it replaces their tasks.
     pub node_wait: std::time::Duration,
+    /// Whether to do without the former hosts: their tasks end, pinned images come from their backups, and claimed
+    /// volumes wait for their restore. If this host has restored the swarm already, only what is left is returned.
+    pub hosts_lost: bool,
 }
 
 /// The options of `swarm join`.

@@ -5,12 +5,14 @@ mod tree;
 use crate::s3::{S3Folder, S3Settings};
 use crate::{Archive, Lock, retention};
 use model::volume_backup::Location;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// The file that shows whether a destination can be used. It ends with the cluster's ID.
 const PROBE: &str = "starling-probe-";
+/// The most files that an error offers to choose from.
+const MAX_CHOICE: usize = 20;
 
 /// A directory or a folder of a bucket.
 pub struct Destination(Kind);
@@ -87,16 +89,20 @@ impl Destination {
     /// # Errors
     /// If the files cannot be listed, or are those of several swarms.
     pub async fn newest_backup(&self) -> Result<Option<String>> {
-        let names = self.list(retention::START).await?;
-        let clusters = BTreeSet::from_iter(names.iter().filter_map(|it| retention::cluster_of(it)));
-        if clusters.len() > 1 {
-            return Err(DestinationError(format!(
-                "the destination has backups of {} swarms: name the file to restore",
-                clusters.len()
-            )));
+        let mut names = self.list(retention::START).await?;
+        names.sort();
+        let of_cluster = |name| Some((retention::cluster_of(name)?, name));
+        let newest = BTreeMap::from_iter(names.iter().map(String::as_str).filter_map(of_cluster));
+        let choice = Vec::from_iter(newest.values().copied().take(MAX_CHOICE));
+        match choice[..] {
+            [] => Ok(None),
+            [only] => Ok(Some(only.to_owned())),
+            _ => Err(DestinationError(format!(
+                "the destination has backups of {} swarms: name the file to restore, such as the newest of one: {}",
+                newest.len(),
+                choice.join(", ")
+            ))),
         }
-        let names = names.into_iter();
-        Ok(names.filter(|it| retention::cluster_of(it).is_some()).max())
     }
 
     /// Writes, reads, lists and deletes a small file, as a backup will.

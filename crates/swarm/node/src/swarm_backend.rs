@@ -247,6 +247,10 @@ impl backend::Swarm for SwarmBackend {
         &self,
         request: backend::Restore,
     ) -> Result<api_types::backup::Restored, ControlError> {
+        if request.hosts_lost && self.swarm.ends_as_manager().await {
+            let engine = self.tasks.engine();
+            return Ok(self.swarm.continue_restore(request, engine).await?);
+        }
         self.swarm.must_be_outside()?;
         let (listen, data_path) = (&request.listen_addr, &request.data_path_addr);
         let addresses = self.first_addresses(listen, request.advertise_addr, data_path);
@@ -273,6 +277,7 @@ impl backend::Swarm for SwarmBackend {
             data_path,
             availability: request.availability,
             node_wait: request.node_wait,
+            hosts_lost: request.hosts_lost.then(|| self.tasks.engine().clone()),
         };
         Ok(self.swarm.restore_backup(restore).await?)
     }

@@ -1,6 +1,8 @@
 //! `swarm restore`: this host becomes the only manager of a swarm whose state comes from a backup.
 
+mod lost;
 mod own_host;
+mod repositories;
 mod rewrite;
 
 pub use own_host::OwnHost;
@@ -12,6 +14,7 @@ use super::{Phase, Swarm, SwarmError, ca_client};
 use crate::host::unix_nanos;
 use api_types::backup::Restored;
 use backup::Archive;
+use engine::Engine;
 use manager::{Connector, Manager};
 use model::node::ManagerStatus;
 use model::snapshot::Snapshot;
@@ -49,6 +52,8 @@ pub struct Restore {
     pub availability: Availability,
     /// How long a recovery waits for its nodes before it replaces their tasks.
     pub node_wait: Duration,
+    /// Present if the former hosts are declared lost: the engine that gets the pinned images.
+    pub hosts_lost: Option<Engine>,
     /// The host that restores.
     pub host: OwnHost,
 }
@@ -64,11 +69,60 @@ impl Swarm {
         Self::uninterrupted(async move { swarm.restore_now(request).await }).await
     }
 
+    /// Whether this node is a manager once the change in progress has ended, such as a restore whose client has gone.
+    pub async fn ends_as_manager(&self) -> bool {
+        let _turn = self.inner.changing.lock().await;
+        self.manager().is_some()
+    }
+
+    /// For a swarm that this host has restored from a backup of the same origin: loads the images that are still missing,
+    /// and returns what else is left.
+    ///
+    /// # Errors
+    /// Fails if the backup is unusable, or this node's swarm is another one.
+    pub async fn continue_restore(
+        &self,
+        request: backend::Restore,
+        engine: &Engine,
+    ) -> Result<Restored, SwarmError> {
+        let archive = request.archive;
+        let (_, saved) = blocking(move || read(&archive)).await?;
+        // A clone has a new ID, but keeps the original's time of creation.
+        let is_from_backup = |own: &Arc<Cluster>| {
+            own.backups.recovery.is_some()
+                && own.meta.created_at == saved.meta.created_at
+                && (own.id != saved.id) == request.clone
+        };
+        let state = self.manager().map(|it| it.local(|view| view.snapshot()));
+        let state = state.filter(|it| it.cluster.iter().any(is_from_backup));
+        let (Some(state), Some(local_node)) = (state, self.local_node()) else {
+            self.must_be_outside()?;
+            let text = "this node has just left its swarm: repeat the command";
+            return Err(SwarmError::Refused(text.into()));
+        };
+        let newest = repositories::newest(&state, true).await;
+        let (note, mut obstacles) =
+            repositories::load_images(&state, engine, request.dry_run).await;
+        obstacles.extend(lost::obstacles(&state));
+        let here = Vec::from_iter(engine.volumes().into_iter().map(|it| it.volume.name));
+        Ok(Restored {
+            node_id: local_node.node().to_string(),
+            cluster_id: state.cluster.iter().map(|it| it.id.as_str()).collect(),
+            notes: Vec::from_iter(note),
+            hosts_lost: true,
+            continued: true,
+            has_target: repositories::target(&state).is_some(),
+            volumes: lost::volumes(&lost::open_claims(&state), &newest, &here),
+            obstacles,
+            ..Restored::default()
+        })
+    }
+
     async fn restore_now(&self, mut request: Restore) -> Result<Restored, SwarmError> {
         let _turn = self.inner.changing.lock().await;
         self.must_be_outside()?;
         let archive = std::mem::take(&mut request.archive);
-        let (saved, cluster) = blocking(move || read(&archive)).await?;
+        let (mut saved, cluster) = blocking(move || read(&archive)).await?;
         let listener = manager::listen(&request.listen.to_string()).await;
         let listener = listener.map_err(SwarmError::refused)?;
         let listen = listener.local_addr().map_err(SwarmError::refused)?;
@@ -85,6 +139,16 @@ impl Swarm {
             state.deposed = old_managers(&saved, &addr);
             none_runs(&state.deposed, listen, &founder.identity).await?;
         }
+        let hosts_lost = request.hosts_lost.is_some();
+        let newest = repositories::newest(&saved, hosts_lost).await;
+        let (mut images_note, mut obstacles) = (None, Vec::new());
+        if let Some(engine) = &request.hosts_lost {
+            lost::claim_later_volumes(&mut saved, &newest, &mut OsIds);
+            // Before the swarm exists, because a task without its image fails, and may not be restarted.
+            (images_note, obstacles) =
+                repositories::load_images(&saved, engine, request.dry_run).await;
+        }
+        let saved_claims = saved.claims.clone();
         let manager = ManagerStatus {
             raft_id,
             addr: addr.clone(),
@@ -97,19 +161,38 @@ impl Swarm {
             ca: founder.ca,
             now: Timestamp(unix_nanos()),
             node_wait: request.node_wait,
+            hosts_lost,
         };
         let mut restored = Restored {
             advertise_addr: addr,
+            hosts_lost,
+            has_target: repositories::target(&saved).is_some(),
             ..Restored::default()
         };
         if !(request.dry_run && request.clone) {
             restored.cluster_id = target.cluster.to_string();
         }
         let (me, here) = (target.node.id.clone(), (request.advertise.ip(), target.now));
-        let snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
+        let mut snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
+        if hosts_lost {
+            snapshot = lost::end_tasks(snapshot, here.1).map_err(SwarmError::Refused)?;
+        }
+        let own_volumes = request.host.volumes.clone();
         let (snapshot, note) = own_host::add(snapshot, &me, request.host, here);
-        restored.notes = rewrite::notes(&snapshot, &cluster);
-        restored.notes.extend(note);
+        restored.notes = rewrite::notes(&snapshot, &cluster, hosts_lost);
+        restored.notes.extend(note.into_iter().chain(images_note));
+        restored
+            .notes
+            .extend(lost::unclaimed(&saved_claims, &newest));
+        let claims = match request.clone && !hosts_lost {
+            true => saved_claims,
+            false => lost::open_claims(&snapshot),
+        };
+        restored.volumes = lost::volumes(&claims, &newest, &own_volumes);
+        if hosts_lost {
+            obstacles.extend(lost::obstacles(&snapshot));
+            restored.obstacles = obstacles;
+        }
         let recovery = snapshot.cluster.iter().flat_map(|it| &it.backups.recovery);
         restored.workers = (recovery.flat_map(|it| &it.awaited).map(ToString::to_string)).collect();
         if request.dry_run {

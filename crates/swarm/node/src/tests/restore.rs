@@ -18,6 +18,7 @@ async fn recover(archive: &[u8]) -> Result<TestNode, SwarmError> {
         data_path: None,
         availability: Availability::default(),
         node_wait: Duration::ZERO,
+        hosts_lost: None,
         host: Default::default(),
     };
     node.swarm.restore_backup(request).await?;

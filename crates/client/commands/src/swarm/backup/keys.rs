@@ -1,5 +1,6 @@
 //! The flags that encrypt and open backups. Private keys and passphrases stay in this process.
 
+use super::s3::S3Flags;
 use backup::{Archive, Header, Key, Lock};
 use clap::Args;
 use client::{Error, Result};
@@ -22,7 +23,7 @@ pub(super) struct RecipientFlags {
 /// A backup file and what opens it.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct OpenFlags {
-    /// The backup
+    /// The backup, or a directory or s3://BUCKET/FOLDER whose newest scheduled backup is taken
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// The file with the private key, as age-keygen wrote it
@@ -31,6 +32,8 @@ pub(super) struct OpenFlags {
     /// Read the passphrase from this file instead of asking for it
     #[arg(long, value_name = "FILE")]
     pub passphrase_file: Option<PathBuf>,
+    #[command(flatten)]
+    s3: S3Flags,
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
@@ -102,8 +105,14 @@ impl RecipientFlags {
 impl OpenFlags {
     /// Decrypts and verifies the backup. Returns its header and its archive.
     pub(super) async fn open(&self, session: &mut Session) -> Result<(Header, Vec<u8>)> {
-        let path = self.file.as_path();
-        let file = read(path)?;
+        let (path, file) = match super::fetch::fetch(&self.file, self.s3.read()?).await? {
+            Some((name, file)) => {
+                session.console.line_err(format!("Using {name}"));
+                (PathBuf::from(name), file)
+            }
+            None => (self.file.clone(), read(&self.file)?),
+        };
+        let path = path.as_path();
         let needs_passphrase =
             backup::needs_passphrase(&file).map_err(|why| unusable(path, why))?;
         let key = match (needs_passphrase, &self.identity) {

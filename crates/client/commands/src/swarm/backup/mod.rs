@@ -1,9 +1,11 @@
 //! `swarm backup` and `swarm restore`.
 
+mod fetch;
 mod keys;
 pub(super) mod restore;
 pub(super) mod s3;
 pub(super) mod schedule;
+mod volumes;
 
 use backup::{Archive, Header};
 use clap::{ArgGroup, Args, Subcommand};

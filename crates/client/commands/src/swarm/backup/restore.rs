@@ -1,7 +1,7 @@
 //! `swarm restore`.
 
 use super::keys::OpenFlags;
-use super::{NOT_INSIDE, describe, unless_older};
+use super::{NOT_INSIDE, describe, unless_older, volumes};
 use crate::swarm::{DEFAULT_LISTEN_ADDRESS, availability, listen_address, unless_interrupted};
 use api_types::backup::{RestoreStatus, Restored};
 use clap::Args;
@@ -25,9 +25,16 @@ Run this on a host that is not in a swarm. It becomes the only manager.
 By default the swarm is recovered after the loss of all managers: workers reconnect, and their containers keep running.
 With --clone, a separate swarm is made that has the same services and secrets, and never gets the original's workers.
 
+With --hosts-lost, all former hosts are given up, and their claimed volumes and the pinned images are restored here from
+their backups. Tasks wait until their volumes are complete. The exit code is 1 if a service cannot run; repeating the
+command continues it. The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from
+--s3-credentials-file.
+
 Examples:
   starling swarm restore swarm.age --identity key.txt --dry-run
-  starling swarm restore swarm.age --identity key.txt --advertise-addr eth0";
+  starling swarm restore swarm.age --identity key.txt --advertise-addr eth0
+  starling swarm restore s3://backups/swarm --identity key.txt --hosts-lost \\
+      --s3-endpoint https://s3.example.com";
 
 /// Flags of `swarm restore`.
 #[derive(Debug, Clone, Args)]
@@ -37,6 +44,12 @@ pub struct RestoreArgs {
     /// Make a separate swarm with a new ID and CA, and without the original's nodes
     #[arg(long)]
     clone: bool,
+    /// Declare all former hosts lost: wait for none, and restore their volumes and the pinned images here
+    #[arg(long, conflicts_with_all = ["clone", "node_wait", "detach"])]
+    hosts_lost: bool,
+    /// Give the clone the volumes and the pinned images from the original's backups
+    #[arg(long, requires = "clone", conflicts_with_all = ["hosts_lost", "node_wait", "detach"])]
+    volumes: bool,
     /// Check the backup and the addresses, and display what would happen
     #[arg(long)]
     dry_run: bool,
@@ -62,27 +75,52 @@ pub struct RestoreArgs {
 
 pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()> {
     let (header, archive) = super::interruptible(args.open.open(session)).await?;
-    let restored = unless_interrupted(send(session, args, archive), "restoring").await?;
+    let with_data = args.hosts_lost || args.volumes;
+    let mut doing = "restoring";
+    if with_data && !args.dry_run {
+        doing = "restoring, but not the volumes, for which you repeat this command";
+        let text = "Listing the backups of volumes, and loading the pinned images";
+        session.console.line_err(text);
+    }
+    let restored = unless_interrupted(send(session, args, archive), doing).await?;
     let Restored {
         node_id,
         cluster_id,
         advertise_addr: addr,
         workers,
         notes,
-    } = restored;
+        ..
+    } = &restored;
     let outcome = match (args.dry_run, args.clone) {
+        _ if restored.continued => "This host has restored the swarm already.".into(),
         (true, true) => format!("Dry run: this host would manage a clone of the swarm at {addr}."),
         (true, false) => format!("Dry run: this host would recover the swarm at {addr}."),
         (false, true) => format!("This node ({node_id}) manages the clone {cluster_id} at {addr}."),
         (false, false) => format!("This node ({node_id}) is now the only manager, at {addr}."),
     };
-    let general = ["A restored swarm has new join tokens.", NOT_INSIDE].map(String::from);
+    let mut general = vec!["A restored swarm has new join tokens.".to_owned()];
+    general.extend((!restored.has_target).then(|| NOT_INSIDE.to_owned()));
     for line in [describe(&header), outcome]
         .iter()
-        .chain(&notes)
+        .chain(notes)
         .chain(&general)
     {
         session.console.line(line)?;
+    }
+    if with_data && !restored.hosts_lost {
+        return Err(Error::Failed(
+            "this daemon has ignored the volumes and images: upgrade it, and repeat this command"
+                .into(),
+        ));
+    }
+    volumes::show(session, &restored, args.clone)?;
+    if with_data && !args.dry_run {
+        return volumes::restore(session, &restored).await;
+    }
+    for obstacle in volumes::obstacles(&restored).iter().filter(|_| with_data) {
+        session
+            .console
+            .line_err(format!("WARNING: after the restore, {obstacle}"));
     }
     if args.dry_run || args.detach || args.clone {
         return Ok(());
@@ -110,6 +148,10 @@ async fn send(session: &Session, args: &RestoreArgs, archive: Vec<u8>) -> Result
     let query = [
         ("clone", Some(args.clone.to_string())),
         ("dryRun", Some(args.dry_run.to_string())),
+        (
+            "hostsLost",
+            Some((args.hosts_lost || args.volumes).to_string()),
+        ),
         ("listenAddr", Some(args.listen_addr.clone())),
         ("advertiseAddr", args.advertise_addr.clone()),
         ("dataPathAddr", args.data_path_addr.clone()),

@@ -29,6 +29,8 @@ pub(super) struct Target {
     pub(super) key: String,
     pub(super) now: Timestamp,
     pub(super) node_wait: Duration,
+    /// See [`super::lost`].
+    pub(super) hosts_lost: bool,
 }
 
 /// `cluster` is that of `saved`.
@@ -79,7 +81,12 @@ pub(super) fn rewrite(
         advance(&mut Arc::make_mut(service).meta, epoch);
     }
     if target.clone {
-        (tasks, nodes, claims, removed, audit) = Default::default();
+        (tasks, nodes, removed, audit) = Default::default();
+        // A claim on a node that the clone lacks keeps the tasks waiting until the volume is restored.
+        claims.retain(|_| target.hosts_lost);
+        for claim in claims.iter_mut().map(Arc::make_mut) {
+            (claim.moved, claim.retired, claim.backups) = Default::default();
+        }
         for network in networks.iter_mut().map(Arc::make_mut) {
             network.hosts.clear();
             network.standalone_containers.clear();
@@ -100,17 +107,24 @@ pub(super) fn rewrite(
     for node in nodes.iter_mut().map(Arc::make_mut) {
         advance(&mut node.meta, epoch);
         node.copies.is_reported = false;
-        // Former managers are not asked for their tasks: if they return with a quorum, they start second copies.
-        if let Some(manager) = node.manager.take() {
+        // Former managers are not asked for their tasks: if they return with a quorum, they start second copies. Nor are
+        // lost hosts, whose tasks would go on with copies that have been replaced.
+        let manager = node.manager.take();
+        if manager.is_some() || target.hosts_lost {
             // A backup may be older than the manager's first session.
             if node.status.addr.is_empty()
+                && let Some(manager) = &manager
                 && let Ok(addr) = manager.addr.parse::<std::net::SocketAddr>()
             {
                 node.status.addr = addr.ip().to_string();
             }
+            let message = match target.hosts_lost {
+                true => "it was declared lost when the swarm was restored",
+                false => "it was a manager before the swarm was restored",
+            };
             node.status = NodeStatus {
                 state: NodeState::Down,
-                message: "it was a manager before the swarm was restored".into(),
+                message: message.into(),
                 addr: std::mem::take(&mut node.status.addr),
                 since: now,
                 ..NodeStatus::default()
@@ -168,6 +182,7 @@ fn rewrite_cluster(
         mut users,
         mut trust,
         backups,
+        mut volume_backups,
         mut routing,
         // A token may have been rotated since the backup because it had leaked.
         worker_token: _,
@@ -192,6 +207,9 @@ fn rewrite_cluster(
     if let Some(schedule) = &mut schedule {
         schedule.paused |= target.clone;
     }
+    if let Some(repositories) = &mut volume_backups.target {
+        repositories.paused |= target.clone;
+    }
     Cluster {
         id: target.cluster.clone(),
         meta,
@@ -210,6 +228,7 @@ fn rewrite_cluster(
             predates_root: false,
             recovery: Some(recovery),
         },
+        volume_backups,
         routing,
         worker_token: secret(),
         manager_token: secret(),
@@ -228,7 +247,7 @@ fn is_finished(job: &Service, tasks: &[Arc<Task>]) -> bool {
 }
 
 /// What the operator must know about a state that was rewritten from that of the cluster `saved`.
-pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
+pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<String> {
     let cluster = state.cluster.as_deref().unwrap_or(saved);
     let Some(recovery) = &cluster.backups.recovery else {
         return Vec::new();
@@ -250,14 +269,15 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
         "Workers with starling 0.2.0 or older, which find a manager only at a former address and lose newer tasks",
         hosts(&|node| is_awaited(node) && !node.has(Feature::Restore)),
     );
-    list(
-        "Former managers and nodes that were down, whose tasks are replaced",
-        hosts(&is_lost),
-    );
+    let lost = match hosts_lost {
+        true => "Hosts that are declared lost, whose tasks are replaced",
+        false => "Former managers and nodes that were down, whose tasks are replaced",
+    };
+    list(lost, hosts(&is_lost));
     let present = state.nodes.iter().filter(|node| !is_lost(node));
     let present = std::collections::BTreeSet::from_iter(present.map(|node| &node.id));
     let claims = state.claims.iter();
-    let claims = claims.filter(|claim| !present.contains(&claim.node));
+    let claims = claims.filter(|claim| !hosts_lost && !present.contains(&claim.node));
     list(
         "Volumes on lost hosts, whose tasks wait until the host returns or you import them on another node",
         claims.map(|claim| claim.volume.as_str()).collect(),
@@ -289,6 +309,9 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
     if cluster.routing.suspended && (has_routes || !cluster.routing.addresses.is_empty()) {
         notes.push("A clone orders no certificate and announces no floating address until `starling route resume`.".into());
     }
+    if cluster.volume_backups.target.iter().any(|it| it.paused) {
+        notes.push("A clone neither backs up nor prunes volumes until `starling volume backup target set` gives it a target of its own.".into());
+    }
     if cluster.trust.rotation.is_some() {
         notes.push("A rotation of the CA is under way, and waits for the former managers until they are removed.".into());
     }
@@ -296,7 +319,7 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use model::backup::Schedule;
     use model::node::ManagerStatus;
@@ -305,7 +328,7 @@ mod tests {
     use pki::random::OsIds;
     use store::Store;
 
-    fn node(id: &str, role: Role) -> Node {
+    pub(in crate::swarm::restore) fn node(id: &str, role: Role) -> Node {
         Node {
             id: id.into(),
             meta: Meta::default(),
@@ -322,7 +345,7 @@ mod tests {
         }
     }
 
-    fn restored(clone: bool, seconds: i64) -> Store {
+    pub(in crate::swarm::restore) fn restored(clone: bool, seconds: i64) -> Store {
         let ca = RootCa {
             cert_pem: String::new(),
             key_pem: String::new(),
@@ -343,6 +366,10 @@ mod tests {
             backups: Backups {
                 schedule: Some(Schedule::default()),
                 ..Backups::default()
+            },
+            volume_backups: model::volume_backup::VolumeBackups {
+                target: Some(Default::default()),
+                ..Default::default()
             },
             routing: Default::default(),
             worker_token: JoinSecret("old".into()),
@@ -397,6 +424,7 @@ mod tests {
             key: String::new(),
             now: Timestamp(seconds * 1_000_000_000),
             node_wait: Duration::ZERO,
+            hosts_lost: false,
         };
         Store::restore(rewrite(store.snapshot(), &cluster, target, &mut OsIds))
     }
@@ -444,10 +472,11 @@ mod tests {
                 key: String::new(),
                 now: Timestamp(2_000_000_000),
                 node_wait: Duration::ZERO,
+                hosts_lost: false,
             };
             let state = rewrite(saved, &cluster, target, &mut OsIds);
             let note = "Services that stay frozen until they are updated: web.";
-            assert!(notes(&state, &cluster).contains(&note.into()));
+            assert!(notes(&state, &cluster, false).contains(&note.into()));
             let store = Store::restore(state);
             assert!(store.is_frozen(&"web".into()));
             assert!(clone || store.node(&"new".into()).unwrap().certificate.is_some());
@@ -472,7 +501,7 @@ mod tests {
             created_at: Timestamp(0),
         });
         let cluster = cluster.clone();
-        let notes = notes(&state, &cluster).join("\n");
+        let notes = notes(&state, &cluster, false).join("\n");
         assert!(
             notes.contains("the key that they had at the backup"),
             "{notes}"
@@ -507,6 +536,7 @@ mod tests {
                 key: String::new(),
                 now: Timestamp(2_000_000_000),
                 node_wait: Duration::ZERO,
+                hosts_lost: false,
             };
             let backup = wire::log::encode_snapshot(&saved);
             let saved = wire::log::decode_snapshot(&backup).unwrap();
@@ -528,6 +558,7 @@ mod tests {
         assert!(store.is_frozen(&"migrate".into()));
         let cluster = store.cluster().unwrap();
         assert!(cluster.backups.schedule.as_ref().unwrap().paused);
+        assert!(cluster.volume_backups.target.as_ref().unwrap().paused);
         assert!(cluster.users.ca.is_none() && cluster.spec.unlock_key.is_none());
     }
 }

@@ -1,0 +1,241 @@
+//! Backups of pinned images, which no registry has.
+//!
+//! Each image is one backup in the repository of images: the archive of `image save`, with the image's ID as its lineage.
+//! A swarm also stores the list of its pins whenever that changes. The lists say when an image was last needed, and
+//! they keep swarms that share a target from deleting each other's images.
+
+use engine::Engine;
+use model::Timestamp;
+use model::volume_backup::{Access, News};
+use repository::{Backup, Description, ErrorKind, OnProgress, Source};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio_util::io::StreamReader;
+
+/// How long an image stays after it was last pinned. Backups of the swarm name it for a week by default.
+const KEEP_UNPINNED: Duration = Duration::from_secs(90 * 24 * 3600);
+/// The start of the lineage of a list of pins; the swarm's ID follows. The keys of its labels are the images' IDs.
+const LIST: &str = "pins-";
+/// The errors that a report has; the rest are counted.
+const MAX_ERRORS: usize = 3;
+
+/// The repository's backups, oldest first; none if it certainly does not exist.
+async fn list(access: &Access) -> Result<Vec<Backup>, String> {
+    match repository::list(access.clone()).await {
+        Err(error) if matches!(error.kind, ErrorKind::NoRepository) => Ok(Vec::new()),
+        listed => listed.map_err(|error| error.text),
+    }
+}
+
+fn newest<'a>(backups: &'a [Backup], lineage: &str) -> Option<&'a Backup> {
+    backups.iter().rfind(|it| it.description.lineage == lineage)
+}
+
+/// Stores those of `images`, the pins of the swarm with the ID `swarm`, that the repository lacks.
+pub(super) async fn save(
+    engine: &Engine,
+    access: Access,
+    images: BTreeSet<String>,
+    swarm: &str,
+    host: String,
+    progress: OnProgress,
+) -> News {
+    let mut backups = match list(&access).await {
+        Ok(backups) => backups,
+        Err(error) => {
+            let images = BTreeSet::new();
+            return News::Images { images, error };
+        }
+    };
+    let store = |name: &str, data, lineage: String, labels| {
+        let description = Description {
+            at: Timestamp(crate::host::unix_nanos()),
+            host: host.clone(),
+            lineage,
+            run: String::new(),
+            labels,
+        };
+        let name = name.to_owned();
+        let source = Source::Stream { name, data };
+        repository::back_up(access.clone(), source, description, progress.clone())
+    };
+    let lineage = format!("{LIST}{swarm}");
+    let is_listed = |it: &Backup| it.description.labels.keys().eq(&images);
+    // The list comes first, so that no other swarm deletes an image on which this one counts.
+    if !images.is_empty() && !newest(&backups, &lineage).is_some_and(is_listed) {
+        let text = String::from_iter(images.iter().map(|id| format!("{id}\n")));
+        let labels = images
+            .iter()
+            .map(|id| (id.clone(), String::new()))
+            .collect();
+        let data = Box::new(std::io::Cursor::new(text.into_bytes()));
+        match store("pins.txt", data, lineage, labels).await {
+            Ok(list) => backups.push(list),
+            Err(error) => {
+                let (images, error) = (BTreeSet::new(), error.text);
+                return News::Images { images, error };
+            }
+        }
+    }
+    let (mut saved, mut errors) = (BTreeSet::new(), Vec::new());
+    for id in &images {
+        if newest(&backups, id).is_none() {
+            let stored = match engine.images().save(std::slice::from_ref(id)).await {
+                Ok(archive) => {
+                    let data = Box::new(StreamReader::new(archive));
+                    let stored = store("image.tar", data, id.clone(), Default::default()).await;
+                    stored.map_err(|error| error.text)
+                }
+                Err(error) => Err(error.to_string()),
+            };
+            if let Err(error) = stored {
+                errors.push(format!("cannot save {id} on {host}: {error}"));
+                continue;
+            }
+        }
+        saved.insert(id.clone());
+    }
+    let old = expired(&backups, Timestamp(crate::host::unix_nanos()));
+    if errors.is_empty()
+        && !images.is_empty()
+        && !old.is_empty()
+        && let Err(error) = repository::forget(access.clone(), old, progress.clone()).await
+    {
+        let error = error.text;
+        tracing::warn!(
+            error,
+            "old backups of images stay until the pins change again"
+        );
+    }
+    News::Images {
+        images: saved,
+        error: summary(errors),
+    }
+}
+
+fn summary(mut errors: Vec<String>) -> String {
+    if errors.len() > MAX_ERRORS {
+        let more = errors.split_off(MAX_ERRORS).len();
+        errors.push(format!("{more} more"));
+    }
+    errors.join("; ")
+}
+
+/// The IDs of the lists that were replaced more than [`KEEP_UNPINNED`] ago, and of the images that only they name. A
+/// swarm's last list never expires, and neither does an image that no list names. `backups` is oldest first.
+fn expired(backups: &[Backup], now: Timestamp) -> Vec<String> {
+    let mut replaced_at = BTreeMap::new();
+    let (mut ids, mut once, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for list in backups.iter().rev() {
+        let Description {
+            lineage,
+            at,
+            labels,
+            ..
+        } = &list.description;
+        if !lineage.starts_with(LIST) {
+            continue;
+        }
+        match replaced_at.insert(lineage, *at) {
+            Some(at) if at + KEEP_UNPINNED < now => {
+                ids.push(list.id.clone());
+                once.extend(labels.keys());
+            }
+            _ => needed.extend(labels.keys()),
+        }
+    }
+    for image in backups {
+        let id = &image.description.lineage;
+        if once.contains(id) && !needed.contains(id) {
+            ids.push(image.id.clone());
+        }
+    }
+    ids
+}
+
+/// Those of `ids` that the repository lacks.
+pub(crate) async fn lacking(access: Access, mut ids: Vec<String>) -> Result<Vec<String>, String> {
+    let backups = list(&access).await?;
+    ids.retain(|id| newest(&backups, id).is_none());
+    Ok(ids)
+}
+
+/// Loads these images, and returns the IDs that the repository lacks. One that fails does not keep the others from being
+/// loaded. Like all loaded images they are never collected, and a prune keeps them while they are pinned.
+pub(crate) async fn restore(
+    engine: &Engine,
+    access: Access,
+    ids: Vec<String>,
+) -> Result<Vec<String>, String> {
+    let backups = list(&access).await?;
+    let (mut lacking, mut errors) = (Vec::new(), Vec::new());
+    for id in ids {
+        match newest(&backups, &id) {
+            None => lacking.push(id),
+            Some(backup) => {
+                let loaded = load(engine, &access, backup).await;
+                errors.extend(loaded.err().map(|error| format!("{id}: {error}")));
+            }
+        }
+    }
+    match errors.is_empty() {
+        true => Ok(lacking),
+        false => Err(summary(errors)),
+    }
+}
+
+async fn load(engine: &Engine, access: &Access, backup: &Backup) -> Result<(), String> {
+    let archive = repository::read(access.clone(), backup.id.clone()).await;
+    let archive = archive.map_err(|error| error.text)?;
+    let loaded = engine.images().load(archive, images::Progress::none());
+    let loaded = loaded.await.map_err(|error| error.to_string())?;
+    // The store computes each ID from what it has read.
+    let id = &backup.description.lineage;
+    match loaded.iter().any(|it| it.id.as_str() == id) {
+        true => Ok(()),
+        false => Err(format!("the backup {} has another image", backup.id)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn day(number: i64) -> Timestamp {
+        Timestamp(number * 24 * 3600 * 1_000_000_000)
+    }
+
+    fn backup(at: i64, lineage: &str, pins: &[&str]) -> Backup {
+        let labels = pins.iter().map(|id| ((*id).to_owned(), String::new()));
+        Backup {
+            id: format!("{lineage}@{at}"),
+            description: Description {
+                at: day(at),
+                host: String::new(),
+                lineage: lineage.into(),
+                run: String::new(),
+                labels: labels.collect(),
+            },
+            bytes: 0,
+            added: 0,
+        }
+    }
+
+    #[test]
+    fn an_image_expires_only_long_after_the_last_swarm_has_unpinned_it() {
+        let backups = [
+            backup(0, "pins-other", &["shared"]),
+            backup(0, "pins-ours", &["old", "shared", "kept"]),
+            backup(0, "old", &[]),
+            backup(0, "shared", &[]),
+            backup(0, "kept", &[]),
+            backup(0, "unlisted", &[]),
+            backup(500, "pins-ours", &["kept", "new"]),
+            backup(500, "new", &[]),
+        ];
+        assert_eq!(expired(&backups, day(590)), [""; 0]);
+        for now in [591, 50_000] {
+            assert_eq!(expired(&backups, day(now)), ["pins-ours@0", "old@0"]);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+use super::super::rewrite::tests::{node, restored};
+use super::super::rewrite::{Target, rewrite};
+use super::*;
+use model::container::{Mount, MountKind};
+use model::task::Placement;
+use model::{Change, Mode, Role, ServiceSpec, Task, TaskState, TaskStatus};
+use pki::random::OsIds;
+use repository::{Backup, Description};
+
+const SAVED_AT: i64 = 1_000;
+
+/// The worker `w1` runs `db` with the claimed volume `db`. `late` and `fresh` have not claimed theirs.
+fn saved() -> Snapshot {
+    let mut store = restored(false, 1);
+    let service = |name: &str| {
+        let mut spec = ServiceSpec {
+            name: name.into(),
+            mode: Mode::Replicated { replicas: Some(1) },
+            ..ServiceSpec::default()
+        };
+        let task = Arc::make_mut(&mut spec.task);
+        task.container.mounts.push(Mount {
+            kind: MountKind::Volume(None),
+            source: name.into(),
+            target: "/data".into(),
+            read_only: false,
+            consistency: String::new(),
+        });
+        task.placement = (name == "fresh").then(|| Placement {
+            constraints: vec!["node.id==w1".into()],
+            ..Placement::default()
+        });
+        let (id, spec) = (name.into(), Arc::new(spec));
+        Change::CreateService { id, spec }
+    };
+    let proposal = Proposal {
+        request: None,
+        at: Timestamp(SAVED_AT),
+        changes: ["db", "late", "fresh"].map(service).into(),
+    };
+    let applied = store.apply(store.index() + 1, &[proposal]);
+    assert_eq!(applied.outcomes, [Ok(())]);
+    let mut state = store.snapshot();
+    state.time = Timestamp(SAVED_AT);
+    let cluster = Arc::make_mut(state.cluster.as_mut().unwrap());
+    cluster.spec.volume_claims = true;
+    let running = TaskStatus::new(TaskState::Running, Timestamp(0), "");
+    let task = Task {
+        slot: 1,
+        node: Some("w1".into()),
+        desired: model::DesiredState::Running,
+        ..Task::new("t".into(), "db".into(), running)
+    };
+    let w1 = node("w1", Role::Worker);
+    let claim = Claim::new("db".into(), &task, &w1, ClaimState::Marked);
+    state.claims.push(Arc::new(claim));
+    state.tasks.push(Arc::new(task));
+    state
+}
+
+fn backups(volumes: &[(&str, i64)]) -> Newest {
+    let backup = |(volume, at): &(&str, i64)| {
+        let description = Description {
+            at: Timestamp(*at),
+            host: "w1".into(),
+            lineage: format!("mark-{volume}"),
+            run: String::new(),
+            labels: Default::default(),
+        };
+        let backup = Backup {
+            id: format!("id-{volume}"),
+            description,
+            bytes: 0,
+            added: 0,
+        };
+        ((*volume).to_owned(), Ok(backup))
+    };
+    Newest(Ok(volumes.iter().map(backup).collect()))
+}
+
+fn without_hosts(clone: bool, newest: &Newest) -> Snapshot {
+    let mut saved = saved();
+    claim_later_volumes(&mut saved, newest, &mut OsIds);
+    let cluster = saved.cluster.clone().unwrap();
+    let now = Timestamp(2_000_000_000);
+    let target = Target {
+        clone,
+        cluster: cluster.id.clone(),
+        ca: cluster.ca.clone(),
+        node: node("newer", Role::Manager),
+        key: String::new(),
+        now,
+        node_wait: std::time::Duration::from_secs(120),
+        hosts_lost: true,
+    };
+    end_tasks(rewrite(saved, &cluster, target, &mut OsIds), now).unwrap()
+}
+
+fn open(state: &Snapshot) -> Vec<String> {
+    let claims = open_claims(state);
+    claims.iter().map(|it| it.volume.clone()).collect()
+}
+
+#[test]
+fn lost_hosts_are_not_awaited_and_their_tasks_have_ended() {
+    let state = without_hosts(false, &backups(&[]));
+    let view = Store::restore(state.clone());
+    let recovery = view.recovery().unwrap();
+    assert!(recovery.awaited.is_empty() && recovery.unheard.is_empty());
+    let w1 = view.node(&"w1".into()).unwrap();
+    assert_eq!(w1.status.state, NodeState::Down);
+    assert!(!view.task(&"t".into()).unwrap().may_run());
+    assert_eq!(view.claim("db").unwrap().node, w1.id);
+    let found = obstacles(&state);
+    assert!(
+        matches!(&found[..], [it] if it.contains("service fresh (node.id==w1)")),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn volumes_that_may_have_been_claimed_later_wait_for_their_restore() {
+    let newest = backups(&[("late", 1), ("newer", SAVED_AT + 1), ("released", 1)]);
+    for clone in [false, true] {
+        let state = without_hosts(clone, &newest);
+        assert_eq!(open(&state), ["db", "late", "newer"]);
+        assert_eq!(state.claims[1].task.as_str(), "mark-late");
+        let plan = volumes(&state.claims, &newest, &["newer".into()]);
+        let plan = plan.iter().map(|it| (&*it.backup_id, it.exists_here));
+        let expected = [("", false), ("id-late", false), ("id-newer", true)];
+        assert_eq!(Vec::from_iter(plan), expected);
+        let note = unclaimed(&state.claims, &newest).unwrap();
+        assert!(note.ends_with(": released."), "{note}");
+    }
+}
+
+#[test]
+fn a_target_that_cannot_be_read_lets_no_volume_start_empty() {
+    let newest = Newest(Err("refused".into()));
+    let state = without_hosts(false, &newest);
+    assert_eq!(open(&state), ["db", "fresh", "late"]);
+    let plan = volumes(&state.claims, &newest, &[]);
+    assert!(plan.iter().all(|it| it.error == "refused"));
+}
+
+#[test]
+fn a_repeated_restore_leaves_later_claims_and_returned_hosts_alone() {
+    let state = without_hosts(false, &backups(&[]));
+    assert_eq!(open(&state), ["db"]);
+    let (mut claimed, mut returned) = (state.clone(), state);
+    Arc::make_mut(&mut claimed.claims[0]).meta.version = claimed.index + 1;
+    for node in &mut returned.nodes {
+        Arc::make_mut(node).copies.is_reported = true;
+    }
+    assert!(open(&claimed).is_empty() && open(&returned).is_empty());
+}

@@ -1,0 +1,114 @@
+//! What a restore reads from the repositories of volumes and images.
+
+use super::lost;
+use crate::backups::images;
+use engine::Engine;
+use futures_util::future::join_all;
+use model::snapshot::Snapshot;
+use model::validate::is_volume_name;
+use model::volume_backup::{IMAGES_REPOSITORY, Target};
+use repository::{Backup, ErrorKind};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The repositories that are read at a time. Each takes a process.
+const AT_ONCE: usize = 4;
+/// The most repositories in one target. A folder with more is not that of a swarm's volumes.
+const MAX_REPOSITORIES: usize = 10_000;
+/// How long a restore that only offers the volumes waits for their list. The swarm has no manager meanwhile.
+const OFFER_LIMIT: Duration = Duration::from_secs(20);
+
+/// The newest backup of each volume that has one, or why that is unknown.
+pub(super) struct Newest(pub(super) Result<BTreeMap<String, Result<Backup, String>>, String>);
+
+impl Newest {
+    /// `Ok(None)` only if the volume certainly has no backup.
+    pub(super) fn of(&self, volume: &str) -> Result<Option<&Backup>, &str> {
+        let found = self.0.as_ref().map_err(String::as_str)?.get(volume);
+        let found = found.map(|it| it.as_ref().map_err(String::as_str));
+        found.transpose()
+    }
+}
+
+/// Where the swarm keeps its repositories, if it has any.
+pub(super) fn target(state: &Snapshot) -> Option<&Target> {
+    state.cluster.as_ref()?.volume_backups.target.as_ref()
+}
+
+/// Reads the swarm's repositories. Unless the result `is_needed`, a slow server does not hold up the restore.
+pub(super) async fn newest(state: &Snapshot, is_needed: bool) -> Newest {
+    let Some(target) = target(state) else {
+        return Newest(Ok(BTreeMap::new()));
+    };
+    if is_needed {
+        return Newest(read(target).await);
+    }
+    let read = tokio::time::timeout(OFFER_LIMIT, read(target)).await;
+    let late = |_| format!("they were not listed within {} s", OFFER_LIMIT.as_secs());
+    Newest(read.map_err(late).and_then(|it| it))
+}
+
+async fn read(target: &Target) -> Result<BTreeMap<String, Result<Backup, String>>, String> {
+    let names = backup::repositories(&target.location).await;
+    let mut names = names.map_err(|error| error.to_string())?;
+    names.retain(|name| is_volume_name(name));
+    if names.len() > MAX_REPOSITORIES {
+        let folder = &target.location.destination;
+        return Err(format!("{folder} has over {MAX_REPOSITORIES} repositories"));
+    }
+    let mut found = BTreeMap::new();
+    for names in names.chunks(AT_ONCE) {
+        let mut lists = Vec::new();
+        for name in names {
+            lists.push(repository::list(backup::repository_access(target, name)));
+        }
+        for (name, list) in names.iter().zip(join_all(lists).await) {
+            let newest = match list {
+                Ok(mut backups) => backups.pop().map(Ok),
+                Err(error) if matches!(error.kind, ErrorKind::NoRepository) => None,
+                Err(error) => Some(Err(error.text)),
+            };
+            found.extend(newest.map(|newest| (name.clone(), newest)));
+        }
+    }
+    Ok(found)
+}
+
+/// Loads the pinned images that this host lacks, or in a dry run looks for them. Returns a note about them, and a problem
+/// for each service that cannot start for want of one.
+pub(super) async fn load_images(
+    state: &Snapshot,
+    engine: &Engine,
+    dry_run: bool,
+) -> (Option<String>, Vec<String>) {
+    let mut ids = Vec::from_iter(lost::pinned_images(state));
+    ids.retain(|id| engine.images().inspect(id).is_err());
+    let access = target(state).map(|it| backup::repository_access(it, IMAGES_REPOSITORY));
+    let missing = match access.filter(|_| !ids.is_empty()) {
+        None => Ok(ids.clone()),
+        Some(access) if dry_run => images::lacking(access, ids.clone()).await,
+        Some(access) => images::restore(engine, access, ids.clone()).await,
+    };
+    let (missing, why) = match missing {
+        Ok(missing) => (missing, "has no backup: build and deploy it again".into()),
+        Err(error) => {
+            let mut missing = ids.clone();
+            missing.retain(|id| engine.images().inspect(id).is_err());
+            let why = format!("cannot be loaded ({error}): repair that, and repeat this command");
+            (missing, why)
+        }
+    };
+    let mut problems = Vec::new();
+    for service in &state.services {
+        let mut tasks = service.specs_in_use().map(|spec| &spec.task);
+        let is_missing = |id: &str| missing.iter().any(|it| it == id);
+        if let Some(task) = tasks.find(|task| task.pinned_id().is_some_and(is_missing)) {
+            let (image, name) = (&task.container.image, &service.spec.name);
+            problems.push(format!("the image {image} of service {name} {why}"));
+        }
+    }
+    let loaded = ids.len().saturating_sub(missing.len());
+    let verb = if dry_run { "would be" } else { "were" };
+    let note = format!("Pinned images that {verb} loaded from their backups: {loaded}.");
+    ((loaded > 0).then_some(note), problems)
+}
