@@ -8,6 +8,7 @@ mod pax;
 mod sparse;
 #[cfg(test)]
 mod tests;
+pub mod write;
 
 use std::io::{self, Read};
 

@@ -1,23 +1,13 @@
 //! The extended attributes of a volume's files, as GNU tar and bsdtar store them.
 
 use super::FilesError;
-use super::pack::Record;
 use images::tarball::Entry;
+use images::tarball::write::Record;
 
 /// The attributes with the access ACL and the default ACL.
 pub(super) const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 /// The version of the kernel's format for these attributes.
 const ACL_VERSION: u32 = 2;
-
-/// An attribute's name in the key of a PAX record, which ends at the first `=`.
-pub(super) fn escape(name: &[u8]) -> Vec<u8> {
-    let escaped = name.iter().flat_map(|byte| match byte {
-        b'%' => b"%25".as_slice(),
-        b'=' => b"%3D".as_slice(),
-        _ => std::slice::from_ref(byte),
-    });
-    escaped.copied().collect()
-}
 
 fn unescape(mut key: &[u8]) -> Vec<u8> {
     let mut name = Vec::new();
@@ -94,6 +84,7 @@ fn acl(text: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use images::tarball::write::escape;
 
     #[test]
     fn an_acl_of_bsdtar_equals_that_of_gnu_tar() {

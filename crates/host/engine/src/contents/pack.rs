@@ -1,8 +1,9 @@
 //! Generates a tar lazily as it is read. A slow reader holds no thread, and file contents go straight into its buffer.
 
+use super::holes;
 use super::walk::{Node, is_kernel_fs};
-use super::{attributes, holes};
 use images::tarball::Chunk;
+use images::tarball::write::{self, Record, blank, padding};
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use sandbox::Owners;
@@ -24,8 +25,6 @@ pub(super) enum Member {
     /// A whiteout: an empty file that does not exist on disk.
     Mark(Vec<u8>),
 }
-
-pub(super) type Record = (Vec<u8>, Vec<u8>);
 
 /// A tar of some members.
 pub(super) struct Tar {
@@ -107,10 +106,9 @@ impl Tar {
             let runs = self.is_exact.then(|| holes::runs(&file, node));
             let (mut first, mut stored) = (node.size(), node.size());
             if let Some(runs) = runs.transpose()?.flatten() {
-                records.extend(holes::records(&name, node.size()));
+                records.extend(write::sparse_records(&name, node.size()));
                 name = format!("GNUSparseFile.0/{}", stat.st_ino).into_bytes();
-                map = holes::map(&runs, node.size());
-                map.extend((0..padding(map.len() as u64)).map(|_| 0));
+                map = write::sparse_map(&runs, node.size());
                 (first, stored) = (0, runs.iter().map(|run| run.length).sum());
                 self.runs = runs.into();
             }
@@ -125,11 +123,9 @@ impl Tar {
                 records = self.attributes_of(node)?;
             }
         }
-        if self.is_exact && (stat.st_mtime_nsec != 0 || stat.st_mtime < 0) {
+        if self.is_exact {
             let nanos = i128::from(stat.st_mtime) * SECOND + i128::from(stat.st_mtime_nsec);
-            let sign = if nanos < 0 { "-" } else { "" };
-            let time = format!("{sign}{}.{:09}", nanos.abs() / SECOND, nanos.abs() % SECOND);
-            records.push((b"mtime".to_vec(), time.into_bytes()));
+            records.extend(write::exact_time(nanos));
         }
         self.push(header, &name, &link, records);
         self.headers.extend(map);
@@ -154,7 +150,7 @@ impl Tar {
         let mut records = Vec::new();
         for name in names.split(|byte| *byte == 0) {
             let key = match self.is_exact {
-                true => attributes::escape(name),
+                true => write::escape(name),
                 false => name.to_vec(),
             };
             // A record's key ends at the first `=`.
@@ -172,29 +168,9 @@ impl Tar {
         Ok(records)
     }
 
-    /// Writes names verbatim. The library would strip `./` and `/`, which are meaningful to clients.
-    fn push(&mut self, mut header: Header, name: &[u8], link: &[u8], mut records: Vec<Record>) {
-        let fields = header.as_old_mut();
-        for (field, key, value) in [
-            (&mut fields.name, "path", name),
-            (&mut fields.linkname, "linkpath", link),
-        ] {
-            let length = value.len().min(field.len());
-            field[..length].copy_from_slice(&value[..length]);
-            if length < value.len() {
-                records.push((key.into(), value.to_vec()));
-            }
-        }
-        if !records.is_empty() {
-            let mut text: Vec<u8> = records.iter().flat_map(record).collect();
-            let mut extension = blank(EntryType::XHeader);
-            extension.set_size(text.len() as u64);
-            self.push(extension, b"PaxHeader", b"", Vec::new());
-            text.extend((0..padding(text.len() as u64)).map(|_| 0));
-            self.headers.extend(text);
-        }
-        header.set_cksum();
-        self.headers.extend(header.as_bytes());
+    fn push(&mut self, header: Header, name: &[u8], link: &[u8], records: Vec<Record>) {
+        let headers = write::headers(header, name, link, records);
+        self.headers.extend(headers);
     }
 }
 
@@ -235,26 +211,4 @@ impl Read for Tar {
         }
         Ok(0)
     }
-}
-
-fn blank(kind: EntryType) -> Header {
-    let mut header = Header::new_ustar();
-    header.set_entry_type(kind);
-    header.set_mode(0o600);
-    header.set_uid(0);
-    header.set_gid(0);
-    header.set_size(0);
-    header
-}
-
-fn padding(size: u64) -> u64 {
-    size.next_multiple_of(BLOCK) - size
-}
-
-/// `<length> <key>=<value>\n`, where the length counts its own digits.
-fn record((key, value): &Record) -> Vec<u8> {
-    let rest = key.len() + value.len() + " =\n".len();
-    let digits = |number: usize| number.to_string().len();
-    let length = rest + digits(rest + digits(rest));
-    [format!("{length} ").as_bytes(), key, b"=", value, b"\n"].concat()
 }
