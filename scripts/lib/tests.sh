@@ -97,7 +97,7 @@ install_test_tools() {
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser curl iptables sshd sudo
     need prometheus promtool
-    need pebble
+    need pebble restic
     need restic
     install_web_tools
     install_log_receivers

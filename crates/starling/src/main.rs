@@ -1,4 +1,4 @@
-//! The one binary: `starling daemon`, the supervisor and the router that it starts, and the command line.
+//! The one binary: `starling daemon`, the processes that it starts, and the command line.
 
 #![forbid(unsafe_code)]
 
@@ -32,6 +32,7 @@ fn main() -> ExitCode {
         Some("daemon") => daemon::main(&args[1..]),
         Some("supervisor") => sandbox::supervisor_main(args.into_iter().skip(2)),
         Some("router") => router_process::main(&args[2..]),
+        Some("repository") => return repository::main(),
         _ => cli::run(args, config::command),
     };
     ExitCode::from(u8::try_from(code).unwrap_or(1))

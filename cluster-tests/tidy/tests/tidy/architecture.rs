@@ -181,7 +181,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("pki", &["notation", "disk", "model"]),
     ("peers", &["model", "wire", "pki", "images"]),
     ("backup", &["disk", "notation", "model"]),
-    ("repository", &["backup", "disk", "notation", "model", "rooted"]),
+    (
+        "repository",
+        &["backup", "images", "notation", "model", "rooted"],
+    ),
     (
         "node",
         &[

@@ -1,1 +1,123 @@
-//! Repositories of backups.
+//! Repositories of volumes' backups, in restic's format.
+//!
+//! Each call runs `starling repository` as a child process, and dropping its future or its reader ends that child. So
+//! a panic of rustic_core, or its memory, never costs the daemon. The keys reach the child through its standard input.
+//!
+//! - A backup exists once its snapshot file does. That is written last, and only if every file was read.
+//! - Writers hold restic's locks. One whose lock may have expired neither commits nor deletes.
+//! - An error is never taken for an absent repository, and a folder with data is never initialised again.
+#![forbid(unsafe_code)]
+
+mod call;
+mod child;
+mod protocol;
+mod retention;
+#[cfg(test)]
+mod tests;
+
+pub use call::{back_up, check, forget, list, read};
+pub use child::main;
+pub use retention::expired;
+
+use model::volume_backup::Progress;
+use model::{Labels, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::io::AsyncRead;
+
+/// Called whenever the work has advanced, at most a few times in a second. It is kept until the child has exited, even
+/// if the call is dropped.
+pub type OnProgress = Arc<dyn Fn(Progress) + Send + Sync>;
+
+/// Why a call failed. It never contains keys or credentials.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{text}")]
+pub struct Error {
+    /// What callers decide by.
+    pub kind: ErrorKind,
+    /// The reason in words.
+    pub text: String,
+}
+
+/// The kinds of [`Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ErrorKind {
+    /// The location answers, and certainly has no such repository.
+    NoRepository,
+    /// The repository has no backup with that ID.
+    NoBackup,
+    /// The repository was created with another key.
+    WrongKey,
+    /// Another program holds a lock that excludes this work.
+    Locked,
+    /// A file of the repository is missing, cut or changed.
+    Damaged,
+    /// Anything else, such as a full disk or a server that does not answer.
+    Other,
+}
+
+type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    fn new(kind: ErrorKind, text: String) -> Error {
+        Error { kind, text }
+    }
+
+    fn other(text: impl ToString) -> Error {
+        Error::new(ErrorKind::Other, text.to_string())
+    }
+}
+
+impl From<backup::DestinationError> for Error {
+    fn from(error: backup::DestinationError) -> Error {
+        Error::other(error)
+    }
+}
+
+/// What a backup stores.
+pub enum Source {
+    /// A volume's files, which restic shows below `/volume`.
+    Directory {
+        /// A copy that does not change.
+        snapshot: PathBuf,
+        /// The volume itself. Its change times show which files need not be read again.
+        live: Option<PathBuf>,
+    },
+    /// One file. If reading it fails, so does the backup.
+    Stream {
+        /// The name that restic shows.
+        name: String,
+        /// Its content.
+        data: Box<dyn AsyncRead + Send + Unpin>,
+    },
+}
+
+/// What is recorded about a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// Its point in time. For a directory, it must not be later than the snapshot by this host's clock.
+    #[serde(with = "protocol::Nanoseconds")]
+    pub at: Timestamp,
+    /// The host that made it.
+    pub host: String,
+    /// The mark of the volume's claim, or an image's ID.
+    pub lineage: String,
+    /// The run that made it.
+    pub run: String,
+    /// The volume's labels.
+    pub labels: Labels,
+}
+
+/// A stored backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// The ID of restic's snapshot.
+    pub id: String,
+    /// What was recorded about it.
+    pub description: Description,
+    /// The bytes of its files.
+    pub bytes: u64,
+    /// The bytes by which the repository grew.
+    pub added: u64,
+}

@@ -1,0 +1,243 @@
+//! The daemon's side: starts a child for each call, and follows it.
+
+use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
+use crate::{Backup, Description, Error, OnProgress, Result, Source};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream;
+use model::volume_backup::Access;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::process::Stdio;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::process::{Child, Command};
+use tokio_util::io::StreamReader;
+
+#[cfg(not(test))]
+const ARGUMENTS: &[&str] = &["repository"];
+#[cfg(test)]
+const ARGUMENTS: &[&str] = &["--exact", "tests::child", "--ignored", "--nocapture"];
+/// The threads with which rustic_core reads indexes and packs. They mostly wait for the server, and each needs memory.
+const THREADS: &str = "6";
+
+type Reader = Box<dyn AsyncRead + Send + Unpin>;
+
+/// Stores a backup. It creates the repository if that is certainly absent.
+///
+/// # Errors
+/// If anything cannot be read or stored. There is then no backup.
+pub fn back_up(
+    access: Access,
+    source: Source,
+    description: Description,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<Backup>> {
+    let (input, data) = match source {
+        Source::Directory { snapshot, live } => (Input::Directory { snapshot, live }, None),
+        Source::Stream { name, data } => (Input::Stream(name), Some(data)),
+    };
+    Box::pin(async move {
+        let mut made = run(access, Work::BackUp(input, description), data, progress).await?;
+        made.pop().ok_or_else(|| Error::other("no backup was made"))
+    })
+}
+
+/// The backups that Starling made, oldest first.
+///
+/// # Errors
+/// If the repository or one of its snapshot files cannot be read.
+pub fn list(access: Access) -> BoxFuture<'static, Result<Vec<Backup>>> {
+    Box::pin(run(access, Work::List, None, Arc::new(drop)))
+}
+
+/// Deletes these backups, and then the data that no backup needs.
+///
+/// # Errors
+/// If the repository is in use, or cannot be changed. The other backups stay intact.
+pub fn forget(
+    access: Access,
+    ids: Vec<String>,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        run(access, Work::Forget(ids), None, progress)
+            .await
+            .map(drop)
+    })
+}
+
+/// Verifies the snapshots, the indexes, the directories and the sizes of the packs; with `read_data`, every byte.
+///
+/// # Errors
+/// If the repository is damaged, or cannot be read.
+pub fn check(
+    access: Access,
+    read_data: bool,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<()>> {
+    let work = Work::Check { read_data };
+    Box::pin(async move { run(access, work, None, progress).await.map(drop) })
+}
+
+/// Reads the backup with this full ID: a directory as a tar for `volume import`, and a stream as it was.
+///
+/// # Errors
+/// If the backup cannot be opened. A later failure is an error of the reader, never an early end.
+pub fn read(access: Access, id: String) -> BoxFuture<'static, Result<Reader>> {
+    Box::pin(async move {
+        let (mut process, input) = Process::start(access, Work::Read(id), Arc::new(drop)).await?;
+        // The first frame is empty, and shows that the backup exists.
+        process.next().await?;
+        let parts = stream::unfold(Ok((process, input)), |state| async move {
+            let error = match state {
+                Ok((mut process, input)) => match process.next().await {
+                    Ok(Next::Data(data)) => return Some((Ok(data), Ok((process, input)))),
+                    Ok(Next::End(_)) => return None,
+                    Err(error) => error,
+                },
+                Err(error) => error,
+            };
+            Some((Err(io::Error::other(error.clone())), Err::<_, Error>(error)))
+        });
+        let parts = futures_util::StreamExt::fuse(parts);
+        Ok(Box::new(StreamReader::new(Box::pin(parts))) as Reader)
+    })
+}
+
+async fn run(
+    access: Access,
+    work: Work,
+    data: Option<Reader>,
+    progress: OnProgress,
+) -> Result<Vec<Backup>> {
+    let (mut process, mut input) = Process::start(access, work, progress).await?;
+    tokio::select! {
+        error = feed(data, &mut input) => Err(error),
+        next = process.next() => match next? {
+            Next::End(backups) => Ok(backups),
+            Next::Data(_) => Err(Error::other("the repository's process sent unexpected data")),
+        },
+    }
+}
+
+/// Sends a stream. It returns only if that cannot be read: a child that stops reading gives its own reason.
+async fn feed(data: Option<Reader>, input: &mut OwnedWriteHalf) -> Error {
+    if let Some(mut data) = data {
+        let mut buffer = vec![0; DATA_BYTES];
+        loop {
+            let count = match data.read(&mut buffer).await {
+                Ok(count) => count,
+                Err(error) => return Error::other(format!("cannot read the data: {error}")),
+            };
+            let frame = protocol::frame(DATA, &buffer[..count]);
+            if input.write_all(&frame).await.is_err() || count == 0 {
+                break;
+            }
+        }
+    }
+    std::future::pending().await
+}
+
+/// A child. It ends by itself when the socket's other half is dropped, also if the daemon dies.
+struct Process {
+    /// `None` once it has exited.
+    child: Option<Child>,
+    output: OwnedReadHalf,
+    progress: OnProgress,
+}
+
+enum Next {
+    Data(Bytes),
+    End(Vec<Backup>),
+}
+
+impl Process {
+    async fn start(
+        access: Access,
+        work: Work,
+        progress: OnProgress,
+    ) -> Result<(Process, OwnedWriteHalf)> {
+        let request = serde_json::to_vec(&Request::new(access, work)).map_err(Error::other)?;
+        let (child, socket) = spawn().map_err(|error| {
+            Error::other(format!("cannot start the repository's process: {error}"))
+        })?;
+        let (output, mut input) = socket.into_split();
+        let process = Process {
+            child: Some(child),
+            output,
+            progress,
+        };
+        // If this fails, the child has ended, which `next` reports.
+        let _ = input.write_all(&protocol::frame(MESSAGE, &request)).await;
+        Ok((process, input))
+    }
+
+    /// After the outcome, this waits for the child's exit, so that its lock is gone.
+    async fn next(&mut self) -> Result<Next> {
+        let outcome = loop {
+            match self.frame().await {
+                Ok((DATA, data)) => return Ok(Next::Data(data.into())),
+                Ok((_, json)) => match serde_json::from_slice(&json).map_err(Error::other)? {
+                    Message::Progress(progress) => (self.progress)(progress),
+                    Message::Outcome(outcome) => break Some(outcome),
+                },
+                Err(error) if error.kind() == io::ErrorKind::Other => {
+                    return Err(Error::other(error));
+                }
+                Err(_) => break None,
+            }
+        };
+        let mut status = String::new();
+        if let Some(child) = &mut self.child {
+            status = child.wait().await.map_err(Error::other)?.to_string();
+            self.child = None;
+        }
+        let died = || {
+            Err(Error::other(format!(
+                "the repository's process ended early ({status}): see the daemon's log, and whether the host ran out of memory"
+            )))
+        };
+        outcome.unwrap_or_else(died).map(Next::End)
+    }
+
+    async fn frame(&mut self) -> io::Result<(u8, Vec<u8>)> {
+        let mut head = [0; protocol::HEAD_BYTES];
+        self.output.read_exact(&mut head).await?;
+        let (kind, mut content) = protocol::parse_head(head)?;
+        self.output.read_exact(&mut content).await?;
+        Ok((kind, content))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.child.take()
+            && tokio::runtime::Handle::try_current().is_ok()
+        {
+            let progress = Arc::clone(&self.progress);
+            isolation::plain::spawn(async move {
+                // Callers learn from its drop that the child has exited.
+                let _progress = progress;
+                if tokio::time::timeout(GRACE, child.wait()).await.is_err() {
+                    let _ = child.kill().await;
+                }
+            });
+        }
+    }
+}
+
+fn spawn() -> io::Result<(Child, UnixStream)> {
+    let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+    ours.set_nonblocking(true)?;
+    let ours = UnixStream::from_std(ours)?;
+    // This path is the daemon's own executable even after a package upgrade has replaced the file.
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("starling").args(ARGUMENTS).process_group(0);
+    // Directories are stored with their times as text, so another time zone would store them all again.
+    command.env("TZ", "UTC0").env("RAYON_NUM_THREADS", THREADS);
+    command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
+    Ok((command.spawn()?, ours))
+}

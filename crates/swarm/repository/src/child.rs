@@ -1,0 +1,90 @@
+//! `starling repository`: does one piece of work for the daemon, and exits.
+
+mod archive;
+mod blobs;
+mod files;
+mod lock;
+mod maintain;
+mod open;
+mod save;
+mod session;
+mod snapshots;
+mod walk;
+
+use crate::protocol::{self, MESSAGE, Message, Request, Work};
+use crate::{Backup, Error, Result};
+use session::Session;
+use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The process's nice value. Without a class of its own for I/O, the kernel lowers that priority with it.
+const NICE: i32 = 10;
+/// When memory runs out, the kernel ends a backup before the daemon or a container of its size.
+const OOM_SCORE: &str = "500";
+
+/// Runs the request on the standard input. It looks up no names of users or groups.
+pub fn main() -> ExitCode {
+    let request = io::stdin().as_fd().try_clone_to_owned().and_then(|input| {
+        let socket = UnixStream::from(input);
+        // This fails unless it is a socket.
+        socket.local_addr()?;
+        let request: Request = serde_json::from_slice(&receive(&socket)?)?;
+        Ok((socket, request))
+    });
+    let Ok((mut socket, request)) = request else {
+        eprintln!("only the daemon starts this command: see `starling volume backup --help`");
+        return ExitCode::FAILURE;
+    };
+    // Threads inherit these, so they come first. The work is also correct without them.
+    let _ = rustix::process::setpriority_process(None, NICE);
+    let _ = rustix::thread::set_name(c"starling-backup");
+    let _ = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE);
+    let (access, work) = request.into_parts();
+    match Session::start(&socket, access) {
+        Ok(session) => session.end(run(session, work)),
+        Err(error) => {
+            let outcome = serde_json::to_vec(&Message::Outcome(Err(error)));
+            let _ = socket.write_all(&protocol::frame(MESSAGE, &outcome.unwrap_or_default()));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(session: &'static Session, work: Work) -> Result<Vec<Backup>> {
+    match work {
+        Work::BackUp(input, description) => {
+            return Ok(vec![save::back_up(session, input, &description)?]);
+        }
+        Work::List => {
+            open::check_key(session)?;
+            return snapshots::all(session)?.into_iter().collect();
+        }
+        Work::Forget(ids) => maintain::forget(session, &ids)?,
+        Work::Check { read_data } => maintain::check(session, read_data)?,
+        Work::Read(id) => archive::send(session, &id)?,
+    }
+    Ok(Vec::new())
+}
+
+/// The content of the daemon's next frame.
+fn receive(mut socket: &UnixStream) -> io::Result<Vec<u8>> {
+    let mut head = [0; protocol::HEAD_BYTES];
+    socket.read_exact(&mut head)?;
+    let (_, mut content) = protocol::parse_head(head)?;
+    socket.read_exact(&mut content).map(|()| content)
+}
+
+fn now() -> model::Timestamp {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    model::Timestamp::default() + since.unwrap_or_default()
+}
+
+fn spawn_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<std::thread::JoinHandle<T>> {
+    let spawned = std::thread::Builder::new().spawn(work);
+    spawned.map_err(|error| Error::other(format!("cannot start a thread: {error}")))
+}

@@ -1,0 +1,159 @@
+//! Sends a backup to the daemon: a directory as the tar that `volume export` would make, and a stream as it was.
+
+use super::blobs::{Blob, Blobs};
+use super::lock::Purpose;
+use super::open::{damage, open};
+use super::session::Session;
+use super::snapshots;
+use super::walk::SPECIAL_BITS;
+use crate::protocol::DATA;
+use crate::{Error, Result};
+use images::tarball::Chunk;
+use images::tarball::write::{self, MAX_RUNS};
+use rustic_core::Id;
+use rustic_core::repofile::{Node, NodeType};
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStrExt;
+use tar::EntryType;
+
+/// The zeros at the end of a tar.
+const END_BYTES: usize = 1024;
+
+pub(super) fn send(session: &'static Session, id: &str) -> Result<()> {
+    let (repository, files) = open(session, Purpose::Restore)?;
+    let snapshot = snapshots::get(session, id)?;
+    let repository = repository.to_indexed().map_err(damage(session))?;
+    let mut blobs = Blobs::new(session, repository, files);
+    let roots = blobs.tree(Some(snapshot.tree))?.nodes;
+    let (Ok([root]), Some(_)) = (
+        <[Node; 1]>::try_from(roots),
+        snapshots::backup_of(id, &snapshot),
+    ) else {
+        let text = format!("the snapshot {id} was not made by Starling: restore it with restic");
+        return Err(Error::other(text));
+    };
+    session.send(DATA, &[]).map_err(Error::other)?;
+    if root.is_dir() {
+        Tar::new(&mut blobs)?.write(root)?;
+    } else {
+        for blob in content(&blobs, &root)? {
+            blobs.push_blob(blob)?;
+        }
+    }
+    blobs.finish()
+}
+
+fn content(blobs: &Blobs, node: &Node) -> Result<Vec<Blob>> {
+    let ids = node.content.iter().flatten();
+    ids.map(|id| blobs.find(**id)).collect()
+}
+
+struct Tar<'a> {
+    blobs: &'a mut Blobs,
+    /// The chunk that a run of zeros is cut into.
+    zeros: Id,
+    /// The first name of each file that has several, by its device and inode.
+    first_names: BTreeMap<(u64, u64), Vec<u8>>,
+}
+
+impl Tar<'_> {
+    fn new(blobs: &mut Blobs) -> Result<Tar<'_>> {
+        let zeros = vec![0; blobs.repository.config().chunk_min_size()];
+        Ok(Tar {
+            blobs,
+            zeros: backup::file_id(&zeros).parse().map_err(Error::other)?,
+            first_names: BTreeMap::new(),
+        })
+    }
+
+    fn write(mut self, root: Node) -> Result<()> {
+        let mut pending = vec![(b".".to_vec(), root)];
+        while let Some((name, node)) = pending.pop() {
+            if node.is_dir() {
+                let children = self.blobs.tree(node.subtree)?.nodes.into_iter().rev();
+                pending.extend(children.map(|it| (rooted::join(&name, it.name().as_bytes()), it)));
+            }
+            self.member(name, &node)?;
+        }
+        self.blobs.push_bytes(vec![0; END_BYTES])
+    }
+
+    fn member(&mut self, mut name: Vec<u8>, node: &Node) -> Result<()> {
+        let (kind, device) = match node.node_type {
+            NodeType::File => (EntryType::Regular, 0),
+            NodeType::Dir => (EntryType::Directory, 0),
+            NodeType::Symlink { .. } => (EntryType::Symlink, 0),
+            NodeType::Fifo => (EntryType::Fifo, 0),
+            NodeType::Dev { device } => (EntryType::Block, device),
+            NodeType::Chardev { device } => (EntryType::Char, device),
+            NodeType::Socket => return Ok(()),
+        };
+        let (meta, mut header) = (&node.meta, write::blank(kind));
+        let (mode, modified) = (meta.mode.unwrap_or(0), meta.mtime.unwrap_or_default());
+        let special = SPECIAL_BITS.iter().filter(|(_, go)| mode & go != 0);
+        header.set_mode(special.fold(mode & 0o777, |mode, (bit, _)| mode | bit));
+        header.set_uid(meta.uid.unwrap_or(0).into());
+        header.set_gid(meta.gid.unwrap_or(0).into());
+        header.set_mtime(u64::try_from(modified.as_second()).unwrap_or(0));
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        header.set_device_major(major).map_err(Error::other)?;
+        header.set_device_minor(minor).map_err(Error::other)?;
+        let mut records = Vec::from_iter(write::exact_time(modified.as_nanosecond()));
+        if meta.links > 1 && !node.is_dir() {
+            let first = self.first_names.entry((meta.device_id, meta.inode));
+            let first = first.or_insert_with(|| name.clone());
+            if *first != name {
+                header.set_entry_type(EntryType::Link);
+                return self
+                    .blobs
+                    .push_bytes(write::headers(header, &name, first, records));
+            }
+        }
+        records.extend(meta.extended_attributes.iter().map(|it| {
+            let key = [b"SCHILY.xattr.", &write::escape(it.name.as_bytes())[..]].concat();
+            (key, it.value.clone().unwrap_or_default())
+        }));
+        let mut link = &b""[..];
+        if node.is_dir() {
+            name.push(b'/');
+        } else if node.is_symlink() {
+            link = node.node_type.to_link().as_os_str().as_bytes();
+        }
+        let mut blobs = content(self.blobs, node)?;
+        let (runs, size) = self.remove_holes(&mut blobs);
+        let (stored, mut map) = (runs.iter().map(|run| run.length).sum::<u64>(), Vec::new());
+        if stored < size {
+            records.extend(write::sparse_records(&name, size));
+            (name, map) = (
+                b"GNUSparseFile.0/file".into(),
+                write::sparse_map(&runs, size),
+            );
+        }
+        header.set_size(map.len() as u64 + stored);
+        self.blobs
+            .push_bytes([write::headers(header, &name, link, records), map].concat())?;
+        for blob in blobs {
+            self.blobs.push_blob(blob)?;
+        }
+        self.blobs
+            .push_bytes(vec![0; write::padding(stored) as usize])
+    }
+
+    /// Returns where the remaining blobs are in the file, and its size.
+    fn remove_holes(&self, blobs: &mut Vec<Blob>) -> (Vec<Chunk>, u64) {
+        let (mut runs, mut size) = (Vec::<Chunk>::new(), 0);
+        blobs.retain(|blob| {
+            let (offset, length) = (size, u64::from(blob.size));
+            size += length;
+            if blob.id == self.zeros && runs.len() < MAX_RUNS {
+                return false;
+            }
+            match runs.last_mut() {
+                Some(run) if run.offset + run.length == offset => run.length += length,
+                _ => runs.push(Chunk { offset, length }),
+            }
+            true
+        });
+        (runs, size)
+    }
+}

@@ -1,0 +1,200 @@
+//! Reads and verifies blobs, and sends them to the daemon in order. Neighbours in a pack share a request, and several
+//! requests are under way at once, so that a server's latency matters little.
+
+use super::files::Files;
+use super::session::Session;
+use super::spawn_thread;
+use crate::protocol::{DATA, DATA_BYTES};
+use crate::{Error, Result};
+use rustic_core::repofile::Tree;
+use rustic_core::{DataId, Id, IndexedFullStatus, Repository, TreeId};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+/// The requests under way. Each has a thread, which also decrypts, decompresses and hashes.
+const PARALLEL_READS: usize = 16;
+/// The bytes of one request, and of its output, unless a single blob is larger.
+const BATCH_BYTES: u32 = 2 << 20;
+/// The unneeded bytes between two blobs that cost less than another request.
+const MAX_GAP: u32 = 256 << 10;
+
+/// Where a blob is.
+#[derive(Clone, Copy)]
+pub(super) struct Blob {
+    pub(super) id: Id,
+    /// Its size once it is decrypted and decompressed.
+    pub(super) size: u32,
+    is_compressed: bool,
+    span: Span,
+}
+
+#[derive(Clone, Copy)]
+struct Span {
+    pack: Id,
+    start: u32,
+    end: u32,
+}
+
+enum Part {
+    Bytes(Vec<u8>),
+    Blob(Blob),
+}
+
+/// Output that needs at most one request.
+#[derive(Default)]
+struct Batch {
+    parts: Vec<Part>,
+    span: Option<Span>,
+    size: usize,
+}
+
+pub(super) struct Blobs {
+    session: &'static Session,
+    pub(super) repository: Repository<IndexedFullStatus>,
+    files: Arc<Files>,
+    batch: Batch,
+    reads: VecDeque<JoinHandle<Result<Vec<u8>>>>,
+}
+
+impl Span {
+    fn join(self, other: Span) -> Option<Span> {
+        let (start, end) = (self.start.min(other.start), self.end.max(other.end));
+        let gap = self
+            .start
+            .max(other.start)
+            .saturating_sub(self.end.min(other.end));
+        let fits = self.pack == other.pack && gap <= MAX_GAP && end - start <= BATCH_BYTES;
+        fits.then_some(Span { start, end, ..self })
+    }
+}
+
+impl Blob {
+    fn decode(&self, session: &Session, stored: &[u8]) -> Result<Vec<u8>> {
+        let data = session.key.decrypt(stored);
+        let data = data.and_then(|data| match self.is_compressed {
+            true => zstd::bulk::decompress(&data, self.size as usize).ok(),
+            false => Some(data),
+        });
+        let is_intact = |data: &Vec<u8>| {
+            data.len() == self.size as usize && backup::file_id(data) == *self.id.to_hex()
+        };
+        let changed = || format!("the pack {} was changed", self.span.pack.to_hex().as_str());
+        data.filter(is_intact)
+            .ok_or_else(|| session.damaged(&changed()))
+    }
+}
+
+impl Batch {
+    fn read(self, session: &Session, files: &Files) -> Result<Vec<u8>> {
+        let range = |it: Span| files.range(&it.pack, false, it.start, it.end - it.start);
+        let stored = self.span.map(range).transpose()?.unwrap_or_default();
+        let first = self.span.map_or(0, |span| span.start);
+        let mut output = Vec::with_capacity(self.size);
+        for part in self.parts {
+            output.extend(match part {
+                Part::Bytes(bytes) => bytes,
+                Part::Blob(blob) => {
+                    let (start, end) = (blob.span.start - first, blob.span.end - first);
+                    blob.decode(session, &stored[start as usize..end as usize])?
+                }
+            });
+        }
+        Ok(output)
+    }
+}
+
+impl Blobs {
+    pub(super) fn new(
+        session: &'static Session,
+        repository: Repository<IndexedFullStatus>,
+        files: Arc<Files>,
+    ) -> Blobs {
+        Blobs {
+            session,
+            repository,
+            files,
+            batch: Batch::default(),
+            reads: VecDeque::new(),
+        }
+    }
+
+    /// Either kind will do: of a file and a directory with the same bytes, rustic_core may keep only one.
+    pub(super) fn find(&self, id: Id) -> Result<Blob> {
+        let entry = self.repository.get_index_entry(&DataId::from(id));
+        let entry = entry.or_else(|_| self.repository.get_index_entry(&TreeId::from(id)));
+        let entry =
+            entry.map_err(|_| self.session.damaged(&format!("no index has the blob {id}")))?;
+        let place = entry.location;
+        Ok(Blob {
+            id,
+            size: place.data_length(),
+            is_compressed: place.uncompressed_length.is_some(),
+            span: Span {
+                pack: *entry.pack,
+                start: place.offset,
+                end: place.offset.saturating_add(place.length),
+            },
+        })
+    }
+
+    pub(super) fn tree(&self, id: Option<TreeId>) -> Result<Tree> {
+        let id = id.ok_or_else(|| self.session.damaged("a directory lacks its content"))?;
+        let blob = self.find(*id)?;
+        let Span { pack, start, end } = blob.span;
+        let stored = self.files.range(&pack, true, start, end - start)?;
+        let tree = serde_json::from_slice(&blob.decode(self.session, &stored)?);
+        tree.map_err(|error| {
+            self.session
+                .damaged(&format!("a directory is invalid: {error}"))
+        })
+    }
+
+    pub(super) fn push_bytes(&mut self, bytes: Vec<u8>) -> Result<()> {
+        self.push(bytes.len(), Part::Bytes(bytes))
+    }
+
+    pub(super) fn push_blob(&mut self, blob: Blob) -> Result<()> {
+        let joined = self
+            .batch
+            .span
+            .map_or(Some(blob.span), |it| it.join(blob.span));
+        if joined.is_none() {
+            self.begin_read(PARALLEL_READS)?;
+        }
+        self.batch.span = joined.or(Some(blob.span));
+        self.push(blob.size as usize, Part::Blob(blob))
+    }
+
+    fn push(&mut self, size: usize, part: Part) -> Result<()> {
+        self.batch.parts.push(part);
+        self.batch.size += size;
+        match self.batch.size >= BATCH_BYTES as usize {
+            true => self.begin_read(PARALLEL_READS),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Result<()> {
+        self.begin_read(0)
+    }
+
+    /// Begins to read the batch, and sends earlier ones until only `remaining` are under way.
+    fn begin_read(&mut self, remaining: usize) -> Result<()> {
+        let (batch, session) = (std::mem::take(&mut self.batch), self.session);
+        let files = self.files.clone();
+        self.reads
+            .push_back(spawn_thread(move || batch.read(session, &files))?);
+        while self.reads.len() > remaining
+            && let Some(read) = self.reads.pop_front()
+        {
+            let output = read
+                .join()
+                .map_err(|_| Error::other("a read has panicked"))??;
+            for part in output.chunks(DATA_BYTES) {
+                session.send(DATA, part).map_err(Error::other)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,218 @@
+//! The repository's files as rustic_core's backend, and the progress that it reports. A failure ends the process.
+
+use super::lock;
+use super::session::{Session, base_name, is_id};
+use crate::{Error, Result};
+use bytes::Bytes;
+use rustic_core::{
+    BytesList, FileType, Id, Progress, ProgressBars, ProgressType, ReadBackend, RusticProgress,
+    RusticResult, WriteBackend,
+};
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The bytes of the largest file that is read at once. restic's packs have up to 128 MiB, and indexes less.
+pub(super) const MAX_FILE_BYTES: usize = 256 << 20;
+/// The bytes of the packs with directories that are kept, which saves a request for each directory.
+const CACHE_BYTES: usize = 48 << 20;
+
+pub(super) struct Files {
+    session: &'static Session,
+    /// The packs with directories, oldest first.
+    cache: Mutex<VecDeque<(Id, Bytes)>>,
+    /// The packs that were read past the cache.
+    read_packs: Mutex<BTreeSet<Id>>,
+    /// The snapshot file that waits for [`Files::commit`].
+    snapshot: Mutex<Option<(String, Vec<u8>)>>,
+}
+
+/// The name of a file in restic's layout.
+pub(super) fn name(kind: FileType, id: &Id) -> String {
+    let (folder, id) = (kind.dirname(), id.to_hex());
+    match kind {
+        FileType::Config => folder.into(),
+        FileType::Pack => format!("{folder}/{}/{}", &id[..2], id.as_str()),
+        _ => format!("{folder}/{}", id.as_str()),
+    }
+}
+
+impl Files {
+    pub(super) fn new(session: &'static Session) -> Files {
+        Files {
+            session,
+            cache: Mutex::default(),
+            read_packs: Mutex::default(),
+            snapshot: Mutex::default(),
+        }
+    }
+
+    /// Writes the last snapshot that rustic_core made, and so completes a backup.
+    pub(super) fn commit(&self) -> Result<()> {
+        let snapshot = isolation::lock(&self.snapshot).take();
+        let (file, bytes) = snapshot.ok_or_else(|| Error::other("no snapshot was made"))?;
+        lock::confirm(self.session)?;
+        lock::change(self.session, || self.session.write(&file, bytes))
+    }
+
+    pub(super) fn was_read(&self, pack: &Id) -> bool {
+        isolation::lock(&self.read_packs).contains(pack)
+    }
+
+    /// A part of a pack, which is not verified yet.
+    pub(super) fn range(
+        &self,
+        pack: &Id,
+        has_trees: bool,
+        offset: u32,
+        length: u32,
+    ) -> Result<Bytes> {
+        let (session, file) = (self.session, name(FileType::Pack, pack));
+        let (path, length) = (session.path(&file), length as usize);
+        let read = |offset: u32, length| {
+            let read = session.destination.read_range(&path, offset.into(), length);
+            let bytes = session.runtime.block_on(read)?;
+            session.step();
+            bytes.map(Bytes::from).ok_or_else(|| self.missing(&file))
+        };
+        let bytes = if has_trees {
+            let mut cache = isolation::lock(&self.cache);
+            let whole = match cache.iter().position(|(id, _)| id == pack) {
+                Some(at) => cache.remove(at).unwrap_or_default().1,
+                None => read(0, MAX_FILE_BYTES)?,
+            };
+            while cache.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > CACHE_BYTES {
+                cache.pop_front();
+            }
+            cache.push_back((*pack, whole.clone()));
+            whole.slice(whole.len().min(offset as usize)..)
+        } else {
+            isolation::lock(&self.read_packs).insert(*pack);
+            read(offset, length)?
+        };
+        match bytes.len() >= length {
+            true => Ok(bytes.slice(..length)),
+            false => Err(session.damaged(&format!("{file} was cut"))),
+        }
+    }
+
+    fn missing(&self, file: &str) -> Error {
+        self.session.damaged(&format!("{file} is missing"))
+    }
+}
+
+impl ReadBackend for Files {
+    fn location(&self) -> String {
+        self.session.place()
+    }
+
+    fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
+        let files = self.session.or_fail(self.session.list(kind.dirname()));
+        let entry = |(file, size): (String, u64)| {
+            let id = match kind {
+                FileType::Config => Id::default(),
+                _ => Some(base_name(&file))
+                    .filter(|it| is_id(it))?
+                    .parse()
+                    .ok()?,
+            };
+            (name(kind, &id) == file).then_some((id, u32::try_from(size).unwrap_or(u32::MAX)))
+        };
+        Ok(files.into_iter().filter_map(entry).collect())
+    }
+
+    fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
+        let (session, file) = (self.session, name(kind, id));
+        let bytes = session
+            .runtime
+            .block_on(session.fetch(&file, MAX_FILE_BYTES));
+        let bytes = bytes.and_then(|bytes| bytes.ok_or_else(|| self.missing(&file)));
+        Ok(session.or_fail(bytes).into())
+    }
+
+    fn read_partial(
+        &self,
+        _: FileType,
+        pack: &Id,
+        has_trees: bool,
+        offset: u32,
+        length: u32,
+    ) -> RusticResult<Bytes> {
+        let bytes = self.range(pack, has_trees, offset, length);
+        Ok(self.session.or_fail(bytes))
+    }
+
+    fn warmup_path(&self, kind: FileType, id: &Id) -> String {
+        name(kind, id)
+    }
+}
+
+impl WriteBackend for Files {
+    fn write_bytes(&self, kind: FileType, id: &Id, _: bool, parts: BytesList) -> RusticResult<()> {
+        let (session, file, bytes) = (self.session, name(kind, id), parts.into_vec().concat());
+        match kind {
+            FileType::Snapshot => *isolation::lock(&self.snapshot) = Some((file, bytes)),
+            // Before this, there is nothing to lock.
+            FileType::Config => session.or_fail(session.write(&file, bytes)),
+            _ => session.or_fail(lock::change(session, || session.write(&file, bytes))),
+        }
+        Ok(())
+    }
+
+    fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {
+        let session = self.session;
+        session.or_fail(lock::confirm(session));
+        session.or_fail(lock::change(session, || session.remove(&name(kind, id))));
+        Ok(())
+    }
+}
+
+/// Passes rustic_core's progress on to the daemon.
+#[derive(Clone, Copy)]
+pub(super) struct Meter {
+    pub(super) session: &'static Session,
+    pub(super) counts_bytes: bool,
+}
+
+impl fmt::Debug for Meter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Meter")
+    }
+}
+
+impl ProgressBars for Meter {
+    fn progress(&self, kind: ProgressType, _: &str) -> Progress {
+        let counts_bytes = matches!(kind, ProgressType::Bytes);
+        if counts_bytes {
+            self.session.bytes.store(0, Relaxed);
+        }
+        Progress::new(Meter {
+            counts_bytes,
+            ..*self
+        })
+    }
+}
+
+impl RusticProgress for Meter {
+    fn is_hidden(&self) -> bool {
+        false
+    }
+
+    fn set_length(&self, length: u64) {
+        if self.counts_bytes {
+            self.session.total.store(length, Relaxed);
+        }
+    }
+
+    fn set_title(&self, _: &str) {}
+
+    fn inc(&self, count: u64) {
+        match self.counts_bytes {
+            true => drop(self.session.bytes.fetch_add(count, Relaxed)),
+            false => self.session.step(),
+        }
+    }
+
+    fn finish(&self) {}
+}

@@ -1,0 +1,222 @@
+//! restic's locks, which rustic_core lacks: encrypted files in `locks/`.
+//!
+//! A process writes its own file and then lists the others, so of two that exclude each other at least one gives way.
+//! Whoever finds a stale lock removes it, and a holder looks for its own file before it commits or deletes. So clocks
+//! that disagree make the work fail, and do no damage.
+
+use super::session::Session;
+use super::{now, spawn_thread};
+use crate::{Error, ErrorKind, Result};
+use backoff::Backoff;
+use model::Timestamp;
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::time::{Duration, Instant};
+
+/// The age at which restic takes a lock for abandoned.
+const STALE: Duration = Duration::from_secs(30 * 60);
+/// The age up to which the holder begins a change. The rest is for that change's attempts.
+const VALID: Duration = Duration::from_secs(20 * 60);
+/// The pause between two renewals, several of which may fail.
+const RENEWAL: Duration = Duration::from_secs(4 * 60);
+/// How long another's lock is waited for. A process that was just cancelled is gone by then.
+const PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 15_000 });
+/// The first and the longest pause between two attempts.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// How often the locks are listed while one vanishes before it is read, as it does when it is renewed.
+const LISTINGS: usize = 10;
+
+/// What a lock is taken for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Does without a lock if need be: it verifies what it reads, and a dead host's lock must not delay a recovery.
+    Restore,
+    /// Does without a lock if it may not write one.
+    Check,
+    BackUp,
+    /// Excludes all others.
+    Prune,
+}
+
+/// The lock of this process.
+pub(super) struct Held {
+    file: String,
+    /// When it was written, by both clocks: one can be set back, and the other stops while the host is suspended.
+    written: (Timestamp, Instant),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct LockFile {
+    time: String,
+    exclusive: bool,
+    hostname: String,
+    username: String,
+    pid: i32,
+    /// The boot and the namespace in which `pid` is valid. Host names are not unique enough. restic ignores this.
+    pid_scope: String,
+}
+
+pub(super) fn acquire(session: &'static Session, purpose: Purpose) -> Result<()> {
+    let (start, mut pauses) = (Instant::now(), Backoff::new(PAUSES.0, PAUSES.1));
+    loop {
+        match attempt(session, purpose) {
+            Ok(()) => break,
+            Err(error) if error.kind == ErrorKind::Locked && start.elapsed() < PATIENCE => {
+                let pause = pauses.next_pause();
+                std::thread::sleep(pause + backoff::jitter(pause));
+            }
+            Err(_) if purpose == Purpose::Restore => return Ok(()),
+            Err(error) => return Err(error),
+        }
+    }
+    spawn_thread(move || {
+        loop {
+            std::thread::sleep(RENEWAL);
+            // If this keeps failing, the lock expires, and the next change reports that.
+            let _ = confirm(session).and_then(|()| write(session, purpose));
+        }
+    })?;
+    Ok(())
+}
+
+fn attempt(session: &Session, purpose: Purpose) -> Result<()> {
+    check_others(session, purpose)?;
+    match write(session, purpose) {
+        Err(_) if purpose == Purpose::Check => return Ok(()),
+        written => written?,
+    }
+    check_others(session, purpose).inspect_err(|_| release(session))
+}
+
+/// Writes a lock, and removes the one that it replaces.
+fn write(session: &Session, purpose: Purpose) -> Result<()> {
+    let written = (now(), Instant::now());
+    let hostname = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let lock = LockFile {
+        time: notation::time::format_nanos(written.0.0),
+        exclusive: purpose == Purpose::Prune,
+        hostname: hostname.trim().into(),
+        username: "starling".into(),
+        pid: rustix::process::getpid().as_raw_nonzero().get(),
+        pid_scope: pid_scope().unwrap_or_default(),
+    };
+    let json = serde_json::to_vec(&lock).map_err(Error::other)?;
+    let bytes = session.key.encrypt(&json);
+    let bytes = bytes.ok_or_else(|| Error::other("cannot encrypt a lock"))?;
+    let file = format!("locks/{}", backup::file_id(&bytes));
+    let _changing = isolation::read_lock(&session.changing);
+    let mut held = isolation::lock(&session.held);
+    session.write(&file, bytes)?;
+    // Only if the old lock is still there has the repository been locked without a gap.
+    if let Some(old) = &*held
+        && let Err(error) = check_exists(session, old)
+    {
+        return session.remove(&file).and(Err(error));
+    }
+    let old = held.replace(Held { file, written });
+    old.map_or(Ok(()), |old| session.remove(&old.file))
+}
+
+pub(super) fn release(session: &Session) {
+    if let Some(held) = isolation::lock(&session.held).take() {
+        // It becomes stale otherwise.
+        let _ = session.remove(&held.file);
+    }
+}
+
+/// Makes a change, unless the lock may have expired.
+pub(super) fn change(session: &Session, change: impl FnOnce() -> Result<()>) -> Result<()> {
+    let _changing = isolation::read_lock(&session.changing);
+    valid(session, &isolation::lock(&session.held))?;
+    change()
+}
+
+/// Fails unless the lock is valid, and nobody has removed it.
+pub(super) fn confirm(session: &Session) -> Result<()> {
+    let held = isolation::lock(&session.held);
+    check_exists(session, valid(session, &held)?)
+}
+
+fn valid<'a>(session: &Session, held: &'a Option<Held>) -> Result<&'a Held> {
+    let age = |held: &Held| now().since(held.written.0).max(held.written.1.elapsed());
+    let held = held.as_ref().filter(|held| age(held) < VALID);
+    held.ok_or_else(|| lost(session, "could not be renewed in time"))
+}
+
+fn check_exists(session: &Session, held: &Held) -> Result<()> {
+    match session.list(&held.file)?.is_empty() {
+        true => Err(lost(session, "was removed by another program")),
+        false => Ok(()),
+    }
+}
+
+fn lost(session: &Session, how: &str) -> Error {
+    let place = session.place();
+    Error::other(format!(
+        "the lock on the repository {place} {how}, so the work was stopped: check the hosts' clocks, and try again"
+    ))
+}
+
+/// Fails if another lock excludes ours.
+fn check_others(session: &Session, purpose: Purpose) -> Result<()> {
+    let own = isolation::lock(&session.held)
+        .as_ref()
+        .map(|it| it.file.clone());
+    let locked = |why: String| {
+        let text = format!("the repository {} is locked{why}", session.place());
+        Error::new(ErrorKind::Locked, text)
+    };
+    'listing: for _ in 0..LISTINGS {
+        for id in session.ids("locks")? {
+            let file = format!("locks/{id}");
+            if own.as_ref() == Some(&file) {
+                continue;
+            }
+            let lock = match session.runtime.block_on(session.fetch_json(&file)) {
+                Ok(None) => continue 'listing,
+                Ok(Some(json)) => serde_json::from_slice::<LockFile>(&json).ok(),
+                Err(error) if error.kind == ErrorKind::Damaged => None,
+                Err(error) => return Err(error),
+            };
+            let lock = lock.and_then(|it| Some((notation::time::parse_nanos(&it.time)?, it)));
+            let Some((time, lock)) = lock else {
+                let why =
+                    format!(" by the unreadable file {file}: delete it if no restic is running");
+                return Err(locked(why));
+            };
+            let excludes = lock.exclusive || purpose == Purpose::Prune;
+            if now().since(Timestamp(time)) > STALE || is_gone(&lock) {
+                let removed = session.remove(&file);
+                if excludes && matches!(purpose, Purpose::BackUp | Purpose::Prune) {
+                    removed?;
+                }
+            } else if excludes {
+                return Err(locked(format!(
+                    " by process {} on {}: try again when that has ended, or {} minutes after {} if it died",
+                    lock.pid,
+                    lock.hostname,
+                    STALE.as_secs() / 60,
+                    lock.time
+                )));
+            }
+        }
+        return Ok(());
+    }
+    Err(locked(" by others in turn: try again later".into()))
+}
+
+fn pid_scope() -> Option<String> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let namespace = fs::read_link("/proc/self/ns/pid").ok()?;
+    Some(format!("{} {}", boot.trim(), namespace.display()))
+}
+
+/// Whether the holder was a process of this host that has certainly ended.
+fn is_gone(lock: &LockFile) -> bool {
+    let pid = Pid::from_raw(lock.pid.max(0));
+    pid_scope().is_some_and(|scope| scope == lock.pid_scope)
+        && pid.is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
+}

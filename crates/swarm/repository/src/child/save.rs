@@ -1,0 +1,172 @@
+//! Makes a backup.
+
+use super::lock::Purpose;
+use super::open::{damage, failure, open};
+use super::session::Session;
+use super::walk::{self, Entry, Walk};
+use super::{maintain, receive, snapshots};
+use crate::protocol::Input;
+use crate::{Backup, Description, Error, Result};
+use model::Timestamp;
+use rustic_core::repofile::{Metadata, Node, NodeType};
+use rustic_core::{BackupOptions, CheckOptions, ReadSource, RusticResult};
+use std::io::{self, Cursor, Read};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+/// Stores a directory or a stream.
+pub(super) fn back_up(
+    session: &'static Session,
+    input: Input,
+    description: &Description,
+) -> Result<Backup> {
+    let warnings: &Warnings = Box::leak(Box::new(Warnings {
+        session,
+        lacks_parent: AtomicBool::new(false),
+    }));
+    log::set_logger(warnings).map_err(Error::other)?;
+    log::set_max_level(log::LevelFilter::Warn);
+
+    let (repository, files) = open(session, Purpose::BackUp)?;
+    let mut options = BackupOptions::default();
+    // rustic_core 0.13 has this the wrong way round: it compares inodes only if it is set.
+    options.parent_opts.ignore_inode = true;
+    if matches!(input, Input::Directory { live: Some(_), .. }) {
+        let newest = snapshots::all(session)?.into_iter().flatten().next_back();
+        options.parent_opts.parents.extend(newest.map(|it| it.id));
+    }
+    options.parent_opts.force = options.parent_opts.parents.is_empty();
+    let source = Entries {
+        session,
+        input,
+        at: description.at,
+    };
+    let repository = repository.to_indexed_ids().map_err(damage(session))?;
+    let archive = |options: &BackupOptions| {
+        let snapshot = snapshots::describe(description)?;
+        let archived = repository.archive(options, &source, snapshot, &[source.path()]);
+        archived.map_err(failure)
+    };
+    let mut snapshot = archive(&options)?;
+    if warnings.lacks_parent.load(SeqCst) {
+        // The snapshot may refer to the parent's unreadable directories.
+        options.parent_opts.force = true;
+        snapshot = archive(&options)?;
+        let results = repository.check_with_trees(CheckOptions::default(), vec![snapshot.tree]);
+        maintain::judge(session, &results.map_err(damage(session))?)?;
+    }
+    let backup = snapshots::backup_of(&snapshot.id.to_hex(), &snapshot);
+    let backup = backup.ok_or_else(|| Error::other("the snapshot lacks its description"))?;
+    files.commit().map(|()| backup)
+}
+
+/// Receives the failures that rustic_core only logs.
+struct Warnings {
+    session: &'static Session,
+    /// Whether a part of the previous backup is missing.
+    lacks_parent: AtomicBool,
+}
+
+impl log::Log for Warnings {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        match record.target() {
+            "rustic_core::archiver" => {
+                let text = format!("a file could not be stored ({})", record.args());
+                self.session.fail(Error::other(text));
+            }
+            "rustic_core::archiver::parent" => self.lacks_parent.store(true, SeqCst),
+            _ => {}
+        }
+    }
+
+    fn flush(&self) {}
+}
+
+struct Entries {
+    session: &'static Session,
+    input: Input,
+    at: Timestamp,
+}
+
+impl Entries {
+    fn path(&self) -> PathBuf {
+        match &self.input {
+            Input::Directory { .. } => walk::ROOT.into(),
+            Input::Stream(name) if matches!(name.as_str(), "" | "." | "..") => "/data".into(),
+            Input::Stream(name) => Path::new("/").join(name.replace('/', "_")),
+        }
+    }
+
+    fn stream(&self) -> Entry {
+        let time = Some(walk::time(0, self.at.0));
+        let metadata = Metadata {
+            mode: Some(0o600),
+            mtime: time,
+            atime: time,
+            ctime: time,
+            ..Metadata::default()
+        };
+        let path = self.path();
+        let stream = Stream {
+            session: self.session,
+            frame: Some(Cursor::default()),
+        };
+        Entry {
+            node: Node::new_node(
+                path.file_name().unwrap_or_default(),
+                NodeType::File,
+                metadata,
+            ),
+            open: Some(walk::content(self.session, path.clone(), Box::new(stream))),
+            path,
+        }
+    }
+}
+
+impl ReadSource for Entries {
+    type Open = walk::Content;
+    type Iter = Box<dyn Iterator<Item = RusticResult<Entry>> + Send>;
+
+    fn size(&self) -> RusticResult<Option<u64>> {
+        Ok(match &self.input {
+            Input::Directory { snapshot, .. } => {
+                let entries = Walk::new(self.session, snapshot, None, self.at);
+                Some(entries.fold(0, |sum, entry| entry.node.meta.size.saturating_add(sum)))
+            }
+            Input::Stream(_) => None,
+        })
+    }
+
+    fn entries(&self) -> Self::Iter {
+        match &self.input {
+            Input::Directory { snapshot, live } => {
+                Box::new(Walk::new(self.session, snapshot, live.as_deref(), self.at).map(Ok))
+            }
+            Input::Stream(_) => Box::new(std::iter::once(Ok(self.stream()))),
+        }
+    }
+}
+
+/// The daemon's data. Only an empty frame ends it, so a stream that breaks off is never stored.
+struct Stream {
+    session: &'static Session,
+    /// `None` after the end.
+    frame: Option<Cursor<Vec<u8>>>,
+}
+
+impl Read for Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(frame) = &mut self.frame {
+            if frame.position() < frame.get_ref().len() as u64 {
+                return frame.read(buffer);
+            }
+            let next = receive(&self.session.socket)?;
+            self.frame = (!next.is_empty()).then(|| Cursor::new(next));
+        }
+        Ok(0)
+    }
+}

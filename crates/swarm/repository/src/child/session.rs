@@ -1,0 +1,245 @@
+//! What the threads of the child share: the repository's files, the socket to the daemon, and the way out.
+//!
+//! rustic_core logs some errors and continues, and loses the cause of others between its threads. So whichever thread
+//! meets a failure ends the process, through [`Session::end`].
+
+use super::lock::{self, Held};
+use super::spawn_thread;
+use crate::protocol::{self, GRACE, MESSAGE, Message};
+use crate::{Backup, Error, ErrorKind, Result};
+use backup::{Destination, RepositoryKey, file_id};
+use model::volume_backup::{Access, Progress};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, RwLock};
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The pause between two reports of progress.
+const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
+/// The threads that drive connections. Two encrypt more than a fast link carries.
+const NETWORK_THREADS: usize = 2;
+/// The most characters of an error. It may quote the names of files.
+const MAX_ERROR_CHARS: usize = 1000;
+/// The bytes of the longest name of a repository, which is that of a directory.
+const MAX_NAME_BYTES: usize = 255;
+/// The bytes of the largest snapshot or lock, also once it is decompressed. Most of it is the volume's labels.
+pub(super) const MAX_JSON_BYTES: usize = 4 << 20;
+/// The first byte of such a file if it is compressed.
+const COMPRESSED: u8 = 2;
+
+pub(super) struct Session {
+    pub(super) access: Access,
+    pub(super) key: RepositoryKey,
+    pub(super) destination: Destination,
+    pub(super) runtime: Runtime,
+    pub(super) socket: UnixStream,
+    /// The fields of [`Progress`].
+    pub(super) bytes: AtomicU64,
+    pub(super) total: AtomicU64,
+    pub(super) steps: AtomicU64,
+    /// Shared by each change to the repository, so that none arrives after the lock was removed.
+    pub(super) changing: RwLock<()>,
+    pub(super) held: Mutex<Option<Held>>,
+    sending: Mutex<()>,
+    ending: Mutex<()>,
+}
+
+impl Session {
+    /// From now on, the process ends when the daemon closes the socket, and at SIGTERM.
+    pub(super) fn start(socket: &UnixStream, access: Access) -> Result<&'static Session> {
+        let name = access.name.as_str();
+        if matches!(name, "" | "." | "..") || name.contains('/') || name.len() > MAX_NAME_BYTES {
+            return Err(Error::other("the name of the repository is invalid"));
+        }
+        let key = RepositoryKey::new(&access.master_key.0);
+        let mut runtime = Builder::new_multi_thread();
+        let runtime = runtime.worker_threads(NETWORK_THREADS).enable_all().build();
+        let runtime = runtime.map_err(Error::other)?;
+        let mut terminate = {
+            let _entered = runtime.enter();
+            // restic sends SIGHUP to see whether the holder of a lock is alive. The handler outlasts this value.
+            drop(signal(SignalKind::hangup()).map_err(Error::other)?);
+            signal(SignalKind::terminate()).map_err(Error::other)?
+        };
+        let session: &'static Session = Box::leak(Box::new(Session {
+            key: key.ok_or_else(|| Error::other("the key of the repository is invalid"))?,
+            destination: Destination::at(&access.location)?.patient(),
+            access,
+            runtime,
+            socket: socket.try_clone().map_err(Error::other)?,
+            bytes: AtomicU64::new(0),
+            total: AtomicU64::new(0),
+            steps: AtomicU64::new(0),
+            changing: RwLock::new(()),
+            held: Mutex::new(None),
+            sending: Mutex::new(()),
+            ending: Mutex::new(()),
+        }));
+        spawn_thread(move || {
+            session.runtime.block_on(terminate.recv());
+            session.fail(Error::other("the repository's process was told to stop"));
+        })?;
+        spawn_thread(move || {
+            let mut closed = [PollFd::new(&session.socket, PollFlags::RDHUP)];
+            while poll(&mut closed, None) == Err(Errno::INTR) {}
+            session.fail(Error::other("the work was cancelled"));
+        })?;
+        spawn_thread(move || {
+            let mut reported = Progress::default();
+            loop {
+                std::thread::sleep(PROGRESS_PERIOD);
+                let progress = session.progress();
+                if std::mem::replace(&mut reported, progress) != progress {
+                    session.tell(&Message::Progress(progress));
+                }
+            }
+        })?;
+        Ok(session)
+    }
+
+    /// Reports the outcome, lets changes in progress finish, removes the lock and exits. Only the first caller counts.
+    pub(super) fn end(&self, mut outcome: Result<Vec<Backup>>) -> ! {
+        let _first = isolation::lock(&self.ending);
+        if let Err(error) = &mut outcome {
+            let text = String::from_iter(error.text.chars().take(MAX_ERROR_CHARS));
+            error.text = notation::text::printable(&text);
+        }
+        let code = i32::from(outcome.is_err());
+        self.tell(&Message::Progress(self.progress()));
+        self.tell(&Message::Outcome(outcome));
+        // A lock that stays behind is stale for this host at once.
+        let _ = spawn_thread(move || {
+            std::thread::sleep(GRACE);
+            std::process::exit(code)
+        });
+        let _no_changes = isolation::write_lock(&self.changing);
+        lock::release(self);
+        std::process::exit(code)
+    }
+
+    pub(super) fn fail(&self, error: Error) -> ! {
+        self.end(Err(error))
+    }
+
+    pub(super) fn or_fail<T>(&self, result: Result<T>) -> T {
+        result.unwrap_or_else(|error| self.fail(error))
+    }
+
+    fn progress(&self) -> Progress {
+        Progress {
+            bytes: self.bytes.load(Relaxed),
+            total: self.total.load(Relaxed),
+            steps: self.steps.load(Relaxed),
+        }
+    }
+
+    pub(super) fn step(&self) {
+        self.steps.fetch_add(1, Relaxed);
+    }
+
+    /// If the daemon has gone, another thread notices that.
+    fn tell(&self, message: &Message) {
+        let _ = self.send(MESSAGE, &serde_json::to_vec(message).unwrap_or_default());
+    }
+
+    pub(super) fn send(&self, kind: u8, content: &[u8]) -> io::Result<()> {
+        let _whole = isolation::lock(&self.sending);
+        (&self.socket).write_all(&protocol::frame(kind, content))
+    }
+
+    /// The name in the destination of a file of the repository.
+    pub(super) fn path(&self, file: &str) -> String {
+        format!("{}/{file}", self.access.name)
+    }
+
+    /// The repository as the user gives it to restic.
+    pub(super) fn place(&self) -> String {
+        let parent = self.access.location.destination.trim_end_matches('/');
+        format!("{parent}/{}", self.access.name)
+    }
+
+    pub(super) fn damaged(&self, what: &str) -> Error {
+        let text = format!(
+            "the repository {} is damaged: {what}; repair it with restic, or move it away to begin a new one",
+            self.place()
+        );
+        Error::new(ErrorKind::Damaged, text)
+    }
+
+    /// The files at or below a name in the repository, with their sizes.
+    pub(super) fn list(&self, name: &str) -> Result<Vec<(String, u64)>> {
+        let path = self.path(name);
+        let mut files = self.runtime.block_on(self.destination.files(&path))?;
+        for (file, _) in &mut files {
+            file.drain(..self.access.name.len() + 1);
+        }
+        self.step();
+        Ok(files)
+    }
+
+    /// The files in a folder that are named by their hash.
+    pub(super) fn ids(&self, folder: &str) -> Result<Vec<String>> {
+        let files = self.list(folder)?;
+        let names = files.iter().map(|(file, _)| base_name(file));
+        Ok(names.filter(|name| is_id(name)).map(Into::into).collect())
+    }
+
+    /// Reads a file, and verifies it if its name is a hash.
+    pub(super) async fn fetch(&self, file: &str, limit: usize) -> Result<Option<Vec<u8>>> {
+        let bytes = self.destination.read(&self.path(file), limit).await?;
+        self.step();
+        match (bytes, base_name(file)) {
+            (Some(bytes), id) if is_id(id) && file_id(&bytes) != id => {
+                Err(self.damaged(&format!("{file} was changed or cut")))
+            }
+            (bytes, _) => Ok(bytes),
+        }
+    }
+
+    /// Reads and decrypts a snapshot or a lock.
+    pub(super) async fn fetch_json(&self, file: &str) -> Result<Option<Vec<u8>>> {
+        let Some(bytes) = self.fetch(file, MAX_JSON_BYTES).await? else {
+            return Ok(None);
+        };
+        let json = self.key.decrypt(&bytes).and_then(|it| match it.first() {
+            Some(&COMPRESSED) => zstd::bulk::decompress(&it[1..], MAX_JSON_BYTES).ok(),
+            _ => Some(it),
+        });
+        let unreadable = || self.damaged(&format!("{file} cannot be decrypted"));
+        json.ok_or_else(unreadable).map(Some)
+    }
+
+    /// The caller shares [`Session::changing`], unless the change needs no lock.
+    pub(super) fn write(&self, file: &str, bytes: Vec<u8>) -> Result<()> {
+        let path = self.path(file);
+        self.runtime
+            .block_on(self.destination.write(&path, bytes))?;
+        self.step();
+        Ok(())
+    }
+
+    /// As for [`Session::write`].
+    pub(super) fn remove(&self, file: &str) -> Result<()> {
+        let path = self.path(file);
+        self.runtime.block_on(self.destination.remove(&path))?;
+        self.step();
+        Ok(())
+    }
+}
+
+pub(super) fn base_name(file: &str) -> &str {
+    file.rsplit_once('/').map_or(file, |(_, name)| name)
+}
+
+/// Whether this is a SHA-256 in hexadecimal.
+pub(super) fn is_id(name: &str) -> bool {
+    name.len() == 64
+        && name
+            .bytes()
+            .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+}

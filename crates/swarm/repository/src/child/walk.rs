@@ -1,0 +1,319 @@
+//! The files of a snapshot as restic's nodes, in the order of their names. No symlink is followed.
+//!
+//! rustic_core skips a file whose size, times and inode are those of the previous backup. A snapshot's files are
+//! copies, so the change time and the inode come from the volume itself, if they prove that it has the same file.
+
+use super::now;
+use super::session::Session;
+use crate::Error;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use model::Timestamp;
+use rustic_core::repofile::{Metadata, Node, NodeType};
+use rustic_core::{ReadSourceEntry, jiff};
+use rustix::fs::OFlags;
+use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Where restic shows the volume's root.
+pub(super) const ROOT: &str = "/volume";
+/// How long before the snapshot a file must have changed for its change time to count. Writes to a mapped page set no
+/// time until that page has been written back, which the kernel does after 30 s.
+const SETTLED: Duration = Duration::from_secs(5 * 60);
+/// ext4, XFS and Btrfs, on which a write through a mapping to a clean page sets the file's change time.
+const RELIABLE_TIMES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+/// The seconds of the years 1 to 9998, which both restic and rustic_core can read.
+const TIMES: (i64, i64) = (-62_135_596_800, 253_370_764_799);
+/// The bytes that are read from a file at once.
+const BUFFER_BYTES: u64 = 256 << 10;
+/// The kernel's limit in bytes on an extended attribute's value, and on the list of their names.
+const MAX_ATTRIBUTE: usize = 64 << 10;
+/// setuid, setgid and sticky: their bits in a mode, and in Go's, which restic stores.
+pub(super) const SPECIAL_BITS: [(u32, u32); 3] =
+    [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
+/// Go's bits for the kinds of files.
+const GO_DIRECTORY: u32 = 1 << 31;
+const GO_SYMLINK: u32 = 1 << 27;
+const GO_DEVICE: u32 = 1 << 26;
+const GO_FIFO: u32 = 1 << 25;
+const GO_CHARACTER: u32 = 1 << 21;
+
+pub(super) type Entry = ReadSourceEntry<Content>;
+
+pub(super) struct Walk {
+    session: &'static Session,
+    root: Option<Entry>,
+    stack: Vec<Directory>,
+    /// Change times from this one on prove nothing.
+    unsettled: jiff::Timestamp,
+    /// The change time of a file without proof. It equals none in an earlier or a later backup.
+    unique: jiff::Timestamp,
+    /// By the inode of the copy: the inode and the device under which a file with several names is stored.
+    links: BTreeMap<(u64, u64), (u64, u64)>,
+    scratch: Vec<u8>,
+}
+
+struct Directory {
+    path: PathBuf,
+    copy: Arc<File>,
+    /// The same directory in the volume, if it is certainly the same.
+    live: Option<File>,
+    /// The names that remain, last first.
+    names: Vec<OsString>,
+}
+
+pub(super) fn time(seconds: i64, nanos: i64) -> jiff::Timestamp {
+    let nanos = i128::from(seconds.clamp(TIMES.0, TIMES.1)) * 1_000_000_000 + i128::from(nanos);
+    jiff::Timestamp::from_nanosecond(nanos).unwrap_or_default()
+}
+
+fn changed(file: &fs::Metadata) -> jiff::Timestamp {
+    time(file.ctime(), file.ctime_nsec())
+}
+
+fn unreadable(session: &Session, path: &Path, error: &io::Error) -> ! {
+    let path = path.display();
+    session.fail(Error::other(format!("cannot read {path}: {error}")))
+}
+
+impl Walk {
+    pub(super) fn new(
+        session: &'static Session,
+        snapshot: &Path,
+        live: Option<&Path>,
+        at: Timestamp,
+    ) -> Walk {
+        let mut walk = Walk {
+            session,
+            root: None,
+            stack: Vec::new(),
+            unsettled: time(0, (at - SETTLED).0),
+            unique: time(0, now().0),
+            links: BTreeMap::new(),
+            scratch: vec![0; MAX_ATTRIBUTE],
+        };
+        let live = live.and_then(|live| File::open(live).ok()).filter(|live| {
+            rustix::fs::fstatfs(live).is_ok_and(|it| RELIABLE_TIMES.contains(&(it.f_type as u32)))
+        });
+        let root = File::open(snapshot).and_then(|copy| {
+            let (copy, path) = (Arc::new(copy), PathBuf::from(ROOT));
+            let root = walk.entry(&copy, OsStr::new("."), None, path.clone())?;
+            walk.enter(path, copy, live).map(|()| root)
+        });
+        walk.root = root.unwrap_or_else(|error| unreadable(session, snapshot, &error));
+        walk
+    }
+
+    fn enter(&mut self, path: PathBuf, copy: Arc<File>, live: Option<File>) -> io::Result<()> {
+        let entries = fs::read_dir(rooted::proc_path(&copy, b""))?;
+        let names = entries.map(|entry| Ok(entry?.file_name()));
+        let mut names = names.collect::<io::Result<Vec<_>>>()?;
+        names.sort_unstable_by(|a, b| b.cmp(a));
+        self.stack.push(Directory {
+            path,
+            copy,
+            live,
+            names,
+        });
+        Ok(())
+    }
+
+    /// The volume's file of that name, unless it may differ from the one that was copied.
+    fn original(&self, name: &OsStr) -> Option<(File, fs::Metadata)> {
+        let parent = self.stack.last()?.live.as_ref()?;
+        let file = rooted::open_real(parent, name.as_bytes(), OFlags::PATH | OFlags::NOFOLLOW);
+        let file = File::from(file.ok()?);
+        let (found, parent) = (file.metadata().ok()?, parent.metadata().ok()?);
+        // Moving a directory here changes it and its parent, but none of the files in it.
+        let is_settled = changed(&found) < self.unsettled
+            || (found.is_dir() && changed(&parent) < self.unsettled);
+        (is_settled && found.dev() == parent.dev()).then_some((file, found))
+    }
+
+    fn visit(
+        &mut self,
+        parent: &Arc<File>,
+        name: &OsStr,
+        path: &Path,
+    ) -> io::Result<Option<Entry>> {
+        let (live, original) = self.original(name).unzip();
+        let entry = self.entry(parent, name, original.as_ref(), path.into())?;
+        if entry.as_ref().is_some_and(|entry| entry.node.is_dir()) {
+            let copy = rooted::open_real(parent, name.as_bytes(), rooted::DIRECTORY)?;
+            self.enter(path.into(), Arc::new(copy.into()), live)?;
+        }
+        Ok(entry)
+    }
+
+    /// Returns `None` for a socket, which is useless without its process.
+    fn entry(
+        &mut self,
+        parent: &Arc<File>,
+        name: &OsStr,
+        original: Option<&fs::Metadata>,
+        path: PathBuf,
+    ) -> io::Result<Option<Entry>> {
+        let handle = rooted::proc_path(parent, name.as_bytes());
+        let copy = handle.symlink_metadata()?;
+        let device = copy.rdev();
+        let (kind, mut mode) = match copy.file_type() {
+            it if it.is_file() => (NodeType::File, 0),
+            it if it.is_dir() => (NodeType::Dir, GO_DIRECTORY),
+            it if it.is_symlink() => (NodeType::from_link(&handle.read_link()?), GO_SYMLINK),
+            it if it.is_fifo() => (NodeType::Fifo, GO_FIFO),
+            it if it.is_block_device() => (NodeType::Dev { device }, GO_DEVICE),
+            it if it.is_char_device() => (NodeType::Chardev { device }, GO_DEVICE | GO_CHARACTER),
+            _ => return Ok(None),
+        };
+        for (bit, go) in SPECIAL_BITS {
+            mode |= if copy.mode() & bit == 0 { 0 } else { go };
+        }
+        let modified = Some(time(copy.mtime(), copy.mtime_nsec()));
+        let mut meta = Metadata {
+            mode: Some(mode | (copy.mode() & 0o777)),
+            mtime: modified,
+            atime: modified,
+            ctime: modified,
+            uid: Some(copy.uid()),
+            gid: Some(copy.gid()),
+            extended_attributes: serde_json::from_value(self.attributes(&handle)?.into())?,
+            ..Metadata::default()
+        };
+        let mut open = None;
+        if copy.is_file() {
+            let facts = |it: &fs::Metadata| (it.is_file(), it.len(), it.mtime(), it.mtime_nsec());
+            let original = original.filter(|original| facts(original) == facts(&copy));
+            meta.ctime = Some(original.map_or(self.unique, changed));
+            (meta.inode, meta.size) = (original.map_or(0, MetadataExt::ino), copy.len());
+            let file = LazyFile {
+                parent: parent.clone(),
+                name: name.into(),
+                left: copy.len(),
+                file: None,
+            };
+            open = Some(content(self.session, path.clone(), Box::new(file)));
+        }
+        if !copy.is_dir() {
+            meta.links = copy.nlink();
+        }
+        if meta.links > 1 {
+            // restic links the names that have the same inode and device, so each such file gets a device of its own.
+            let own = (meta.inode.max(1), self.links.len() as u64 + 1);
+            (meta.inode, meta.device_id) =
+                *self.links.entry((copy.dev(), copy.ino())).or_insert(own);
+        }
+        let node = Node::new_node(path.file_name().unwrap_or_default(), kind, meta);
+        Ok(Some(Entry { path, node, open }))
+    }
+
+    /// The extended attributes as restic's JSON, since rustic_core does not export their type.
+    fn attributes(&mut self, handle: &Path) -> io::Result<Vec<serde_json::Value>> {
+        let names = match rustix::fs::llistxattr(handle, &mut self.scratch[..]) {
+            Err(Errno::OPNOTSUPP) => Vec::new(),
+            length => self.scratch[..length?].to_vec(),
+        };
+        let mut names = Vec::from_iter(names.split(|it| *it == 0).filter(|it| !it.is_empty()));
+        names.sort_unstable();
+        let mut attributes = Vec::new();
+        for name in names {
+            let name = str::from_utf8(name).map_err(|_| {
+                io::Error::other(
+                    "restic cannot store an extended attribute whose name is not UTF-8: remove it",
+                )
+            })?;
+            let length = rustix::fs::lgetxattr(handle, name, &mut self.scratch[..])?;
+            let value = BASE64_STANDARD.encode(&self.scratch[..length]);
+            attributes.push(serde_json::json!({"name": name, "value": value}));
+        }
+        Ok(attributes)
+    }
+}
+
+impl Iterator for Walk {
+    type Item = Entry;
+
+    fn next(&mut self) -> Option<Entry> {
+        let mut next = self.root.take();
+        while next.is_none() {
+            let directory = self.stack.last_mut()?;
+            let Some(name) = directory.names.pop() else {
+                self.stack.pop();
+                continue;
+            };
+            let (parent, path) = (directory.copy.clone(), directory.path.join(&name));
+            let visited = self.visit(&parent, &name, &path);
+            next = visited.unwrap_or_else(|error| unreadable(self.session, &path, &error));
+            self.session.step();
+        }
+        next
+    }
+}
+
+/// A file that is opened only if it is read.
+struct LazyFile {
+    parent: Arc<File>,
+    name: OsString,
+    left: u64,
+    file: Option<BufReader<File>>,
+}
+
+impl Read for LazyFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            None => {
+                let flags = OFlags::RDONLY | OFlags::NONBLOCK;
+                let file = rooted::open_real(&self.parent, self.name.as_bytes(), flags)?;
+                let capacity = self.left.min(BUFFER_BYTES) as usize;
+                self.file
+                    .insert(BufReader::with_capacity(capacity, file.into()))
+            }
+        };
+        let count = file.read(buffer)?;
+        let left = self.left.checked_sub(count as u64);
+        let left = left.filter(|left| count > 0 || *left == 0);
+        self.left = left.ok_or_else(|| io::Error::other("its size has changed"))?;
+        Ok(count)
+    }
+}
+
+/// Data for rustic_core. It fills each buffer, since the chunker shrinks its own for good after a short read.
+pub(super) struct Content {
+    session: &'static Session,
+    path: PathBuf,
+    data: Box<dyn Read + Send>,
+}
+
+pub(super) fn content(
+    session: &'static Session,
+    path: PathBuf,
+    data: Box<dyn Read + Send>,
+) -> Content {
+    Content {
+        session,
+        path,
+        data,
+    }
+}
+
+impl Read for Content {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.data.read(&mut buffer[filled..]) {
+                Ok(0) => break,
+                Ok(count) => filled += count,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => unreadable(self.session, &self.path, &error),
+            }
+        }
+        Ok(filled)
+    }
+}
