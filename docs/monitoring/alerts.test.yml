@@ -9,7 +9,7 @@ tests:
       - {series: 'starling_raft_leader_changes_total{instance="m1"}', values: 1 1 2x7}
       - {series: 'starling_raft_leader_changes_total{instance="m2"}', values: 0x3 1+2x5}
     promql_expr_test:
-      - expr: &firing count by (alertname, instance, service, node, user, route, host, address) (ALERTS{alertstate="firing"})
+      - expr: &firing count by (alertname, instance, service, node, user, route, host, address, volume) (ALERTS{alertstate="firing"})
         eval_time: 3m
         exp_samples: []
       - expr: *firing
@@ -83,6 +83,43 @@ tests:
       - expr: *firing
         eval_time: 30m
         exp_samples: []
+  - name: the backup of a volume may fail once, and an election does not hide that it is overdue
+    interval: 1m
+    input_series:
+      - {series: 'starling_volume_backup_last_run_failed{instance="m1", volume="once"}', values: 0 1 1 0x30}
+      - {series: 'starling_volume_backup_last_run_failed{instance="m1", volume="data"}', values: 0x4 1x30}
+      - {series: 'starling_volume_backup_overdue{instance="m1", volume="data"}', values: 0x24 1x2 stale}
+      - {series: 'starling_volume_backup_overdue{instance="m2", volume="data"}', values: _x28 1x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 18m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeBackupFailed", volume="data"}', value: 1}
+      - expr: *firing
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeBackupFailed", volume="data"}', value: 1}
+          - {labels: '{alertname="StarlingVolumeBackupOverdue", volume="data"}', value: 1}
+  - name: a volume has neither a backup nor a schedule
+    interval: 4m
+    input_series:
+      - {series: 'starling_volume_backup_last_success_timestamp_seconds{instance="m1", volume="bare"}', values: 0x370}
+      - {series: 'starling_volume_backup_interval_seconds{instance="m1", volume="bare"}', values: 0x370}
+      - {series: 'starling_volume_backup_last_success_timestamp_seconds{instance="m1", volume="manual"}', values: 60x370}
+      - {series: 'starling_volume_backup_interval_seconds{instance="m1", volume="manual"}', values: 0x370}
+      - {series: 'starling_volume_backup_last_success_timestamp_seconds{instance="m1", volume="new"}', values: 0x370}
+      - {series: 'starling_volume_backup_interval_seconds{instance="m1", volume="new"}', values: 3600x370}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 23h
+        exp_samples: []
+      - expr: *firing
+        eval_time: 1445m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeWithoutBackup", volume="bare"}', value: 1}
   - name: nodes fail
     interval: 1m
     input_series:

@@ -158,6 +158,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Job {{ $labels.service }} has not succeeded for a whole interval of its schedule."
+  - name: starling-volumes
+    rules:
+      - alert: StarlingVolumeBackupOverdue
+        expr: max without (instance) (starling_volume_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup of volume {{ $labels.volume }} is more than an interval late. `starling swarm doctor` tells why."
+      - alert: StarlingVolumeBackupFailed
+        expr: max without (instance) (starling_volume_backup_last_run_failed) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of volume {{ $labels.volume }} has failed. `starling swarm doctor` tells why."
+      - alert: StarlingVolumeWithoutBackup
+        expr: max without (instance) (starling_volume_backup_last_success_timestamp_seconds == 0 and starling_volume_backup_interval_seconds == 0)
+        for: 1d
+        labels: {severity: info}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has no backup and no schedule, so it is lost with its host."
   - name: starling-certificates
     rules:
       - alert: StarlingCertificateNotRenewed

@@ -85,6 +85,10 @@ pub(super) enum Event {
     MoveTick,
     /// A report about a move reaches the leader.
     MoveReport(Box<(model::NodeId, model::moves::Report)>),
+    /// The operator and the hosts work on backups of volumes.
+    BackupTick,
+    /// A report about a backup reaches a manager that its host took for the leader.
+    BackupReport(Box<(Id, model::NodeId, model::volume_backup::Report)>),
     /// The operator works on routes and floating addresses.
     RoutingTick,
     /// A fault is injected.

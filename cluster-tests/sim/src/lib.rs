@@ -10,6 +10,7 @@
 //! [`END`] the cluster must have converged on the desired state of its services.
 #![forbid(unsafe_code)]
 
+mod backups;
 mod checks;
 mod clients;
 #[cfg(test)]
@@ -128,6 +129,10 @@ pub struct Summary {
     pub moved: u64,
     /// Moves that failed after their tasks were told to stop.
     pub unmoved: u64,
+    /// Reports of pruning that were committed.
+    pub pruned: u64,
+    /// Backups of volumes that stopped tasks.
+    pub stopped_for_backup: u64,
     /// Runs that a schedule started.
     pub scheduled: u64,
     /// Times of a schedule that were recorded as skipped.
@@ -173,6 +178,8 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.released += other.released;
         self.moved += other.moved;
         self.unmoved += other.unmoved;
+        self.pruned += other.pruned;
+        self.stopped_for_backup += other.stopped_for_backup;
         self.scheduled += other.scheduled;
         self.skipped += other.skipped;
         self.mistaken += other.mistaken;

@@ -61,6 +61,8 @@ fn assert_all_events_occurred(total: &Summary) {
         total.released,
         total.moved,
         total.unmoved,
+        total.pruned,
+        total.stopped_for_backup,
         total.scheduled,
         total.skipped,
         total.mistaken,

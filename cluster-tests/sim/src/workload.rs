@@ -88,6 +88,7 @@ impl World {
                 let value = self.rng.below(3).to_string();
                 spec.labels.insert("team".into(), value);
                 self.set_route(&mut spec);
+                self.set_backup_labels(&mut spec);
             }
             10 => spec.update = Some(self.update_config()),
             11 => spec.rollback = self.rng.chance(80).then(|| self.update_config()),
@@ -361,6 +362,7 @@ impl World {
         connect(&mut spec);
         self.set_route(&mut spec);
         super::volumes::add_volumes(&mut spec);
+        self.set_backup_labels(&mut spec);
         super::schedules::add_schedule(&mut spec);
         spec
     }

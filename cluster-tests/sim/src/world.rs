@@ -1,5 +1,6 @@
 //! The state of the simulation and its event loop.
 
+use super::backups::Backups;
 use super::checks::Checker;
 use super::clients::Clients;
 use super::events::{Event, ScheduledEvent};
@@ -48,6 +49,7 @@ pub(super) struct World {
     pub(super) clients: Clients,
     pub(super) faults: Faults,
     pub(super) moves: Moves,
+    pub(super) backups: Backups,
     pub(super) routing: Routing,
     pub(super) checker: Checker,
     pub(super) calm: bool,
@@ -84,6 +86,7 @@ impl World {
             clients: Clients::default(),
             faults: Faults::default(),
             moves: Moves::new(seed),
+            backups: Backups::new(seed),
             routing: Routing::new(seed),
             checker: Checker::default(),
             calm: false,
@@ -161,7 +164,7 @@ impl World {
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: match self.routing.is_on {
+                format: match self.routing.is_on || self.backups.is_on {
                     true => model::Feature::Routes.format(),
                     false => model::Feature::Claims.format(),
                 },
@@ -190,6 +193,7 @@ impl World {
         self.plan_hops(self.seed);
         self.plan_slow_hosts(self.seed);
         self.plan_moves(self.seed);
+        self.plan_backups();
         self.plan_routing();
         self.after(Duration::from_secs(2), Event::NextRequest);
         self.after(Duration::from_secs(5), Event::Fault);
@@ -337,6 +341,8 @@ impl World {
             Event::FollowRole { host } => self.follow_role(host),
             Event::MoveTick => self.move_tick(),
             Event::MoveReport(report) => self.move_report(*report),
+            Event::BackupTick => self.backup_tick(),
+            Event::BackupReport(report) => self.backup_report(*report),
             Event::RoutingTick => self.routing_tick(),
             Event::Fault => self.fault(),
             Event::Heal { number } => self.heal(number),

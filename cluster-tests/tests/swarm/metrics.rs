@@ -137,7 +137,7 @@ fn create_services(host: &Host) -> Result<()> {
         .runs("exit 1")
         .restarts("none")
         .create(&api)?;
-    let job = "service create -d --name dump --restart-condition none --schedule";
+    let job = "service create -d --name dump --mount src=dumps,dst=/dumps --restart-condition none --schedule";
     host.cli_words(job, &["CRON_TZ=Asia/Tokyo 0 0/12 29 2 *", IMAGE, "false"])?;
     host.cli_words("service update -d --force dump", &[])?;
     settled(&api, "web", 2, DEADLINE)?;

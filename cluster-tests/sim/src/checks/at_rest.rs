@@ -44,6 +44,7 @@ impl World {
         let outcome = self.managers_agree().and_then(|()| {
             self.requests_are_answered()?;
             self.moves_have_ended()?;
+            self.backups_have_ended()?;
             self.services_match_their_specs()?;
             self.hosts_run_what_they_should()?;
             super::images::spread(&self.checker.reference)?;

@@ -3,7 +3,11 @@
 use super::{CheckResult, Step};
 use model::service::HostWait;
 use model::{Change, DesiredState, Mode, NodeId, NodeState, Task, TaskState};
+use std::time::Duration;
 use store::{Changed, Event, Store};
+
+/// How much earlier than a decision a failure of a backup may have been proposed, and not yet been committed.
+const BACKUP_SLACK: Duration = Duration::from_secs(5);
 
 pub(super) fn check(step: &Step<'_>) -> CheckResult {
     let by_operator = |change: &Change| {
@@ -63,10 +67,15 @@ pub(super) fn claimed_node<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeI
     Some(&view.claim(&volume(task)?)?.node)
 }
 
-/// Whether a move has paused the task's volume, or had when the leader decided.
+/// Whether a move or a backup has paused the task's volume, or had when the leader decided.
 pub(super) fn is_paused(step: &Step<'_>, task: &Task) -> bool {
     let claim = volume(task).and_then(|name| step.view.claim(&name));
-    claim.is_some_and(|it| it.is_paused() || (it.moved.is_some() && step.is_fresh(it.meta.changed)))
+    // The steps of a backup leave no index in the claim.
+    let failure = claim.and_then(|it| it.backups.as_ref()?.failure.as_ref());
+    failure.is_some_and(|it| it.at + BACKUP_SLACK >= step.at)
+        || claim.is_some_and(|it| {
+            it.is_paused() || (it.moved.is_some() && step.is_fresh(it.meta.changed))
+        })
 }
 
 fn check_assigned_to_claim(step: &Step<'_>, task: &Task) -> CheckResult {

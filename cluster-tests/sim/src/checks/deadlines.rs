@@ -37,7 +37,9 @@ impl Deadlines {
         for event in step.events {
             match event {
                 Event::Node(_) => self.disturbed = step.now,
-                Event::Claim(Changed { old: Some(old), .. }) if old.moved.is_some() => {
+                Event::Claim(Changed { old: Some(old), .. })
+                    if old.moved.is_some() || old.backups.is_some() =>
+                {
                     self.disturbed = step.now
                 }
                 Event::Service(Changed { id, new: None, .. }) => {

@@ -201,7 +201,10 @@ impl World {
                     old: Some(old),
                     new: Some(new),
                     ..
-                }) => self.check_move(old, new),
+                }) => {
+                    self.check_move(old, new);
+                    self.check_backup(old, new);
+                }
                 Event::Node(Changed { id, new: None, .. }) => self.node_was_removed(id),
                 Event::Node(Changed {
                     id,

@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod attach;
 pub(crate) mod audit;
 pub(crate) mod backup;
+mod backup_labels;
 pub(crate) mod claims;
 pub(crate) mod commit;
 pub(crate) mod container_files;

@@ -160,6 +160,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
         warnings.extend(super::claims::warnings(&api, &service.id, &new).await);
     }
+    warnings.extend(super::backup_labels::warning(&api, &service.id, &new).await);
     Ok(json(&json_service::ServiceUpdateResponse {
         warnings: (!warnings.is_empty()).then_some(warnings),
         image_note: note,

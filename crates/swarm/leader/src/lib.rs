@@ -18,6 +18,7 @@ pub mod addresses;
 mod agenda;
 mod assign;
 mod backlog;
+pub mod backups;
 pub mod certificates;
 pub mod copies;
 mod disks;
@@ -323,6 +324,7 @@ impl Leader {
             self.loop_state.backlog.due(),
             self.rebalance.due(),
             self.loop_state.moves_due,
+            self.loop_state.backups.due,
         ];
         let loops = loops.into_iter().flatten().min();
         let loops = recovery::wait_until(step.view).or(loops);

@@ -2,6 +2,7 @@
 
 use super::agenda::Agenda;
 use super::backlog::Backlog;
+use super::backups::Backups;
 use super::{Leader, Limits, Step};
 use model::{Change, DesiredState, IdSource, Proposal, ServiceId, TaskState, Timestamp};
 use scheduler::Scheduler;
@@ -26,6 +27,7 @@ pub(crate) struct LoopState {
     pub(crate) allocator: allocator::Memory,
     /// When the first time limit of a move ends.
     pub(crate) moves_due: Option<Timestamp>,
+    pub(crate) backups: Backups,
     pub(crate) backlog: Backlog,
 }
 
@@ -123,6 +125,7 @@ impl Leader {
         let is_mass = events.len() >= MANY_EVENTS && step.view.tasks().len() >= MANY_TASKS;
         let later = step.now + PROGRESS_DELAY;
         for event in events {
+            self.loop_state.backups.note(step.view, event);
             match is_mass.then(|| plain_progress(step.view, event)).flatten() {
                 Some(service) if self.due.get(service).is_some_and(|at| *at <= later) => {}
                 Some(service) => self.due.insert(service.clone(), later),
@@ -155,7 +158,8 @@ impl Leader {
             return;
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);
-        self.dirty.moves |= self.loop_state.moves_due.is_some_and(|at| at <= step.now);
+        self.dirty.moves |= self.loop_state.moves_due.is_some_and(|at| at <= step.now)
+            || self.loop_state.backups.is_due(step.view, step.now);
         let backlog = self.loop_state.backlog.due();
         if self.dirty.is_empty() && backlog.is_none_or(|at| at > step.now) {
             self.rebalance(step);
@@ -186,6 +190,10 @@ impl Leader {
         self.loop_state.moves_due = moves.wake;
         for change in moves.changes {
             self.propose_decision(step, vec![change]);
+        }
+        let backups = &mut self.loop_state.backups;
+        for changes in backups.decide(step.view, step.now, step.ids, dirty.everything) {
+            self.propose_decision(step, changes);
         }
         if (dirty.everything || dirty.cluster || !dirty.nodes.is_empty())
             && let Some(changes) = crate::rotation::advance(step.view)

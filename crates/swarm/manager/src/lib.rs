@@ -41,6 +41,7 @@ mod roles;
 mod server;
 mod standalone_containers;
 pub mod tunnel;
+mod volume_backups;
 mod volume_moves;
 
 pub use connector::{Connector, connect_with, is_local};
@@ -51,4 +52,4 @@ pub use manager::{End, Manager, ManagerConfig};
 pub use membership::change_address_at;
 pub use server::{ListenError, listen};
 pub use standalone_containers::StandaloneContainerClient;
-pub use volume_moves::MoveOrders;
+pub use volume_moves::{BackupOrders, MoveOrders};

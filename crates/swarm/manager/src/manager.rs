@@ -21,6 +21,7 @@ use crate::roles;
 use crate::server::NodeServer;
 use crate::standalone_containers::StandaloneContainerService;
 use crate::tunnel::{self, TunnelBroker};
+use crate::volume_backups::BackupBoard;
 use crate::volume_moves::{OrderBoard, VolumeMovesService};
 use consensus::{Halt, Leadership, Member, Raft};
 use futures_util::future::BoxFuture;
@@ -73,6 +74,7 @@ struct Running {
     roles: JoinHandle<()>,
     images: JoinHandle<()>,
     moves: JoinHandle<()>,
+    backups: JoinHandle<()>,
     certificates: JoinHandle<()>,
 }
 
@@ -175,11 +177,13 @@ impl Manager {
                 inner: Arc::new(inner),
             };
             let board = OrderBoard::default();
-            let routes = manager.routes(&authorizer, board.clone());
+            let backups = Arc::new(BackupBoard::default());
+            let routes = manager.routes(&authorizer, board.clone(), Arc::clone(&backups));
             let server = NodeServer::start(listener, credentials, authorizer, routes);
             let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
             let images = isolation::plain::spawn(Arc::clone(&here.images).run());
             let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
+            let backups = isolation::plain::spawn(backups.run(here.clone(), node.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
@@ -188,13 +192,19 @@ impl Manager {
                 roles,
                 images,
                 moves,
+                backups,
                 certificates,
             });
             Ok(manager)
         })
     }
 
-    fn routes(&self, authorizer: &Authorizer, board: OrderBoard) -> Routes {
+    fn routes(
+        &self,
+        authorizer: &Authorizer,
+        board: OrderBoard,
+        backups: Arc<BackupBoard>,
+    ) -> Routes {
         let inner = &*self.inner;
         let LocalControl {
             machine,
@@ -253,6 +263,7 @@ impl Manager {
             authorizer: authorizer.clone(),
             here: inner.here.clone(),
             board,
+            backups,
         };
         let logs = LogsService {
             authorizer,
@@ -477,6 +488,7 @@ impl Manager {
             driver,
             roles,
             moves,
+            backups,
             images,
             certificates,
         }) = running
@@ -486,6 +498,7 @@ impl Manager {
         roles.abort();
         images.abort();
         moves.abort();
+        backups.abort();
         certificates.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();

@@ -1,6 +1,7 @@
 //! Claims for tasks that are already placed. The scheduler creates the claims of a first placement.
 
 use crate::plan::{PlacementState, ServicePlan};
+use model::volume_backup::Phase;
 use model::{Change, Claim, ClaimState, Feature, Service, Task, TaskState, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     plan.decision.changes.extend(changes);
 }
 
-/// Until when a move has kept one of the service's tasks from running, if one has.
+/// Until when a move or a backup has kept one of the service's tasks from running, if one has.
 pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
     let tasks = plan
         .slots
@@ -52,12 +53,17 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
         .flat_map(|task| task.local_volumes());
     let ends = volumes.filter_map(|volume| {
         let claim = plan.view.claim(&volume.name)?;
-        let it = claim.moved.as_ref().filter(|it| it.stopped_at.is_some())?;
-        Some(if claim.is_paused() {
-            plan.now
-        } else {
-            it.since
-        })
+        if claim.is_paused() {
+            return Some(plan.now);
+        }
+        let moved = claim.moved.as_ref().filter(|it| it.stopped_at.is_some());
+        // A run does not record when its tasks could start again, but its last step was no earlier.
+        let backups = claim.backups.as_ref().filter(|it| it.policy.snapshot.stop);
+        let of_backup = backups.and_then(|it| {
+            let run = it.run.as_ref().filter(|run| run.phase >= Phase::Saving);
+            (run.map(|run| run.since)).or(it.failure.as_ref().map(|it| it.at))
+        });
+        moved.map(|it| it.since).max(of_backup)
     });
     ends.max()
 }

@@ -86,7 +86,7 @@ pub(crate) enum PlacementState {
     None,
     /// On a node that keeps it.
     Held,
-    /// On a node that is being drained, or with a volume that is paused for a move: it must leave immediately.
+    /// On a node that is being drained, or with a volume that is paused for a move or a backup: it must leave at once.
     Draining,
     /// On a node that is being drained gradually: it leaves when its turn comes.
     Leaving,

@@ -28,7 +28,9 @@ mod search;
 mod standing;
 mod tree;
 
-pub use moves::{Mounter, choose_target, incoming_volumes, misfit, mounters, tied_volumes};
+pub use moves::{
+    Mounter, all_mounters, choose_target, incoming_volumes, misfit, mounters, tied_volumes,
+};
 pub use place::next_chance;
 pub use rebalance::rebalance;
 

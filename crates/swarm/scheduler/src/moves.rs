@@ -19,6 +19,8 @@ pub struct Mounter<'a> {
     pub spec: &'a ServiceSpec,
     /// The names of its local volumes.
     pub volumes: BTreeSet<String>,
+    /// Those of them that it may write to.
+    pub written: BTreeSet<String>,
     /// Whether it has a task on some node, whose reservations move with it.
     is_placed: bool,
     demand: Demand<'a>,
@@ -32,7 +34,8 @@ pub fn mounters<'a>(view: &'a Store, volumes: &BTreeSet<String>) -> Vec<Mounter<
     found
 }
 
-fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
+/// The slots that mount any local volume.
+pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
     let mut found = Vec::new();
     for service in view.services() {
         let specs = service.specs_in_use();
@@ -67,10 +70,13 @@ fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
             let specs = service.specs_in_use();
             let volumes = specs.flat_map(|spec| spec.volumes_of_slot(&service.id, slot));
             let volumes = volumes.chain(tasks().flat_map(|task| task.local_volumes()));
+            let volumes = Vec::from_iter(volumes);
+            let written = volumes.iter().filter(|volume| volume.writable);
             found.push(Mounter {
                 service,
                 spec,
-                volumes: volumes.map(|volume| volume.name).collect(),
+                written: written.map(|volume| volume.name.clone()).collect(),
+                volumes: volumes.into_iter().map(|volume| volume.name).collect(),
                 is_placed,
                 demand: Demand::of(spec),
             });

@@ -193,11 +193,7 @@ impl Directory {
             return true;
         }
         // Until this report has arrived, the directory may know no holder at all.
-        if !self
-            .nodes
-            .get(node)
-            .is_some_and(|it| it.has.contains_key(id))
-        {
+        if !self.has(node, id) {
             return false;
         }
         let failed = self.reporters(view);

@@ -98,6 +98,11 @@ impl Directory {
         self.nodes.iter().map(port).collect()
     }
 
+    /// Whether a node has reported the image with this ID.
+    pub fn has(&self, node: &NodeId, id: &str) -> bool {
+        (self.nodes.get(node)).is_some_and(|it| it.has.contains_key(id))
+    }
+
     /// The nodes that have reported and are not down.
     fn reporters<'a>(&'a self, view: &'a Store) -> impl Iterator<Item = (&'a Node, &'a Reporter)> {
         self.nodes.iter().filter_map(|(id, reporter)| {

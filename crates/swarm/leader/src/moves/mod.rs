@@ -5,6 +5,7 @@
 
 mod orders;
 
+pub(crate) use orders::reason;
 pub use orders::{orders, report};
 
 use model::container::MountKind;
@@ -27,6 +28,9 @@ pub const PAUSE_LIMIT: Duration = Duration::from_secs(60);
 const COPY_LIMIT: Duration = Duration::from_secs(30 * 60);
 /// How long a move waits for its tasks to run on the target, in order to report the pause.
 const START_LIMIT: Duration = Duration::from_secs(60);
+
+/// When the tasks that a move has stopped restart on the source.
+pub(crate) const IF_FAILED: &str = "if the move failed";
 
 /// The steps to propose, each on its own, and when to decide again without an event.
 #[derive(Default)]
@@ -79,7 +83,10 @@ pub(crate) fn decide(view: &Store, now: Timestamp) -> Decided {
         let nodes = [&group.claims[0].node, &group.it.target];
         let is_free =
             |node: &&NodeId| busy.iter().filter(|it| *it == node).count() < MOVES_PER_NODE;
-        let has_turn = group.it.phase != Phase::Waiting || nodes.iter().all(is_free);
+        // A node must not lose a claim while it writes to the volume's repository.
+        let is_backed_up = group.claims.iter().any(|it| it.backup_run().is_some());
+        let has_turn =
+            group.it.phase != Phase::Waiting || (nodes.iter().all(is_free) && !is_backed_up);
         if has_turn && group.it.is_under_way() {
             busy.extend(nodes);
         }
@@ -154,11 +161,12 @@ fn unclaimed_use(view: &Store, volumes: &BTreeSet<String>, source: &Node) -> Opt
     })
 }
 
-/// Why the tasks that mount `volumes` must not or cannot be stopped, if so.
+/// Why the tasks that mount `volumes` must not or cannot be stopped, if so. `when` says when they would restart.
 pub(crate) fn must_keep_running(
     view: &Store,
     volumes: &BTreeSet<String>,
     source: &Node,
+    when: &str,
 ) -> Option<String> {
     if let Some(why) = unclaimed_use(view, volumes, source) {
         return Some(why);
@@ -181,7 +189,7 @@ pub(crate) fn must_keep_running(
         let why =
             unavailability(source).filter(|_| source.spec.availability == Availability::Pause)?;
         Some(format!(
-            "service {service} could not restart if the move failed, because {why}"
+            "service {service} could not restart {when}, because {why}"
         ))
     })
 }
@@ -288,7 +296,7 @@ impl Group<'_> {
             format!("a service now mounts volume {name} too, which must move with it: start the move again")
         });
         added
-            .or_else(|| must_keep_running(self.view, &volumes, source))
+            .or_else(|| must_keep_running(self.view, &volumes, source, IF_FAILED))
             .or_else(|| scheduler::misfit(self.view, &volumes, target))
     }
 

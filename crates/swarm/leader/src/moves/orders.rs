@@ -42,7 +42,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
         }
         // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
         // has stopped the tasks can tell whether that copy has become the volume.
-        if !claim.is_paused() && claim.meta.changed >= epoch {
+        if !claim.is_paused_for_move() && claim.meta.changed >= epoch {
             let (volume, mark) = (volume(), claim.task.to_string());
             let follows = claim.follows.clone();
             add(
@@ -65,6 +65,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
                 moved: None,
                 retired: Vec::new(),
                 discarded: Vec::new(),
+                backups: None,
                 ..Claim::clone(claim)
             }),
             target: it.target.clone(),
@@ -110,6 +111,12 @@ fn images(mounters: &[Mounter<'_>], volume: &str) -> Vec<Image> {
     images
 }
 
+/// A node's text, as it is kept in the state.
+pub(crate) fn reason(text: &str) -> String {
+    let printable = text.chars().map(|c| if c.is_control() { ' ' } else { c });
+    printable.take(MAX_REASON).collect()
+}
+
 /// The change for a report of `node`, or `None` if it is stale or not that node's to make.
 pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
     let Report { id, volume, news } = report;
@@ -131,9 +138,7 @@ pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
         News::Failed(why) => {
             let it = moving.filter(|it| [&it.target, &claim.node].contains(&node))?;
             let host = if it.target == *node { &it.to } else { &it.from };
-            let printable = why.chars().map(|c| if c.is_control() { ' ' } else { c });
-            let why: String = printable.take(MAX_REASON).collect();
-            let (phase, error) = (Phase::Failed, Move::error_on(host, &why));
+            let (phase, error) = (Phase::Failed, Move::error_on(host, &reason(&why)));
             MoveChange::Enter { id, phase, error }
         }
         News::Gone => {

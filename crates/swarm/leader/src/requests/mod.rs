@@ -13,6 +13,7 @@ mod services;
 mod tasks;
 mod tokens;
 mod users;
+mod volume_backups;
 
 use super::io::{Output, ProposalToken, RequestToken};
 use super::{Leader, Step};
@@ -283,6 +284,7 @@ fn names_no_version(write: &Write) -> bool {
             | Write::ClaimVolume { .. }
             | Write::MoveVolume { .. }
             | Write::CancelMove(_)
+            | Write::VolumeBackups(_)
             | Write::Rebalance(_)
     )
 }
@@ -357,5 +359,6 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         } => moves::begin(context, &volume, target.as_ref(), &avoid),
         Write::CancelMove(volume) => moves::cancel(context, &volume),
         Write::Routing(write) => routing::write(context, *write),
+        Write::VolumeBackups(change) => volume_backups::write(context, change),
     }
 }

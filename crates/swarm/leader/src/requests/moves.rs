@@ -1,7 +1,7 @@
 //! Requests to move a volume, and to cancel a move.
 
 use super::{Planned, Rejected, RequestContext, not_found, precondition};
-use crate::moves::{absence, must_keep_running, unavailability};
+use crate::moves::{IF_FAILED, absence, must_keep_running, unavailability};
 use model::control::{ControlError, Written};
 use model::copies::import_command;
 use model::moves::{Move, MoveChange, Phase};
@@ -9,10 +9,15 @@ use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState, TaskStat
 use std::collections::BTreeSet;
 use store::Store;
 
-fn known_claim<'a>(view: &'a Store, volume: &str) -> Result<&'a Claim, Rejected> {
+/// The claim of a volume that is to be moved or backed up, which `verb` says.
+pub(super) fn known_claim<'a>(
+    view: &'a Store,
+    volume: &str,
+    verb: &str,
+) -> Result<&'a Claim, Rejected> {
     let hint = match view.claims_are_on() {
-        true => "'starling volume ls --cluster' lists the volumes that can be moved",
-        false => "run 'starling swarm update --volume-claims' first",
+        true => format!("'starling volume ls --cluster' lists the volumes that can be {verb}"),
+        false => "run 'starling swarm update --volume-claims' first".to_owned(),
     };
     let missing = || {
         Rejected(ControlError::NotFound(format!(
@@ -33,7 +38,7 @@ pub(super) fn begin(
     avoid: &[NodeId],
 ) -> Planned {
     let view = context.view;
-    let claim = known_claim(view, volume)?;
+    let claim = known_claim(view, volume, "moved")?;
     if let Some(it) = claim.moving()
         && target.map_or(!avoid.contains(&it.target), |target| *target == it.target)
     {
@@ -60,7 +65,7 @@ pub(super) fn begin(
             format!("no task has used volume {name} yet: wait for its task, or run 'starling volume release {name}'")
         }))?;
     }
-    refuse_if(absence(source).or_else(|| must_keep_running(view, &volumes, source)))?;
+    refuse_if(absence(source).or_else(|| must_keep_running(view, &volumes, source, IF_FAILED)))?;
     let target = match target {
         Some(id) if *id == source.id => {
             return precondition(format!(
@@ -121,7 +126,7 @@ fn unsuited(node: &Node) -> Option<String> {
 }
 
 pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
-    let claim = known_claim(context.view, volume)?;
+    let claim = known_claim(context.view, volume, "moved")?;
     let Some(it) = claim.moving() else {
         return precondition(format!(
             "volume {volume} is not being moved: it is on {}",

@@ -2,7 +2,7 @@
 
 use super::{
     Planned, Rejected, RequestContext, in_sequence, invalid, networks, not_found, precondition,
-    routes,
+    routes, volume_backups,
 };
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
@@ -18,6 +18,7 @@ const MAX_INJECTED_BYTES: usize = 64 << 20;
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
+    volume_backups::check_labels(context.view, &spec, &[])?;
     is_within_limits(context.view, &spec, &[])?;
     schedule_is_valid(&spec)?;
     secrets_and_configs_exist(context.view, &spec.task.container)?;
@@ -50,6 +51,7 @@ pub(super) fn update(
         return not_found("service", id.as_str());
     };
     validate::service(&spec)?;
+    volume_backups::check_labels(context.view, &spec, &[&service.spec])?;
     is_within_limits(context.view, &spec, &service.last_specs())?;
     schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;

@@ -27,7 +27,7 @@ fn on(node: &str, name: &str, change: impl FnOnce(&mut TaskSpec)) -> ServiceSpec
     })
 }
 
-fn pin(id: &str) -> impl FnOnce(&mut TaskSpec) {
+pub(super) fn pin(id: &str) -> impl FnOnce(&mut TaskSpec) {
     let id = id.to_owned();
     move |task| {
         task.image_pin = Some(ImagePin {

@@ -3,6 +3,7 @@
 mod addresses;
 mod assign;
 mod audit;
+mod backups;
 mod canary;
 mod claims;
 mod copies;

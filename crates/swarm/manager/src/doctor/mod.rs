@@ -6,6 +6,7 @@ mod questions;
 mod routes;
 #[cfg(test)]
 mod tests;
+mod volume_backups;
 
 use crate::clock::wall;
 use crate::dispatcher::Sessions;
@@ -112,6 +113,7 @@ impl Doctor {
         let answers = collect(&plan, asked, answers, deadline).await;
         self.lock().open = None;
         let mut diagnosis = diagnose(&plan, &answers);
+        volume_backups::diagnose(&self.machine.view(), wall(), &mut diagnosis);
         routes::diagnose(&self.machine.view(), wall(), &mut diagnosis);
         diagnosis
     }

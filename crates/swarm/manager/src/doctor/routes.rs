@@ -52,7 +52,12 @@ pub(super) fn diagnose(view: &Store, now: Timestamp, diagnosis: &mut Diagnosis) 
     diagnosis.findings.sort_by_key(|finding| !finding.severe);
 }
 
-fn finding(severe: bool, check: &str, problem: impl Into<String>, remedy: &str) -> Finding {
+pub(super) fn finding(
+    severe: bool,
+    check: &str,
+    problem: impl Into<String>,
+    remedy: &str,
+) -> Finding {
     Finding {
         severe,
         check: check.into(),
@@ -64,7 +69,7 @@ fn finding(severe: bool, check: &str, problem: impl Into<String>, remedy: &str) 
 }
 
 /// The most severe findings, and one that counts the others as `what`, which `command` lists.
-fn limited(mut all: Vec<Finding>, what: &str, command: &str) -> Vec<Finding> {
+pub(super) fn limited(mut all: Vec<Finding>, what: &str, command: &str) -> Vec<Finding> {
     all.sort_by_key(|finding| !finding.severe);
     if let Some(next) = all.get(MAX_OF_A_KIND) {
         let problem = format!("{what}: {} more", all.len() - MAX_OF_A_KIND);

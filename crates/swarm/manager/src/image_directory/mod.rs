@@ -64,6 +64,11 @@ impl ImageDirectory {
         ask(&mut self.lock().directory, &self.machine.view(), &orders)
     }
 
+    /// Changes after each change of the directory.
+    pub(crate) fn changes(&self) -> watch::Receiver<Arc<Orders>> {
+        self.orders.subscribe()
+    }
+
     fn open(&self, node: &NodeId) -> u64 {
         let mut state = self.lock();
         state.last_call += 1;

@@ -1,11 +1,13 @@
-//! The calls of a node to the leader about moves and copies of volumes.
+//! The calls of a node to the leader about moves, copies and backups of volumes.
 
 use crate::Connector;
 use model::copies::Copies;
 use model::moves::{Orders, Report};
+use model::volume_backup;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use wire::pb::objects::VolumeCopies;
+use wire::pb::volume_backups as backups_pb;
 use wire::pb::volume_moves as pb;
 use wire::pb::volume_moves::volume_moves_client::VolumeMovesClient;
 
@@ -19,6 +21,21 @@ impl MoveOrders {
     /// Fails if the connection breaks, or if this version does not understand an order.
     pub async fn next(&mut self) -> Result<Option<Orders>, Status> {
         let orders = self.0.message().await?.map(Orders::try_from).transpose();
+        orders.map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+/// The orders of one leader for this node's backups.
+pub struct BackupOrders(Streaming<backups_pb::Orders>);
+
+impl BackupOrders {
+    /// As [`MoveOrders::next`].
+    ///
+    /// # Errors
+    /// Fails if the connection breaks, or if this version does not understand an order.
+    pub async fn next(&mut self) -> Result<Option<volume_backup::Orders>, Status> {
+        let orders = self.0.message().await?;
+        let orders = orders.map(volume_backup::Orders::try_from).transpose();
         orders.map_err(|error| Status::internal(error.to_string()))
     }
 }
@@ -47,6 +64,31 @@ impl Connector {
     pub async fn report_move(&self, leader: &str, report: &Report) -> Result<(), Status> {
         let mut moves = self.moves(leader).await?;
         moves.tell(pb::Report::from(report)).await.map(drop)
+    }
+
+    /// Returns the leader's orders for backups of volumes.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    pub async fn follow_backups(&self, leader: &str) -> Result<BackupOrders, Status> {
+        let mut moves = self.moves(leader).await?;
+        let orders = moves.follow_backups(backups_pb::Hello {}).await?;
+        Ok(BackupOrders(orders.into_inner()))
+    }
+
+    /// Returns once the report is committed, or mere progress is checked. A report of pruning is always committed.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the run is no longer this node's. After `Unavailable`, the report may have been
+    /// committed, and may be sent again.
+    pub async fn report_backup(
+        &self,
+        leader: &str,
+        report: &volume_backup::Report,
+    ) -> Result<(), Status> {
+        let mut moves = self.moves(leader).await?;
+        let report = backups_pb::Report::from(report);
+        moves.report_backup(report).await.map(drop)
     }
 
     /// Returns once the leader has recorded this node's copies of volumes.

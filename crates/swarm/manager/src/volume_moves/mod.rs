@@ -1,9 +1,9 @@
 //! Sends the orders for moves of volumes to the nodes, and commits their reports of moves and copies. [`leader::moves`]
-//! and [`leader::copies`] make the decisions.
+//! and [`leader::copies`] make the decisions. The same service has the calls of [`crate::volume_backups`].
 
 mod client;
 
-pub use client::MoveOrders;
+pub use client::{BackupOrders, MoveOrders};
 
 use crate::auth::Authorizer;
 use crate::control::LocalControl;
@@ -11,11 +11,12 @@ use crate::control::forward::not_leading;
 use crate::driver::ProposalError;
 use crate::machine::Machine;
 use crate::mailboxes::{self, Mailboxes};
+use crate::volume_backups::BackupBoard;
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest};
 use model::copies::Copies;
 use model::moves::{Orders, Report};
-use model::{Actor, Change, Feature, NodeId};
+use model::{Actor, Change, Feature, NodeId, volume_backup};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,6 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use wire::pb::objects::VolumeCopies;
+use wire::pb::volume_backups as backups_pb;
 use wire::pb::volume_moves as pb;
 
 /// The least pause after each computation of the orders, which reads all claims. Changes during it are merged.
@@ -77,6 +79,7 @@ pub(crate) struct VolumeMovesService {
     pub(crate) authorizer: Authorizer,
     pub(crate) here: LocalControl,
     pub(crate) board: OrderBoard,
+    pub(crate) backups: Arc<BackupBoard>,
 }
 
 impl VolumeMovesService {
@@ -107,13 +110,23 @@ impl VolumeMovesService {
         outbound: mpsc::Sender<Result<pb::Orders, Status>>,
     ) {
         // The port causes the first orders.
-        let mut own = self.board.orders.open(&node);
+        let own = self.board.orders.open(&node);
         self.board.ports.send_modify(|ports| {
             ports.insert(node.clone(), port);
         });
+        self.forward(own, |it| it.into(), outbound).await;
+    }
+
+    /// Sends each new content of a mailbox, until the node hangs up or this manager no longer leads.
+    async fn forward<T, M: Default>(
+        self,
+        mut own: watch::Receiver<Option<T>>,
+        encode: fn(&T) -> M,
+        outbound: mpsc::Sender<Result<M, Status>>,
+    ) {
         let write = async {
             while own.changed().await.is_ok() {
-                let orders = own.borrow_and_update().as_ref().map(pb::Orders::from);
+                let orders = own.borrow_and_update().as_ref().map(encode);
                 if outbound.send(Ok(orders.unwrap_or_default())).await.is_err() {
                     return;
                 }
@@ -150,6 +163,30 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
         let report = report.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let change = leader::moves::report(&self.here.machine.view(), &node, report);
         self.commit(change).await
+    }
+
+    type FollowBackupsStream = ReceiverStream<Result<backups_pb::Orders, Status>>;
+
+    async fn follow_backups(
+        &self,
+        request: Request<backups_pb::Hello>,
+    ) -> Result<Response<Self::FollowBackupsStream>, Status> {
+        let own = self.backups.open(&self.caller(&request)?);
+        let (outbound, receiver) = mpsc::channel(1);
+        let service = self.clone();
+        isolation::plain::spawn(service.forward(own, |it| (&it.orders).into(), outbound));
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn report_backup(
+        &self,
+        request: Request<backups_pb::Report>,
+    ) -> Result<Response<pb::Told>, Status> {
+        let node = self.caller(&request)?;
+        let report = volume_backup::Report::try_from(request.into_inner());
+        let report = report.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.backups.report(&self.here, &node, report).await?;
+        Ok(Response::new(pb::Told {}))
     }
 
     async fn tell_copies(

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod routes;
+mod volumes;
 
 use super::{Phase, Swarm};
 use manager::Manager;

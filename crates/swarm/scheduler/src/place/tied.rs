@@ -228,6 +228,9 @@ impl<'a> Placer<'a> {
             let why = format!("it needs {} too; release one of them", place(other));
             return Err(waits(&why));
         }
+        if claims.iter().any(|it| it.is_paused_for_backup()) {
+            return Err(waits("a snapshot is being taken for a backup"));
+        }
         if let Some(it) = claims
             .iter()
             .find(|it| it.is_paused())

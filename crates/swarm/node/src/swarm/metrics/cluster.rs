@@ -27,6 +27,7 @@ pub(super) fn write(page: &mut Page, manager: &Manager) {
     page.gauge("swarm_manager_configs_total", "Configs", count(configs));
     if let Some(cluster) = manager.local(|view| view.cluster().cloned()) {
         write_upkeep(page, &cluster);
+        super::volumes::write(page, manager);
         super::routes::write(page, manager, &cluster);
     }
 }

@@ -1,0 +1,149 @@
+//! The policy of each claim, from the labels of the services that write to its volume.
+
+use super::Decided;
+use model::volume_backup::{
+    BACKUP_LABEL, BEFORE_LABEL, Policy, Retention, SNAPSHOT_LABEL, SnapshotOptions,
+    VolumeBackupChange,
+};
+use model::{Claim, Labels, NodeId, ServiceSpec};
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// Whether any of the labels is about backups or snapshots.
+pub fn has_labels(labels: &Labels) -> bool {
+    [BACKUP_LABEL, SNAPSHOT_LABEL, BEFORE_LABEL]
+        .iter()
+        .any(|key| labels.contains_key(*key))
+}
+
+/// Who writes to the claimed volumes. Readers neither set a policy nor tie volumes together, or a job that reads the
+/// volumes of several databases would have them all stopped at once.
+pub(super) struct Writers<'a> {
+    /// For each slot that writes to claimed volumes: its service's spec, and their claims.
+    slots: Vec<(&'a ServiceSpec, Vec<&'a Claim>)>,
+    /// The positions in `slots`, by volume.
+    of_volume: BTreeMap<&'a str, Vec<usize>>,
+}
+
+impl<'a> Writers<'a> {
+    pub(super) fn of(view: &'a Store) -> Writers<'a> {
+        let (mut slots, mut of_volume) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for mounter in scheduler::all_mounters(view) {
+            let claims = mounter.written.iter().filter_map(|name| view.claim(name));
+            let claims: Vec<&Claim> = claims.map(AsRef::as_ref).collect();
+            for claim in &claims {
+                let positions = of_volume.entry(claim.volume.as_str()).or_default();
+                positions.push(slots.len());
+            }
+            slots.push((mounter.service.spec.as_ref(), claims));
+        }
+        Writers { slots, of_volume }
+    }
+
+    fn slots_of(&self, claim: &Claim) -> impl Iterator<Item = &(&'a ServiceSpec, Vec<&'a Claim>)> {
+        let positions = self.of_volume.get(claim.volume.as_str());
+        positions.into_iter().flatten().map(|at| &self.slots[*at])
+    }
+
+    /// The claim, and those on its node that share a writer with it, directly or through others. Sorted by name.
+    pub(super) fn tied(&self, claim: &'a Claim) -> Vec<&'a Claim> {
+        let node: &NodeId = &claim.node;
+        let mut tied = BTreeMap::from([(&claim.volume, claim)]);
+        let mut left = vec![claim];
+        while let Some(next) = left.pop() {
+            for other in self.slots_of(next).flat_map(|(_, claims)| claims) {
+                if other.node == *node && tied.insert(&other.volume, other).is_none() {
+                    left.push(other);
+                }
+            }
+        }
+        tied.into_values().collect()
+    }
+
+    /// The policies of the services that write to one of `claims` and have the label `key`, by name. Labels that an
+    /// older version has accepted may be invalid; the doctor reports those.
+    fn policies(&self, claims: &[&Claim], key: &str) -> Vec<Policy> {
+        let specs = claims.iter().flat_map(|claim| self.slots_of(claim));
+        let specs = specs.filter(|(spec, _)| spec.labels.contains_key(key));
+        let labels = BTreeMap::from_iter(specs.map(|(spec, _)| (&spec.name, &spec.labels)));
+        let policies = labels.into_values().map(Policy::of_labels);
+        policies.filter_map(|it| it.ok().flatten()).collect()
+    }
+
+    /// The options for a snapshot of tied volumes: stop if any service says so, the shortest pause, and the command of
+    /// the first service by name that has one.
+    fn snapshot(&self, tied: &[&Claim]) -> SnapshotOptions {
+        let mut options = SnapshotOptions::default();
+        let modes = self.policies(tied, SNAPSHOT_LABEL);
+        options.stop = modes.iter().any(|it| it.snapshot.stop);
+        if let Some(shortest) = modes.iter().map(|it| it.snapshot.max_pause).min() {
+            options.max_pause = shortest;
+        }
+        if let Some(first) = self.policies(tied, BEFORE_LABEL).into_iter().next() {
+            options.before = first.snapshot.before;
+        }
+        options
+    }
+
+    /// The shortest interval of any service, and every backup that any of them keeps.
+    fn policy(&self, claim: &Claim, snapshot: SnapshotOptions) -> Policy {
+        let all = self.policies(&[claim], BACKUP_LABEL);
+        let retention = all.iter().map(|it| it.retention).reduce(keep_both);
+        Policy {
+            every: all.iter().filter_map(|it| it.every).min(),
+            retention: retention.unwrap_or_default(),
+            snapshot,
+        }
+    }
+}
+
+fn keep_both(a: Retention, b: Retention) -> Retention {
+    if a.keeps_all() || b.keeps_all() {
+        return Retention::default();
+    }
+    Retention {
+        last: a.last.max(b.last),
+        hourly: a.hourly.max(b.hourly),
+        daily: a.daily.max(b.daily),
+        weekly: a.weekly.max(b.weekly),
+        monthly: a.monthly.max(b.monthly),
+        yearly: a.yearly.max(b.yearly),
+    }
+}
+
+/// Proposes the policies that differ from the recorded ones. Returns whether there are any labels or policies.
+///
+/// A run keeps the options that it began with, so a change waits for its end.
+pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
+    let none = Policy::default();
+    let has = |claim: &Claim, policy: &Policy| {
+        claim.backups.as_ref().map_or(&none, |it| &it.policy) == policy
+    };
+    if view.claims().all(|claim| has(claim, &none))
+        && !view.services().any(|it| has_labels(&it.spec.labels))
+    {
+        return false;
+    }
+    let writers = Writers::of(view);
+    let mut seen = BTreeSet::new();
+    for claim in view.claims() {
+        if seen.contains(&claim.volume) {
+            continue;
+        }
+        let tied = writers.tied(claim);
+        seen.extend(tied.iter().map(|it| &it.volume));
+        let snapshot = writers.snapshot(&tied);
+        let mut changes = Vec::new();
+        for claim in tied.iter().filter(|it| it.backup_run().is_none()) {
+            let policy = writers.policy(claim, snapshot.clone());
+            if !has(claim, &policy) {
+                let volume = claim.volume.clone();
+                changes.push(VolumeBackupChange::SetPolicy { volume, policy });
+            }
+        }
+        if !changes.is_empty() {
+            decided.proposals.push(changes);
+        }
+    }
+    true
+}
