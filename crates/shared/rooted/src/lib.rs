@@ -25,6 +25,13 @@ const STEP: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
 pub const MAX_LINKS: usize = 40;
 /// The retry limit for openat2, which fails with EAGAIN if a rename or mount on the host races with resolving `..`.
 const ATTEMPTS: usize = 128;
+/// ext4, XFS and Btrfs, on which a write through a mapping to a clean page sets the file's change time.
+const RELIABLE_TIMES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+
+/// Whether the change times below `root` show every change, once its pages have been written back.
+pub fn has_reliable_times(root: impl AsFd) -> Result<bool> {
+    Ok(RELIABLE_TIMES.contains(&(rustix::fs::fstatfs(root)?.f_type as u32)))
+}
 
 /// Removes a leading `/`, `.`, `..` and double slashes. The root is empty. Returns `None` if the path escapes the root.
 pub fn clean(name: &[u8]) -> Option<Vec<u8>> {

@@ -27,8 +27,6 @@ pub(super) const ROOT: &str = "/volume";
 /// How long before the snapshot a file must have changed for its change time to count. Writes to a mapped page set no
 /// time until that page has been written back, which the kernel does after 30 s.
 const SETTLED: Duration = Duration::from_secs(5 * 60);
-/// ext4, XFS and Btrfs, on which a write through a mapping to a clean page sets the file's change time.
-const RELIABLE_TIMES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// The seconds of the years 1 to 9998, which both restic and rustic_core can read.
 const TIMES: (i64, i64) = (-62_135_596_800, 253_370_764_799);
 /// The bytes that are read from a file at once.
@@ -99,9 +97,8 @@ impl Walk {
             links: BTreeMap::new(),
             scratch: vec![0; MAX_ATTRIBUTE],
         };
-        let live = live.and_then(|live| File::open(live).ok()).filter(|live| {
-            rustix::fs::fstatfs(live).is_ok_and(|it| RELIABLE_TIMES.contains(&(it.f_type as u32)))
-        });
+        let live = live.and_then(|live| File::open(live).ok());
+        let live = live.filter(|live| rooted::has_reliable_times(live) == Ok(true));
         let root = File::open(snapshot).and_then(|copy| {
             let (copy, path) = (Arc::new(copy), PathBuf::from(ROOT));
             let root = walk.entry(&copy, OsStr::new("."), None, path.clone())?;

@@ -46,7 +46,7 @@ pub(crate) fn can_clone(from: &File, to: &File) -> bool {
         rustix::fs::openat(directory, ".", flags, Mode::empty()).map(File::from)
     };
     let cloned = || reflink(&unnamed(from)?, &unnamed(to)?);
-    super::send::has_reliable_times(from).unwrap_or(false) && cloned().is_ok()
+    rooted::has_reliable_times(from).unwrap_or(false) && cloned().is_ok()
 }
 
 impl Cloner {

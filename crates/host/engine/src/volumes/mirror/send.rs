@@ -17,8 +17,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const LARGE: u64 = 256 << 10;
 /// Two changes within this time may leave the same change time. Some file systems store only seconds.
 const GRANULARITY: Duration = Duration::from_secs(2);
-/// ext4, XFS and Btrfs, on which a write through a mapping to a clean page sets the file's change time.
-const RELIABLE_TIMES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// The blocks between two signs of progress: 16 MiB.
 const BLOCKS_PER_SIGN: usize = 256;
 
@@ -58,10 +56,6 @@ pub(super) fn stamp(stat: &std::fs::Metadata) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(facts) | 1
 }
 
-pub(super) fn has_reliable_times(root: &File) -> io::Result<bool> {
-    Ok(RELIABLE_TIMES.contains(&(rustix::fs::fstatfs(root)?.f_type as u32)))
-}
-
 /// Whether a file last changed before the result of [`settle`].
 pub(super) fn is_settled(stat: &std::fs::Metadata, settled: Option<SystemTime>) -> bool {
     let settled = settled.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -72,7 +66,7 @@ pub(super) fn is_settled(stat: &std::fs::Metadata, settled: Option<SystemTime>) 
 /// Returns a time such that a file that last changed before it cannot change again without a new change time. Writes to
 /// a mapped page set no time while the page is dirty, so this writes all pages back.
 pub(crate) fn settle(root: &File) -> io::Result<Option<SystemTime>> {
-    if !has_reliable_times(root)? {
+    if !rooted::has_reliable_times(root)? {
         return Ok(None);
     }
     let before = SystemTime::now().checked_sub(GRANULARITY);

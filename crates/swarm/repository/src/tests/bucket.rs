@@ -1,0 +1,108 @@
+//! An S3 server in memory, which can refuse all changes from a chosen one on.
+
+use model::backup::S3Access;
+use model::volume_backup::Location;
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) files: BTreeMap<String, Vec<u8>>,
+    /// How many more writes and deletions succeed; all if absent.
+    pub(super) changes_left: Option<usize>,
+    pub(super) refuses_lists: bool,
+}
+
+pub(super) struct Bucket(Arc<Mutex<State>>, pub(super) Location);
+
+impl Bucket {
+    pub(super) fn start() -> Bucket {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let location = Location {
+            destination: "s3://bucket".into(),
+            s3: Some(S3Access {
+                endpoint: format!("http://{}", listener.local_addr().unwrap()),
+                region: "here".into(),
+                ca_pem: String::new(),
+                access_key: "a".into(),
+                secret_key: "b".into(),
+            }),
+        };
+        let state = Arc::<Mutex<State>>::default();
+        let shared = state.clone();
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let state = shared.clone();
+                std::thread::spawn(move || serve(stream?, &state));
+            }
+        });
+        Bucket(state, location)
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap()
+    }
+}
+
+fn serve(stream: TcpStream, state: &Mutex<State>) -> io::Result<()> {
+    let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        if reader.read_line(&mut head)? == 0 {
+            return Ok(());
+        }
+    }
+    let length = between(&head, "content-length: ", "\r").map_or(0, |it| it.parse().unwrap());
+    let mut body = vec![0; length];
+    reader.read_exact(&mut body)?;
+    let (status, body) = answer(&head, body, &mut state.lock().unwrap());
+    let head = format!(
+        "HTTP/1.0 {status} -\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
+    (&stream).write_all(&[head.as_bytes(), &body].concat())
+}
+
+fn between<'a>(text: &'a str, start: &str, ends: &str) -> Option<&'a str> {
+    text.split_once(start)?
+        .1
+        .split(|it| ends.contains(it))
+        .next()
+}
+
+fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
+    let key = between(head, "/bucket/", "?").unwrap();
+    if !head.starts_with("GET") {
+        match &mut state.changes_left {
+            Some(0) => return (403, Vec::new()),
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        match head.starts_with("PUT") {
+            true => state.files.insert(key.into(), body),
+            false => state.files.remove(key),
+        };
+        return (200, Vec::new());
+    }
+    if let Some(prefix) = between(head, "prefix=", "& ") {
+        let (prefix, mut list) = (prefix.replace("%2F", "/"), "<ListBucketResult>".to_owned());
+        for (key, file) in state.files.iter().filter(|it| it.0.starts_with(&prefix)) {
+            list += &format!(
+                "<Contents><Key>{key}</Key><Size>{}</Size></Contents>",
+                file.len()
+            );
+        }
+        let status = if state.refuses_lists { 403 } else { 200 };
+        return (status, (list + "</ListBucketResult>").into());
+    }
+    let range = between(head, "range: bytes=", "\r").and_then(|it| it.split_once('-'));
+    match (state.files.get(key), range) {
+        (None, _) => (404, "<Code>NoSuchKey</Code>".into()),
+        (Some(file), None) => (200, file.clone()),
+        (Some(file), Some((first, last))) => {
+            let end = file.len().min(last.parse::<usize>().unwrap() + 1);
+            (206, file[first.parse().unwrap()..end].into())
+        }
+    }
+}
