@@ -169,7 +169,9 @@ impl Backups {
         let work = Box::pin(async move {
             let turn = this.turns.take(vec![part.name.clone()]).await.remove(0);
             let (host, progress) = (engine::host::hostname(), part.on_progress(Arc::new(turn)));
-            part.announce(images::save(&this.engine, access, ids, &swarm, host, progress).await);
+            let may_prune = Box::pin(part.enter_with_consent(Phase::Pruning));
+            let saved = images::save(&this.engine, access, ids, &swarm, host, progress, may_prune);
+            part.announce(saved.await);
         });
         Job::start(id, parts, owner, work)
     }

@@ -5,6 +5,7 @@
 //! they keep swarms that share a target from deleting each other's images.
 
 use engine::Engine;
+use futures_util::future::BoxFuture;
 use model::Timestamp;
 use model::volume_backup::{Access, News};
 use repository::{Backup, Description, ErrorKind, OnProgress, Source};
@@ -31,7 +32,8 @@ fn newest<'a>(backups: &'a [Backup], lineage: &str) -> Option<&'a Backup> {
     backups.iter().rfind(|it| it.description.lineage == lineage)
 }
 
-/// Stores those of `images`, the pins of the swarm with the ID `swarm`, that the repository lacks.
+/// Stores those of `images`, the pins of the swarm with the ID `swarm`, that the repository lacks. A prune waits for
+/// `may_prune`.
 pub(super) async fn save(
     engine: &Engine,
     access: Access,
@@ -39,6 +41,7 @@ pub(super) async fn save(
     swarm: &str,
     host: String,
     progress: OnProgress,
+    may_prune: BoxFuture<'_, ()>,
 ) -> News {
     let mut backups = match list(&access).await {
         Ok(backups) => backups,
@@ -96,16 +99,11 @@ pub(super) async fn save(
         saved.insert(id.clone());
     }
     let old = expired(&backups, Timestamp(crate::host::unix_nanos()));
-    if errors.is_empty()
-        && !images.is_empty()
-        && !old.is_empty()
-        && let Err(error) = repository::forget(access.clone(), old, progress.clone()).await
-    {
-        let error = error.text;
-        tracing::warn!(
-            error,
-            "old backups of images stay until the pins change again"
-        );
+    if errors.is_empty() && !images.is_empty() && !old.is_empty() {
+        may_prune.await;
+        if let Err(error) = repository::forget(access.clone(), old, progress.clone()).await {
+            tracing::warn!(%error, "old backups of images stay until the pins change again");
+        }
     }
     News::Images {
         images: saved,
