@@ -78,9 +78,6 @@ impl VolumeBackups for Fake {
     async fn read(&self, _: Access, _: String) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
         unreachable!("there is no engine to read it")
     }
-    async fn restore_images(&self, _: Access, ids: Vec<String>) -> Result<Vec<String>, Error> {
-        Ok(ids)
-    }
     fn local_target(&self) -> Result<Option<Target>, Error> {
         Ok(self.state().backups.target.clone())
     }
