@@ -209,7 +209,7 @@ impl ProjectContext {
             let about = format!("services.{name}.labels");
             match commands::volume::backup::check_labels(&self.client, &labels).await {
                 Ok(true) => {}
-                Ok(false) => self.progress.warn(&format!(
+                Ok(false) => self.progress.warn(format!(
                     "{about}: no backups are made: they need starling 0.4.0 or later"
                 )),
                 Err(Error::Api { message, .. }) => {
