@@ -160,6 +160,7 @@ impl Subject {
             | Write::RestartTasks(_)
             | Write::Record { .. }
             | Write::Backup(_)
+            | Write::VolumeBackups(_)
             | Write::Routing(_)
             | Write::ClaimVolume { .. }
             | Write::ReleaseClaim(_)
