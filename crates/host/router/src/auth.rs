@@ -2,14 +2,13 @@
 
 use crate::page::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use model::route::BCRYPT_COSTS;
 use ring::hmac;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Semaphore;
 
-/// The allowed costs of a hash. At 14 one check takes about a second, and anybody can request one.
-const COSTS: std::ops::RangeInclusive<u32> = 4..=14;
 /// The checks of one client that may wait or run. One browser can begin a hundred at once.
 const MAX_WAITING: usize = 128;
 /// The clients that may wait. A new one waits for one check of each.
@@ -67,8 +66,8 @@ impl Users {
                     "line {number} is not USER:HASH with bcrypt: create it with `htpasswd -nB USER`"
                 ));
             };
-            if !COSTS.contains(&parts.get_cost()) {
-                let (least, most) = COSTS.into_inner();
+            if !BCRYPT_COSTS.contains(&parts.get_cost()) {
+                let (least, most) = BCRYPT_COSTS.into_inner();
                 return Err(format!(
                     "the hash in line {number} needs a cost from {least} to {most}: use `htpasswd -nB -C 10 USER`"
                 ));

@@ -7,6 +7,7 @@ pub use parse::{is_route_label, of_labels};
 use crate::{Feature, Features, Labels, SecretOrConfigId, ServiceSpec};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 /// The service label that sets a route, and the prefix of those that set more. Docker's client keeps labels, and drops
 /// unknown fields.
@@ -23,6 +24,8 @@ pub const ROUTER_UID: u32 = 65_521;
 pub const MAX_ROUTES_PER_SERVICE: usize = 256;
 /// The maximum routes of a swarm. Every router keeps all of them in memory, with their certificates.
 pub const MAX_ROUTES: usize = 10_000;
+/// The allowed costs of a password's hash. At 14 one check takes about a second, and anybody can request one.
+pub const BCRYPT_COSTS: RangeInclusive<u32> = 4..=14;
 /// The top-level domains that are reserved or commonly used in private, for which no public CA issues certificates.
 const PRIVATE_DOMAINS: [&str; 15] = [
     "alt",

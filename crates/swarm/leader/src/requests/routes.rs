@@ -4,14 +4,11 @@ use super::{
     FOREIGN_SERVICE, Rejected, RequestContext, ensure_managers_have, invalid, networks,
     precondition,
 };
-use model::route::{HTTP_PORT, HTTPS_PORT, Route, RouteSecret};
+use model::route::{BCRYPT_COSTS, HTTP_PORT, HTTPS_PORT, Route, RouteSecret};
 use model::{Feature, Service, ServiceSpec};
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The costs of bcrypt that routers accept. At 14 one check takes about a second, and anybody can request one.
-const BCRYPT_COSTS: RangeInclusive<u8> = 4..=14;
 /// The characters of a bcrypt hash after its cost: the salt and the digest.
 const BCRYPT_CHARS: usize = 53;
 
