@@ -16,6 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 /// Work for a thread. The queue is bounded by the limit on connections, because all other senders wait for a result.
 pub(crate) type Job = Box<dyn FnOnce(&Rc<Worker>) + Send>;
@@ -44,6 +45,8 @@ pub(crate) struct Worker {
     pub(crate) is_draining: Cell<bool>,
     /// Notified when `is_draining` is set.
     pub(crate) drain: Notify,
+    /// When it last logged a task's failure.
+    pub(crate) warned: Cell<Option<Instant>>,
     /// The loops that accept connections. Only the first thread has any.
     pub(crate) acceptors: RefCell<Vec<JoinHandle<()>>>,
 }
@@ -70,6 +73,7 @@ pub(crate) fn start(shared: Arc<Shared>) -> io::Result<mpsc::UnboundedSender<Job
                 requests: RefCell::default(),
                 is_draining: Cell::new(false),
                 drain: Notify::new(),
+                warned: Cell::new(None),
                 acceptors: RefCell::default(),
             });
             runtime.block_on(async {

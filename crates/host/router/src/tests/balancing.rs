@@ -1,6 +1,7 @@
 //! The choice of a task, and what happens when one fails.
 
 use super::support::*;
+use test_support::DEADLINE;
 
 const ROUTE: &[&str] = &["http://a.test"];
 
@@ -106,6 +107,21 @@ async fn a_task_that_leaves_finishes_its_requests_and_its_address_starts_without
     server.send(OK).await;
     assert_eq!(client.message().await.status(), 200);
     assert!(server.is_closed().await);
+}
+
+#[tokio::test]
+async fn a_task_that_leaves_while_the_router_connects_gets_no_request() {
+    let router = Router::with(|it| (it.hedge, it.connect) = (DEADLINE, DEADLINE));
+    let [leaving, working] = tasks();
+    working.echo();
+    router.serve(ROUTE, &[&leaving]);
+    let _queued = leaving.fall_silent().await;
+    let mut client = router.send(POST).await;
+    tokio::time::sleep(SHORT).await;
+    router.serve(ROUTE, &[&working]);
+    // The repeated SYN finds room.
+    leaving.echo();
+    assert_eq!(client.message().await.field("task"), working.id);
 }
 
 #[tokio::test]

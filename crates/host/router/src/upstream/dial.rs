@@ -7,6 +7,7 @@ use crate::worker::Worker;
 use model::routing::Egress;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{SockRef, TcpKeepalive};
+use std::fmt::Display;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -19,6 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The tasks to which one request tries to connect.
 const MAX_TASKS: usize = 5;
+/// The least time between one thread's warnings about tasks. Every request could cause one.
+const WARN_PAUSE: Duration = Duration::from_millis(100);
 /// How long a task may acknowledge or accept no bytes. It ends requests to a dead host that no leader reports.
 const USER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Gives a quiet connection something to acknowledge.
@@ -79,6 +82,16 @@ impl Search<'_> {
             .map(Lease::new)
     }
 
+    /// Logs why a task did not serve this request.
+    pub(super) fn note(&self, worker: &Worker, task: &Task, why: &dyn Display) {
+        let now = Instant::now();
+        if worker.warned.get().is_none_or(|at| now - at >= WARN_PAUSE) {
+            worker.warned.set(Some(now));
+            let (service, has_left) = (&self.served.service.name, task.is_retired());
+            tracing::warn!(%service, task = %task.id, has_left, "{why}");
+        }
+    }
+
     /// Connects to `first`, and to a further task whenever one fails or is slow. The first connection wins.
     pub(super) async fn connect(
         &mut self,
@@ -112,6 +125,13 @@ impl Search<'_> {
                 let (_, lease) = pending.remove(index);
                 match result {
                     Ok(stream) => {
+                        // Its node has seen no request on this connection, and would not wait for one before the stop.
+                        if lease.is_retired()
+                            && let Some(other) = self.next(Instant::now())
+                        {
+                            next = Some(other);
+                            continue;
+                        }
                         pending[..index]
                             .iter()
                             .for_each(|(_, slower)| slower.avoid(limits.avoid));
@@ -120,7 +140,7 @@ impl Search<'_> {
                         return Ok((lease, socket));
                     }
                     Err(error) => {
-                        tracing::debug!(task = %lease.id, %error, "cannot connect");
+                        self.note(worker, &lease, &format_args!("cannot connect: {error}"));
                         lease.avoid(limits.avoid);
                         self.failure = if is_silence(&error) {
                             Failure::Timeout

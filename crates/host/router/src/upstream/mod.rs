@@ -101,14 +101,23 @@ pub(crate) async fn forward(
                 exchange.answered_by(&task, search.sticky, response.headers_mut());
                 return Ok(response);
             }
-            Err(Failed::Finally(failure)) => return Err(failure),
+            Err(Failed::Finally(failure)) => {
+                if matches!(failure, Failure::BadGateway | Failure::Timeout) {
+                    search.note(&client.worker, &task, &"it gave no valid response");
+                }
+                return Err(failure);
+            }
             Err(Failed::Unsent) if !is_reused => {
                 task.avoid(limits.avoid);
                 search.tried.push(task);
             }
             Err(Failed::Unsent) => {}
             Err(Failed::Unanswered) if *is_repeatable && (is_reused || task.is_dead()) => {}
-            Err(Failed::Unanswered) => break,
+            Err(Failed::Unanswered) => {
+                let why = "it closed the connection without a response";
+                search.note(&client.worker, &task, &why);
+                break;
+            }
         }
     }
     Err(search.failure)

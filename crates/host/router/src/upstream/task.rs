@@ -72,6 +72,11 @@ impl Task {
         self.avoided_until.set(Some(Instant::now() + time));
     }
 
+    /// Whether it has left the table, so that it may be stopped at any moment.
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_retired.get()
+    }
+
     /// Whether the router has ended its connections, because it left the table and did not answer.
     pub(super) fn is_dead(&self) -> bool {
         self.is_dead.get()
