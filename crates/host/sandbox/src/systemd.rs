@@ -61,9 +61,21 @@ pub(crate) fn init_requests_stop() -> bool {
     })
 }
 
-/// If this process is a systemd service, returns a command that executes `program` in a new scope, so that operations
-/// on the service do not affect it.
-pub(crate) fn in_own_scope(program: &Path) -> Option<Command> {
+/// The command of [`in_own_scope`] for a supervisor.
+pub(crate) fn in_supervisors_scope(program: &Path) -> Option<Command> {
+    let unit = format!("{SCOPE}{:x}", crate::sys::now());
+    let description = "Starling's supervisor of containers";
+    in_own_scope(program, &unit, description, &PROPERTIES)
+}
+
+/// If this process is a systemd service, returns a command that executes `program` in the new scope `unit`, so that
+/// operations on the service do not affect it.
+pub fn in_own_scope(
+    program: &Path,
+    unit: &str,
+    description: &str,
+    properties: &[&str],
+) -> Option<Command> {
     let is_service =
         std::env::var_os("INVOCATION_ID").is_some() && std::os::unix::process::parent_id() == 1;
     if !is_service || !Path::new(RUNS).exists() {
@@ -71,10 +83,10 @@ pub(crate) fn in_own_scope(program: &Path) -> Option<Command> {
     }
     let mut command = Command::new("systemd-run");
     command.args(["--scope", "--quiet", "--collect"]);
-    command.arg(format!("--unit={SCOPE}{:x}", crate::sys::now()));
-    command.arg("--description=Starling's supervisor of containers");
-    command.args(PROPERTIES.map(|property| format!("--property={property}")));
-    // Units stop in reverse order, so at shutdown the daemon stops first and notifies the managers.
+    command.arg(format!("--unit={unit}"));
+    command.arg(format!("--description={description}"));
+    command.args(properties.iter().map(|it| format!("--property={it}")));
+    // Units stop in reverse order, so at shutdown the daemon stops first, and can still stop tasks and drain routers.
     command.args(own_unit(".service").map(|unit| format!("--property=Before={unit}")));
     command.arg("--").arg(program);
     Some(command)

@@ -225,7 +225,7 @@ impl Attempt {
 /// Starts a supervisor in a directory that has none running, and connects to it.
 async fn start(config: &SupervisorConfig, dir: &Path) -> Result<Connected, Attempt> {
     let directly = || spawn(Command::new(&config.binary), config, dir);
-    match systemd::in_own_scope(&config.binary) {
+    match systemd::in_supervisors_scope(&config.binary) {
         None => directly().await?,
         Some(scoped) => match spawn(scoped, config, dir).await {
             Err(Attempt::Failed(error)) => {

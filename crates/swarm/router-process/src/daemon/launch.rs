@@ -2,6 +2,7 @@
 
 use super::untrusted;
 use crate::protocol::{Program, READY};
+use sandbox::systemd::in_own_scope;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -17,7 +18,11 @@ const MAX_START_OUTPUT: u64 = 4 << 10;
 /// Starts a router, and waits until it listens on the socket `name` in `dir`.
 pub(super) async fn launch(dir: &Path, name: &str) -> io::Result<Child> {
     let (program, dir) = (own_executable()?, std::path::absolute(dir)?);
-    if let Some(scoped) = in_own_scope(&program, name) {
+    let unit = name.trim_end_matches(super::SOCKET_SUFFIX);
+    let unit = format!("starling-{unit}.scope");
+    if let Some(mut scoped) = in_own_scope(&program, &unit, "Starling's HTTP router", &[]) {
+        scoped.env_clear();
+        scoped.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         match spawn(scoped, &dir, name).await {
             Ok(child) => return Ok(child),
             Err(error) => {
@@ -37,31 +42,6 @@ fn own_executable() -> io::Result<PathBuf> {
         true => path,
         false => format!("/proc/{}/exe", std::process::id()).into(),
     })
-}
-
-/// If the daemon is a systemd service, returns a command that executes `program` in a new scope, so that operations on
-/// the service do not affect it.
-fn in_own_scope(program: &Path, name: &str) -> Option<Command> {
-    if std::env::var_os("INVOCATION_ID").is_none()
-        || std::os::unix::process::parent_id() != 1
-        || !Path::new("/run/systemd/system").exists()
-    {
-        return None;
-    }
-    let mut command = Command::new("systemd-run");
-    command.env_clear();
-    command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    command.args(["--scope", "--quiet", "--collect"]);
-    let name = name.trim_end_matches(super::SOCKET_SUFFIX);
-    command.arg(format!("--unit=starling-{name}.scope"));
-    command.arg("--description=Starling's HTTP router");
-    // Units stop in reverse order, so at shutdown the daemon stops first and lets the router drain.
-    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let mut units = groups.lines().flat_map(|line| line.rsplit('/'));
-    let service = units.find(|unit| unit.ends_with(".service"));
-    command.args(service.map(|unit| format!("--property=Before={unit}")));
-    command.arg("--").arg(program);
-    Some(command)
 }
 
 async fn spawn(mut command: Command, dir: &Path, name: &str) -> io::Result<Child> {
