@@ -410,9 +410,14 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        // A test that returns an error has not taken it down. The runner shows the output only of failed tests.
+        let may_have_failed = std::env::var_os("NEXTEST").is_some() && !self.keeper.has_ended();
+        if std::thread::panicking() || may_have_failed {
             for host in self.hosts() {
                 eprintln!("---- log of {}:\n{}", host.name(), host.logs());
+                if let Some(log) = host.router_logs() {
+                    eprintln!("---- log of its router:\n{log}");
+                }
             }
         }
         if self.keeper.stayed() {

@@ -512,10 +512,14 @@ impl Host {
 
     /// The end of the daemon's log.
     pub fn logs(&self) -> String {
-        let log = fs::read(self.log_file()).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        let lines: Vec<_> = log.lines().collect();
-        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
+        tail(&fs::read(self.log_file()).unwrap_or_default())
+    }
+
+    /// The end of its routers' log, if it is up and has one.
+    pub(super) fn router_logs(&self) -> Option<String> {
+        let init = self.init().ok()?.pid;
+        let log = fs::read(format!("/proc/{init}/root/run/starling/router/router.log"));
+        Some(tail(&log.ok()?))
     }
 
     /// Reaps the helpers after the cluster was taken down.
@@ -549,6 +553,12 @@ impl Host {
     fn boot_log(&self) -> PathBuf {
         self.dir.join("boot.log")
     }
+}
+
+fn tail(log: &[u8]) -> String {
+    let log = String::from_utf8_lossy(log);
+    let lines: Vec<_> = log.lines().collect();
+    lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
 }
 
 fn ping(api: &Api) -> Result<()> {

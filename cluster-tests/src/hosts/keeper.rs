@@ -224,6 +224,11 @@ impl Keeper {
         self.dir.join("kept").exists()
     }
 
+    /// Whether [`Keeper::end`] was called.
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.process).is_none()
+    }
+
     /// Takes the cluster down and waits until that is done. The second call does nothing.
     pub(super) fn end(&self) -> Result<()> {
         let Some((mut process, lifeline)) = lock(&self.process).take() else {

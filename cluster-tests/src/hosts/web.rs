@@ -23,6 +23,8 @@ pub fn echo(name: &str, labels: Value) -> Result<Service> {
         .updates("start-first", 2)
         .with("/TaskTemplate/ContainerSpec/Mounts", json!([mount]))
         .with("/TaskTemplate/ContainerSpec/Healthcheck", check)
+        // On an overloaded machine, a request can wait for the task for longer than the default.
+        .with("/Starling", json!({"DrainPeriod": 20_000_000_000_u64}))
         .with("/Labels", labels))
 }
 
