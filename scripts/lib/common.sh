@@ -3,6 +3,8 @@
 set -eu
 cd "$(dirname "$0")/.."
 command -v cargo >/dev/null || PATH="$HOME/.cargo/bin:$PATH"
+# For the compiler's allocator, jemalloc. Huge pages save about a tenth of a build in a virtual machine.
+export MALLOC_CONF="${MALLOC_CONF-thp:always,metadata_thp:always}"
 
 say() { printf '== %s\n' "$*"; }
 run() { printf '+ %s\n' "$*" >&2; "$@"; }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 /// The default number of seeds. `scripts/soak` runs more.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
 const REGRESSION_SEEDS: [u64; 7] = [302, 343, 664, 867, 1722, 1741, 5126];
 /// The number of seeds that is enough to cover every kind of event.
