@@ -32,7 +32,12 @@ impl Server {
     }
 
     /// Begins or continues to freeze. Containers that have exited are left out.
-    pub(super) fn hold(&mut self, key: (u64, u64), ids: &[String], limit: Duration) -> Answer {
+    pub(super) fn begin_hold(
+        &mut self,
+        key: (u64, u64),
+        ids: &[String],
+        limit: Duration,
+    ) -> Answer {
         let known = self.holds.iter().position(|hold| hold.key == key);
         let index = known.unwrap_or_else(|| {
             let containers = ids.iter().filter_map(|id| self.by_id.get(id).copied());

@@ -354,7 +354,7 @@ impl Server {
                 hold,
                 ids,
                 limit_ms,
-            } => self.hold((connection, hold), &ids, Duration::from_millis(limit_ms)),
+            } => self.begin_hold((connection, hold), &ids, Duration::from_millis(limit_ms)),
             Request::Release { hold } => self.release_hold((connection, hold)),
             Request::Shutdown => self.shutdown(requester),
             Request::Exec { id, exec, session } => {
