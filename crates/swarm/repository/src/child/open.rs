@@ -50,6 +50,7 @@ pub(super) fn damage(session: &Session) -> impl Fn(Box<RusticError>) -> Error {
     |error| session.damaged(&error.display_log())
 }
 
+#[expect(clippy::boxed_local, reason = "rustic_core boxes its errors")]
 pub(super) fn failure(error: Box<RusticError>) -> Error {
     Error::other(error.display_log())
 }
