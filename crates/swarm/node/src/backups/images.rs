@@ -83,6 +83,10 @@ pub(super) async fn save(
     let (mut saved, mut errors) = (BTreeSet::new(), Vec::new());
     for id in &images {
         if newest(&backups, id).is_none() {
+            // The leader asks a node that has it.
+            if engine.images().inspect(id).is_err() {
+                continue;
+            }
             let stored = match engine.images().save(std::slice::from_ref(id)).await {
                 Ok(archive) => {
                     let data = Box::new(StreamReader::new(archive));
@@ -133,6 +137,10 @@ fn expired(backups: &[Backup], now: Timestamp) -> Vec<String> {
         } = &list.description;
         if !lineage.starts_with(LIST) {
             continue;
+        }
+        // No list is written empty, but `restic tag` drops the labels. Such a list may have named any image.
+        if labels.is_empty() {
+            return Vec::new();
         }
         match replaced_at.insert(lineage, *at) {
             Some(at) if at + KEEP_UNPINNED < now => {
@@ -235,5 +243,8 @@ mod tests {
         for now in [591, 50_000] {
             assert_eq!(expired(&backups, day(now)), ["pins-ours@0", "old@0"]);
         }
+        let mut backups = backups;
+        backups[0].description.labels.clear();
+        assert_eq!(expired(&backups, day(591)), [""; 0]);
     }
 }
