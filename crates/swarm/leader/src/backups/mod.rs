@@ -62,7 +62,7 @@ impl Backups {
             }
             Event::Claim(Changed { old, new, .. }) => {
                 self.has_work |= new.as_ref().is_some_and(|it| it.backups.is_some());
-                let key = |it: &Arc<Claim>| (it.meta.version, it.backup_run().is_some());
+                let key = |it: &Arc<Claim>| it.meta.version;
                 self.has_policies && old.as_ref().map(key) != new.as_ref().map(key)
             }
             // A task may be the last one that has a volume of a former slot or spec.

@@ -113,7 +113,7 @@ fn keep_both(a: Retention, b: Retention) -> Retention {
 
 /// Proposes the policies that differ from the recorded ones. Returns whether there are any labels or policies.
 ///
-/// A run keeps the options that it began with, so a change waits for its end.
+/// They also apply to a run in progress, so that it prunes nothing that the labels now keep.
 pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
     let none = Policy::default();
     let has = |claim: &Claim, policy: &Policy| {
@@ -134,7 +134,7 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
         seen.extend(tied.iter().map(|it| &it.volume));
         let snapshot = writers.snapshot(&tied);
         let mut changes = Vec::new();
-        for claim in tied.iter().filter(|it| it.backup_run().is_none()) {
+        for claim in tied {
             let policy = writers.policy(claim, snapshot.clone());
             if !has(claim, &policy) {
                 let volume = claim.volume.clone();

@@ -171,7 +171,7 @@ fn a_label_from_before_the_upgrade_allows_updates_and_counts_once_all_managers_k
 #[test]
 fn a_schedule_runs_at_its_times_and_ends_with_its_label_or_service() {
     let mut h = harness();
-    let every_minute = writer("db", &["data"], &[(BACKUP_LABEL, "every=1m")]);
+    let every_minute = writer("db", &["data"], &[(BACKUP_LABEL, "every=1m,keep-last=1")]);
     let id = h.start(every_minute.clone());
     let tasks = h.running(&id);
     h.tell_backup("data", stored());
@@ -180,11 +180,11 @@ fn a_schedule_runs_at_its_times_and_ends_with_its_label_or_service() {
     h.advance(SECOND);
     assert_eq!(h.backup_phase("data"), Some(Phase::Snapshot));
 
-    // The run keeps its policy.
-    let order = orders(&h.store);
+    // The run continues, and prunes nothing.
     h.update(&id, writer("db", &["data"], &[])).unwrap();
     h.settle();
-    assert_eq!(orders(&h.store), order);
+    let order = &orders(&h.store)["a"][0];
+    assert!(matches!(order, Order::Volumes { volumes, .. } if volumes[0].1.keeps_all()));
     h.tell_backup("data", stored());
     assert_eq!(h.backups("data").policy, Policy::default());
 
