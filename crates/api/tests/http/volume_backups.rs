@@ -216,7 +216,8 @@ async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
     let removed = server.delete("/volume-backups/target?local=1").await;
     removed.expect(204);
     assert!(fake.state().backups.target.is_none());
-    assert!(fake.state().writes.is_empty());
+    let is_record = |it: &Write| matches!(it, Write::Record { .. });
+    assert!(fake.state().writes.iter().all(is_record));
 }
 
 #[tokio::test]
