@@ -9,7 +9,7 @@ use std::path::Path;
 use test_support::DEADLINE;
 
 /// `a` is never behind `z`, and at most one byte ahead. Reading `m` comes between them, and takes time.
-const WRITER: &str = "cd /data; head -c 8M /dev/zero >m; while :; do echo >>a; echo >>z; echo >>m; usleep 1000; done";
+const WRITER: &str = "cd /data; head -c 8388608 /dev/zero >m; while :; do echo >>a; echo >>z; echo >>m; usleep 1000; done";
 /// No stall of the test's machine reaches this limit.
 const EXPORT: &str = "volume export --max-pause 5m data -o";
 

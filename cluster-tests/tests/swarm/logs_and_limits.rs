@@ -330,16 +330,14 @@ fn logs_of_removed_tasks(cluster: &Cluster, api: &Api) -> Result<()> {
         ensure!(left.is_empty() && tasks(api, "gone")?.is_empty(), "{left}");
         Ok(())
     })?;
+    for id in prefixes.keys() {
+        let reply = api.send(hyper::Method::GET, &format!("/tasks/{id}"), None)?;
+        ensure!(reply.status == 404, "{id} is found before its log is read");
+    }
     eventually("both clients show their lines", DEADLINE, || {
         let all = host.docker_words("service logs gone", &[])?;
         has_all(&all, &["first", "why"])?;
         has_all(&host.cli_words("service logs -n 1 gone", &[])?, &["why"])
-    })?;
-    let (id, _) = prefixes.first_key_value().context("no task")?;
-    eventually("the short ID of a line names its task", DEADLINE, || {
-        let of_task = host.docker_words("service logs --raw", &[&id[..12]])?;
-        ensure!(of_task == "first\nwhy", "{of_task}");
-        Ok(())
     })?;
     let client = host.follow("kept", &["docker", "service", "logs", "-f", "gone"])?;
     eventually("a follower gets each line once", DEADLINE, || {

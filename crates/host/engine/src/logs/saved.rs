@@ -70,7 +70,8 @@ pub(super) fn save(path: &Path, max_files: u32, to: &Path, limit: u64) -> io::Re
     if is_one_file && !is_cut && std::fs::hard_link(path, to).is_ok() {
         return Ok(size);
     }
-    let copy = disk::replace(to, disk::PRIVATE).durability(disk::Durability::Content);
+    // The log itself is not synced either, and all removals of tasks would wait for each other's sync.
+    let copy = disk::replace(to, disk::PRIVATE).durability(disk::Durability::Process);
     copy.write_with(|file| {
         let mut oldest_first = ends.iter_mut().rev();
         oldest_first.try_for_each(|end| io::copy(end, file).map(drop))

@@ -18,7 +18,7 @@ async fn with_writer() -> Host {
         name: "data".into(),
         ..VolumeMount::default()
     };
-    let script = "trap 'echo >/data/stopped; exit' TERM; head -c 2M /dev/zero >/data/large; echo >/data/ready; sleep 1000 & wait";
+    let script = "trap 'echo >/data/stopped; exit' TERM; head -c 2097152 /dev/zero >/data/large; echo >/data/ready; sleep 1000 & wait";
     let config = ContainerConfig {
         mounts: vec![MountConfig {
             origin: Default::default(),

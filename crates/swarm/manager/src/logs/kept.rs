@@ -13,10 +13,10 @@ use store::Store;
 
 /// The logs that all nodes together may list. Each takes about 150 bytes, and a search reads all of them.
 const MAX_LISTED: usize = 100_000;
-/// How long a task is still found after its log was requested. A client looks the task up when it prints the first
-/// line, and Docker's fails if the node has dropped the log by then.
+/// How long a removed task is found after the first line of its kept log was sent to a client. Docker's client looks
+/// the task up when it prints that line, and fails without it.
 const READ_FOR: Duration = Duration::from_secs(600);
-/// The requested logs that are remembered for that: those of a service on 200 nodes.
+/// The logs that are remembered for that: those of a service on 200 nodes.
 const MAX_READ: usize = 10_000;
 
 /// The kept logs of all nodes that have a session.
@@ -26,7 +26,7 @@ pub(crate) struct KeptLogs(Mutex<Inner>);
 #[derive(Default)]
 struct Inner {
     listed: BTreeMap<NodeId, (SessionId, Vec<KeptLog>)>,
-    /// Oldest first.
+    /// The logs of which lines were sent, oldest first.
     read: VecDeque<(Instant, NodeId, KeptLog)>,
 }
 
@@ -62,25 +62,27 @@ impl KeptLogs {
 
     /// The logs that a reader wants, with their nodes.
     pub(super) fn to_read(&self, wants: &dyn Fn(&KeptLog) -> bool) -> Vec<(NodeId, KeptLog)> {
-        let mut inner = isolation::lock(&self.0);
+        let inner = isolation::lock(&self.0);
         let found = inner.all().filter(|(_, log)| wants(log));
-        let found = Vec::from_iter(found.map(|(node, log)| (node.clone(), log.clone())));
-        let now = Instant::now();
-        for (node, log) in found.iter().cloned() {
-            if inner.read.len() == MAX_READ {
-                inner.read.pop_front();
-            }
-            inner.read.push_back((now, node, log));
-        }
-        found
+        Vec::from_iter(found.map(|(node, log)| (node.clone(), log.clone())))
     }
 
-    /// Describes the one removed task whose ID begins with `prefix`, as far as its node knows it. The task has the
-    /// labels of its service, which decide who may see it.
+    /// Records that a client gets lines of this log, and so may look its task up.
+    pub(super) fn note_sent(&self, node: NodeId, log: KeptLog) {
+        let mut inner = isolation::lock(&self.0);
+        if inner.read.len() == MAX_READ {
+            inner.read.pop_front();
+        }
+        inner.read.push_back((Instant::now(), node, log));
+    }
+
+    /// Describes the one removed task whose ID begins with `prefix` and whose lines were sent recently. Others are not
+    /// found, because clients wait for that after a removal. The task has the labels of its service, which decide who
+    /// may see it.
     pub(crate) fn task(&self, view: &Store, prefix: &str) -> Option<FoundTask> {
         let inner = isolation::lock(&self.0);
         let read = inner.read.iter().filter(|it| it.0.elapsed() < READ_FOR);
-        let known = inner.all().chain(read.map(|(_, node, log)| (node, log)));
+        let known = read.map(|(_, node, log)| (node, log));
         let mut found = known.filter(|(_, log)| log.task.as_str().starts_with(prefix));
         let (node, log) = found.next().filter(|_| !prefix.is_empty())?;
         if found.any(|(_, other)| other.task != log.task) {

@@ -63,6 +63,8 @@ pub(super) struct Reader {
     open: BTreeMap<u64, NodeSubscription>,
     missing: BTreeMap<NodeId, Missing>,
     asked: BTreeSet<TaskId>,
+    /// The kept logs that were requested, until their first line is forwarded.
+    unsent: BTreeMap<TaskId, KeptLog>,
     progress: Progress,
     order: Order<OwnedSemaphorePermit>,
     /// Whether the initial subscriptions are being opened.
@@ -90,6 +92,7 @@ impl Reader {
             open: BTreeMap::new(),
             missing: BTreeMap::new(),
             asked: BTreeSet::new(),
+            unsent: BTreeMap::new(),
             progress: Progress::default(),
             order: Order::default(),
             begins: true,
@@ -192,6 +195,7 @@ impl Reader {
         let mut by_node: BTreeMap<NodeId, Tasks> = BTreeMap::new();
         for (node, log) in found {
             if self.asked.insert(log.task.clone()) {
+                self.unsent.insert(log.task.clone(), log.clone());
                 by_node
                     .entry(node)
                     .or_default()
@@ -290,6 +294,9 @@ impl Reader {
             let Some(line) = self.order.pop() else {
                 break;
             };
+            if let Some(log) = self.unsent.remove(&line.task) {
+                self.broker.kept.note_sent(line.node.clone(), log);
+            }
             self.lines.send(Ok(line)).await.map_err(|_| ClientGone)?;
         }
         Ok(())

@@ -401,15 +401,16 @@ async fn kept_logs_are_read_from_the_nodes_that_list_them_and_never_waited_for()
         let lines = leader.swarm.logs(selector.clone(), options(false)).await;
         lines.unwrap().collect::<Vec<_>>().await
     };
+    let find = async |id: &str| {
+        let selector = model::control::TaskSelector::Reference(id.into());
+        leader.swarm.query(Query::Tasks(selector)).await
+    };
+    assert!(find("kept").await.is_err(), "no client has its lines");
     let (lines, ()) = tokio::join!(read(), send_lines(&mut agent));
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert_eq!(lines[0].as_ref().unwrap().task.as_str(), "kept");
     drop(agent);
     assert_eq!(read().await, [], "no notice about the node");
-    let find = async |id: &str| {
-        let selector = model::control::TaskSelector::Reference(id.into());
-        leader.swarm.query(Query::Tasks(selector)).await
-    };
     let found = find("kep")
         .await
         .expect("a client may still be printing it");
