@@ -2,6 +2,7 @@
 
 mod archive;
 mod blobs;
+mod both_kinds;
 mod files;
 mod lock;
 mod maintain;

@@ -288,7 +288,7 @@ async fn a_stream_comes_back_as_it_was_unless_it_broke_off() {
     assert_eq!(it.list().await.unwrap(), [made]);
 }
 
-/// rustic_core prunes one of the two blobs, so `check` and restic miss it. Our restore takes the other.
+/// restic needs the blob as both kinds, and rustic_core takes them for duplicates.
 #[tokio::test]
 async fn a_file_with_the_bytes_of_an_empty_directory_is_restored() {
     let it = Fixture::new();
@@ -296,7 +296,12 @@ async fn a_file_with_the_bytes_of_an_empty_directory_is_restored() {
     fs::create_dir(it.volume.join("empty")).unwrap();
     it.write("graph", content);
     let first = it.back_up().await.unwrap();
+    it.check().await.unwrap();
     let second = it.back_up().await.unwrap();
-    it.forget(&[&first]).await.unwrap();
+    // The second prune meets the copies that the first has made.
+    for _ in 0..2 {
+        it.forget(&[&first]).await.unwrap();
+        it.check().await.unwrap();
+    }
     assert_eq!(it.content(&second, "graph").await, content.as_bytes());
 }

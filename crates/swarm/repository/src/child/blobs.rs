@@ -119,7 +119,7 @@ impl Blobs {
         }
     }
 
-    /// Either kind will do: of a file and a directory with the same bytes, rustic_core may keep only one.
+    /// Either kind will do: of a file and a directory with the same bytes, a prune by rustic may keep only one.
     pub(super) fn find(&self, id: Id) -> Result<Blob> {
         let entry = self.repository.get_index_entry(&DataId::from(id));
         let entry = entry.or_else(|_| self.repository.get_index_entry(&TreeId::from(id)));

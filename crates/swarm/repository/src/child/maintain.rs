@@ -1,5 +1,6 @@
 //! Prunes and checks a repository.
 
+use super::both_kinds;
 use super::files::{self, MAX_FILE_BYTES};
 use super::lock::{self, Purpose};
 use super::open::{damage, failure, open};
@@ -27,9 +28,11 @@ pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
             remove(unfinished)?;
         }
     }
+    let (repository, blobs) = both_kinds::find(session, repository)?;
     // Without locks, rustic_core only marks packs and deletes them a day later. restic does not know such marks.
     let options = PruneOptions::default().instant_delete(true);
     let plan = repository.prune_plan(&options).map_err(damage(session))?;
+    both_kinds::store(session, &blobs)?;
     repository.prune(&options, plan).map_err(failure)
 }
 

@@ -9,7 +9,9 @@ use crate::protocol::Input;
 use crate::{Backup, Description, Error, Result};
 use model::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType};
-use rustic_core::{BackupOptions, CheckOptions, ReadSource, RusticResult};
+use rustic_core::{
+    BackupOptions, CheckOptions, IndexedIdsStatus, ReadSource, Repository, RusticResult, TreeId,
+};
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -42,18 +44,29 @@ pub(super) fn back_up(
         at: description.at,
     };
     let repository = repository.to_indexed_ids().map_err(damage(session))?;
-    let archive = |options: &BackupOptions| {
+    let archive = |repository: &Repository<IndexedIdsStatus>, options: &BackupOptions| {
         let snapshot = snapshots::describe(description)?;
         let archived = repository.archive(options, &source, snapshot, &[source.path()]);
         archived.map_err(failure)
     };
-    let mut snapshot = archive(&options)?;
-    if warnings.lacks_parent.load(SeqCst) {
-        // The snapshot may refer to the parent's unreadable directories.
+    let check = |repository: &Repository<IndexedIdsStatus>, tree: TreeId| {
+        let results = repository.check_with_trees(CheckOptions::default(), vec![tree]);
+        maintain::judge(session, &results.map_err(damage(session))?)
+    };
+    let mut snapshot = archive(&repository, &options)?;
+    // Of a new file and a new directory with the same bytes, rustic_core may store only the first.
+    let may_lack_blob =
+        matches!(source.input, Input::Directory { .. }) && session.has_read_tree.load(SeqCst);
+    // The snapshot may also refer to the parent's unreadable directories.
+    if warnings.lacks_parent.load(SeqCst)
+        || (may_lack_blob && check(&repository, snapshot.tree).is_err())
+    {
+        // With the new indexes, only the blobs that are still missing are stored.
+        let repository = repository.drop_index().to_indexed_ids();
+        let repository = repository.map_err(damage(session))?;
         options.parent_opts.force = true;
-        snapshot = archive(&options)?;
-        let results = repository.check_with_trees(CheckOptions::default(), vec![snapshot.tree]);
-        maintain::judge(session, &results.map_err(damage(session))?)?;
+        snapshot = archive(&repository, &options)?;
+        check(&repository, snapshot.tree)?;
     }
     let backup = snapshots::backup_of(&snapshot.id.to_hex(), &snapshot);
     let backup = backup.ok_or_else(|| Error::other("the snapshot lacks its description"))?;

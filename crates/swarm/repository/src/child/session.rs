@@ -13,7 +13,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, RwLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -42,6 +42,8 @@ pub(super) struct Session {
     pub(super) bytes: AtomicU64,
     pub(super) total: AtomicU64,
     pub(super) steps: AtomicU64,
+    /// Whether a file was read that may have the bytes of a directory's blob.
+    pub(super) has_read_tree: AtomicBool,
     /// Shared by each change to the repository, so that none arrives after the lock was removed.
     pub(super) changing: RwLock<()>,
     pub(super) held: Mutex<Option<Held>>,
@@ -75,6 +77,7 @@ impl Session {
             bytes: AtomicU64::new(0),
             total: AtomicU64::new(0),
             steps: AtomicU64::new(0),
+            has_read_tree: AtomicBool::new(false),
             changing: RwLock::new(()),
             held: Mutex::new(None),
             sending: Mutex::new(()),

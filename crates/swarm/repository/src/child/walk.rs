@@ -3,6 +3,7 @@
 //! rustic_core skips a file whose size, times and inode are those of the previous backup. A snapshot's files are
 //! copies, so the change time and the inode come from the volume itself, if they prove that it has the same file.
 
+use super::both_kinds::TREE_START;
 use super::now;
 use super::session::Session;
 use crate::Error;
@@ -20,6 +21,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 /// Where restic shows the volume's root.
@@ -310,6 +312,9 @@ impl Read for Content {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => unreadable(self.session, &self.path, &error),
             }
+        }
+        if buffer[..filled].starts_with(TREE_START) {
+            self.session.has_read_tree.store(true, SeqCst);
         }
         Ok(filled)
     }
