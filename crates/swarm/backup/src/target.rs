@@ -62,8 +62,12 @@ pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String
     Box::pin(async move {
         let (destination, mut names) = (destination?, Vec::new());
         for name in folders(&destination).await? {
-            let config = destination.files(&format!("{name}/config")).await?;
-            names.extend(config.first().map(|_| name));
+            let mut files = destination.files(&format!("{name}/config")).await?;
+            if files.is_empty() {
+                // With backups it is damaged, which must not pass for absent.
+                files = destination.files(&format!("{name}/snapshots")).await?;
+            }
+            names.extend(files.first().map(|_| name));
         }
         Ok(names)
     })
@@ -129,8 +133,11 @@ mod tests {
         let name = format!("data/keys/{}", file_id(&key_file));
         destination.write(&name, key_file).await.unwrap();
         assert!(repositories(&first.location).await.unwrap().is_empty());
-        destination.write("data/config", vec![1]).await.unwrap();
-        assert_eq!(repositories(&first.location).await.unwrap(), ["data"]);
+        for file in ["data/config", "data/snapshots/one"] {
+            destination.write(file, vec![1]).await.unwrap();
+            assert_eq!(repositories(&first.location).await.unwrap(), ["data"]);
+            destination.remove(file).await.unwrap();
+        }
 
         destination.remove(SALT_FILE).await.unwrap();
         assert_eq!(open("right").await.unwrap(), first);
