@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// A server for a user of `role`, whose stack is `shop`. The stacks `shop` and `bank` each have a service of that name,
 /// routed at `STACK.example`. Both nodes run a router.
-fn start(role: UserRole) -> (Server, Fake) {
+pub(crate) fn start(role: UserRole) -> (Server, Fake) {
     let directory = tempfile::tempdir().unwrap();
     let (mut api, fake) = fake::api(directory.path());
     let mut grant = Grant::of(role);

@@ -6,6 +6,7 @@ use api::backend::{Error, Local, LocalState, OnProgress, StoredBackup, VolumeBac
 use async_trait::async_trait;
 use futures_util::stream;
 use http::StatusCode;
+use model::actor::UserRole;
 use model::control::Write;
 use model::volume_backup::{
     Access, ClaimBackups, Failure, KeyBytes, Location, Progress, Target, VolumeBackupChange,
@@ -258,6 +259,13 @@ async fn only_a_manager_sends_the_key_of_a_repository_to_a_node() {
         .and_then(|it| it.volume_backups.target.clone());
     let expected = fake.access(&target.expect("a target"), "data");
     assert_eq!(node.state().backups.opened, [expected]);
+}
+
+#[tokio::test]
+async fn a_viewer_cannot_have_a_key_sent_to_a_node_of_its_choice() {
+    let (server, _fake) = crate::routes::start(UserRole::Viewer);
+    let refusal = server.get("/volume-backups/data/list?node=beta").await;
+    assert!(refusal.expect(403).message().contains("omit --node"));
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
+use model::actor::UserRole;
 use model::control::Query;
 use model::validate::is_volume_name;
 use model::volume_backup::{Access, KeyBytes, Location, Progress};
@@ -147,6 +148,10 @@ pub(super) fn shown(backup: &StoredBackup) -> types::Backup {
 /// - Query `node` (`String`): The node that reads. The default is the node of the claim if it is ready, or else this host.
 /// - Response 200 (`Vec<volume_backup::Backup>`)
 pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    if !call.query.get("node").is_empty() && call.api.actor.grant.role != UserRole::Admin {
+        let why = "only an admin may choose the node, which gets the repository's key: omit --node";
+        return Err(access::denied(&call.api.actor, why).into());
+    }
     let access = access(&call.api, volume).await?;
     match reader(&call, volume).await? {
         Some(node) => send(&call, &node, volume, "list", access).await,
