@@ -112,6 +112,7 @@ impl Part {
     /// Repeats the latest news until the owner refuses it. One report is under way at a time, so none overtakes another.
     async fn keep_reporting(&self, id: &BackupRunId, owner: &dyn Owner) {
         let (mut latest, mut pause) = (self.news.subscribe(), CALL_AGAIN);
+        let mut logged = None;
         loop {
             let (mut news, mut phase) = (latest.borrow_and_update().clone(), None);
             if let News::Progress(now, progress) = &mut news {
@@ -119,11 +120,18 @@ impl Part {
                 (phase, progress.steps) = (Some(*now), progress.steps.wrapping_add(work));
             }
             let (id, volume) = (id.clone(), self.name.clone());
-            let answer = owner.tell(Report { id, volume, news }).await;
+            // The leader logs each report of pruning as progress, so repeating one would hide a prune that is stuck.
+            let answer = if logged.as_ref() == Some(&news) {
+                Answer::Accepted
+            } else {
+                let news = news.clone();
+                owner.tell(Report { id, volume, news }).await
+            };
             match answer {
                 Answer::Refused => return self.unwanted.cancel(),
                 Answer::Accepted => {
                     self.accepted.send_replace(phase);
+                    logged = (phase == Some(Phase::Pruning)).then_some(news);
                     pause = CALL_AGAIN;
                 }
                 Answer::Unknown => {}
