@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The number of replicas when a service does not specify one.
 pub const DEFAULT_REPLICAS: u64 = 1;
+/// The label of a task's container that has the ID of its service.
+pub const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
 
 /// A service in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]

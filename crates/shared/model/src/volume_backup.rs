@@ -36,6 +36,8 @@ pub struct SnapshotOptions {
     pub max_pause: Duration,
     /// A shell command that must succeed in a writer first; empty for none.
     pub before: String,
+    /// The ID of the service whose label the command is. It runs in no other container. Empty for a standalone one's.
+    pub before_service: String,
 }
 
 /// Which backups stay, as in `restic forget`. With all counts at 0, all stay.

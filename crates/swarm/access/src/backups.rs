@@ -1,6 +1,6 @@
 //! The command that runs in a task before each snapshot. Setting it is like `exec`, so the same tasks are open to it.
 
-use crate::{Verdict, references, require, service, volumes};
+use crate::{Verdict, references, service, volumes};
 use model::actor::Grant;
 use model::volume_backup::BEFORE_LABEL;
 use model::{Service, ServiceSpec};
@@ -27,13 +27,7 @@ pub(crate) fn command(
             references::check(view, grant, stack, &task.spec)?;
             volumes::were_checked(stack, &task.spec)?;
         }
-        // The node runs the command in a container that writes to the volume, whichever service that is of.
-        let others = view.services().filter(|it| it.spec.name != spec.name);
-        let mut sharers = others.filter(|it| volumes::may_share(spec, &it.spec));
-        require(
-            sharers.all(|it| service::existing(view, grant, it).is_ok()),
-            || "a service that you may not change mounts one of its volumes: ask an admin".into(),
-        )
+        Ok(())
     };
     check().map_err(|why| format!("the label {BEFORE_LABEL} runs a command in a task, but {why}"))
 }

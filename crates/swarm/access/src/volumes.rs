@@ -113,17 +113,6 @@ pub(crate) fn new(
     )
 }
 
-/// Whether two services may mount the same named volume. A template that a deployer could not write may yield any name
-/// with its beginning.
-pub(crate) fn may_share(a: &ServiceSpec, b: &ServiceSpec) -> bool {
-    let [ours, theirs] = [a, b].map(|spec| {
-        let any = |source: &str| source.replace("{{", "*");
-        let known = |source| pattern(&spec.name, source).unwrap_or_else(|_| any(source));
-        Vec::from_iter(named(&spec.task).map(known))
-    });
-    (ours.iter()).any(|a| theirs.iter().any(|b| may_be_equal(a, b)))
-}
-
 /// Whether two patterns can expand to the same name, judged by the text before their first placeholders.
 fn may_be_equal(a: &str, b: &str) -> bool {
     let covers = |a: &str, b: &str| {

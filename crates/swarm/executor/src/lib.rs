@@ -32,6 +32,6 @@ pub const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
 /// The label with the node's ID.
 pub const NODE_ID_LABEL: &str = "com.docker.swarm.node.id";
 /// The label with the service's ID.
-pub const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
+pub const SERVICE_ID_LABEL: &str = model::service::SERVICE_ID_LABEL;
 /// The label with the service's name.
 pub const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";

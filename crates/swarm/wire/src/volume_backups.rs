@@ -25,7 +25,7 @@ messages! {
     ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure }
     Policy = objects::VolumeBackupPolicy { every, retention: OrDefault, snapshot: SNAPSHOT }
     Retention = objects::Retention { last, hourly, daily, weekly, monthly, yearly }
-    SnapshotOptions = objects::SnapshotOptions { stop, max_pause, before }
+    SnapshotOptions = objects::SnapshotOptions { stop, max_pause, before, before_service }
     Run = objects::VolumeBackupRun { id, node, began, stops, phase, progress: OrDefault, since }
     Progress = objects::BackupProgress { bytes = done, total, steps }
     Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause }

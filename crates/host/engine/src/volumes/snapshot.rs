@@ -96,8 +96,8 @@ impl Engine {
             prepared.on_thread(copier::check_room).await?;
             if !prepared.options.before.is_empty() {
                 let writers = prepared.engine.writers_of(&prepared.volumes);
-                let (command, area) = (&prepared.options.before, &prepared.area);
-                before::run(&prepared.engine, &writers, command, area).await?;
+                let (options, area) = (&prepared.options, &prepared.area);
+                before::run(&prepared.engine, &writers, options, area).await?;
                 prepared.on_thread(copier::check_room).await?;
             }
             prepared.on_thread(copier::first_passes).await?;

@@ -43,6 +43,7 @@ async fn take(host: &Host, stop: bool, before: &str) -> Result<Snapshot, FilesEr
         stop,
         max_pause: Duration::from_secs(300),
         before: before.into(),
+        before_service: String::new(),
     };
     let prepared = host
         .engine()

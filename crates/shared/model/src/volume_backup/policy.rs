@@ -36,6 +36,7 @@ impl Default for SnapshotOptions {
             stop: false,
             max_pause: DEFAULT_MAX_PAUSE,
             before: String::new(),
+            before_service: String::new(),
         }
     }
 }
@@ -187,6 +188,7 @@ mod tests {
                 stop: true,
                 max_pause: Duration::from_millis(200),
                 before: "dump a=b, c".into(),
+                before_service: String::new(),
             },
         };
         let labels = [

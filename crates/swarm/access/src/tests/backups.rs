@@ -29,16 +29,10 @@ fn a_deployer_schedules_backups_with_a_command_in_its_own_tasks() {
 fn a_command_before_snapshots_reaches_no_task_that_exec_would_refuse() {
     let unchecked = || web(|s| volume(s, "shop_data"));
     let privileged = web(|s| container(s).privileged = true);
-    let sidecar = |source| service("bank", "copy", |s| volume(s, source));
     for (specs, why) in [
         (vec![unchecked()], "an admin chose its volumes"),
         (vec![unchecked(), web(checked)], "an admin chose"),
         (vec![privileged, web(checked)], "is not allowed"),
-        (vec![web(checked), sidecar("shop_data")], "may not change"),
-        (
-            vec![web(checked), sidecar("{{.Service.Labels.of}}_data")],
-            "may not change",
-        ),
     ] {
         let world = World::with(specs);
         refused(world.update(web(with_command)), BEFORE_LABEL);

@@ -5,7 +5,7 @@ use model::volume_backup::{
     BACKUP_LABEL, BEFORE_LABEL, Policy, Retention, SNAPSHOT_LABEL, SnapshotOptions,
     VolumeBackupChange,
 };
-use model::{Claim, Labels, NodeId, ServiceSpec};
+use model::{Claim, Labels, NodeId, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -19,8 +19,8 @@ pub fn has_labels(labels: &Labels) -> bool {
 /// Who writes to the claimed volumes. Readers neither set a policy nor tie volumes together, or a job that reads the
 /// volumes of several databases would have them all stopped at once.
 pub(super) struct Writers<'a> {
-    /// For each slot that writes to claimed volumes: its service's spec, and their claims.
-    slots: Vec<(&'a ServiceSpec, Vec<&'a Claim>)>,
+    /// For each slot that writes to claimed volumes: its service, and their claims.
+    slots: Vec<(&'a Service, Vec<&'a Claim>)>,
     /// The positions in `slots`, by volume.
     of_volume: BTreeMap<&'a str, Vec<usize>>,
 }
@@ -35,12 +35,12 @@ impl<'a> Writers<'a> {
                 let positions = of_volume.entry(claim.volume.as_str()).or_default();
                 positions.push(slots.len());
             }
-            slots.push((mounter.service.spec.as_ref(), claims));
+            slots.push((mounter.service, claims));
         }
         Writers { slots, of_volume }
     }
 
-    fn slots_of(&self, claim: &Claim) -> impl Iterator<Item = &(&'a ServiceSpec, Vec<&'a Claim>)> {
+    fn slots_of(&self, claim: &Claim) -> impl Iterator<Item = &(&'a Service, Vec<&'a Claim>)> {
         let positions = self.of_volume.get(claim.volume.as_str());
         positions.into_iter().flatten().map(|at| &self.slots[*at])
     }
@@ -63,11 +63,15 @@ impl<'a> Writers<'a> {
     /// The policies of the services that write to one of `claims` and have the label `key`, by name. Labels that an
     /// older version has accepted may be invalid; the doctor reports those.
     fn policies(&self, claims: &[&Claim], key: &str) -> Vec<Policy> {
-        let specs = claims.iter().flat_map(|claim| self.slots_of(claim));
-        let specs = specs.filter(|(spec, _)| spec.labels.contains_key(key));
-        let labels = BTreeMap::from_iter(specs.map(|(spec, _)| (&spec.name, &spec.labels)));
-        let policies = labels.into_values().map(Policy::of_labels);
-        policies.filter_map(|it| it.ok().flatten()).collect()
+        let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
+        let services = slots.filter(|(it, _)| it.spec.labels.contains_key(key));
+        let by_name = BTreeMap::from_iter(services.map(|(it, _)| (&it.spec.name, *it)));
+        let policy = |service: &Service| {
+            let mut policy = Policy::of_labels(&service.spec.labels).ok().flatten()?;
+            policy.snapshot.before_service = service.id.to_string();
+            Some(policy)
+        };
+        by_name.into_values().filter_map(policy).collect()
     }
 
     /// The options for a snapshot of tied volumes: stop if any service says so, the shortest pause, and the command of
@@ -81,6 +85,7 @@ impl<'a> Writers<'a> {
         }
         if let Some(first) = self.policies(tied, BEFORE_LABEL).into_iter().next() {
             options.before = first.snapshot.before;
+            options.before_service = first.snapshot.before_service;
         }
         options
     }

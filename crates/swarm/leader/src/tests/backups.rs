@@ -208,7 +208,7 @@ fn of_several_writers_the_safest_options_count_and_readers_have_no_say() {
         (BEFORE_LABEL, "second"),
     ];
     h.start(writer("y", &["data", "logs"], &second));
-    h.start(writer("x", &["data"], &[HOURLY, (BEFORE_LABEL, "first")]));
+    let x = h.start(writer("x", &["data"], &[HOURLY, (BEFORE_LABEL, "first")]));
     let reader = mounting(&replicated("reader", 1), "data", true);
     h.start(labeled(reader, &[(BACKUP_LABEL, "every=1m")]));
     let (data, logs) = (h.backups("data").policy, h.backups("logs").policy);
@@ -222,6 +222,7 @@ fn of_several_writers_the_safest_options_count_and_readers_have_no_say() {
     assert_eq!(data.snapshot, logs.snapshot);
     let options = (data.snapshot.max_pause, data.snapshot.before.as_str());
     assert_eq!(options, (SECOND * 9, "first"));
+    assert_eq!(data.snapshot.before_service, x.to_string());
     h.start(writer("z", &["data"], &[(BACKUP_LABEL, "every=3h")]));
     assert!(h.backups("data").policy.retention.keeps_all());
 }

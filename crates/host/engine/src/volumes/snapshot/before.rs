@@ -6,7 +6,9 @@ use crate::container::Container;
 use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
-use model::volume_backup::BEFORE_LABEL;
+use model::Labels;
+use model::service::SERVICE_ID_LABEL;
+use model::volume_backup::{BEFORE_LABEL, SnapshotOptions};
 use sandbox::spec::MAX_EXEC_OUTPUT;
 use sandbox::{ExecResult, ExecSpec};
 use std::sync::Arc;
@@ -19,28 +21,37 @@ const SIGN_PERIOD: Duration = Duration::from_secs(1);
 /// The bytes of its output in an error, which is stored in the swarm's state.
 const SHOWN_BYTES: usize = 400;
 
-/// Runs the command in the writer that has it as a label, or else in a task, or else in any. It is skipped if none runs,
-/// and killed if the future is dropped.
+/// Whoever may set a service's label need not have any right to the other writers of its volumes.
+fn may_run_in(options: &SnapshotOptions, is_task: bool, labels: &Labels) -> bool {
+    match options.before_service.is_empty() {
+        true => !is_task,
+        false => is_task && labels.get(SERVICE_ID_LABEL) == Some(&options.before_service),
+    }
+}
+
+/// Runs the command in a task of its service, or else in a standalone writer, preferably the one that has it as a label.
+/// It is skipped if none runs, and killed if the future is dropped.
 pub(super) async fn run(
     engine: &Engine,
     writers: &[Arc<Container>],
-    command: &str,
+    options: &SnapshotOptions,
     area: &Area,
 ) -> Result<(), FilesError> {
-    let running = writers.iter().filter(|it| it.phase() == Phase::Running);
-    let writer = running.max_by_key(|writer| {
+    let suited = writers.iter().filter(|writer| {
         let config = &writer.record().config;
-        let has_label = config
-            .labels
-            .get(BEFORE_LABEL)
-            .is_some_and(|it| it == command);
-        (has_label, config.managed, config.name.clone())
+        writer.phase() == Phase::Running && may_run_in(options, config.managed, &config.labels)
+    });
+    let writer = suited.max_by_key(|writer| {
+        let config = &writer.record().config;
+        let label = config.labels.get(BEFORE_LABEL);
+        let has_label = label.is_some_and(|it| it.trim() == options.before);
+        (has_label, config.name.clone())
     });
     let Some(writer) = writer.filter(|it| !it.state.borrow().paused) else {
         return Ok(());
     };
     let spec = ExecSpec {
-        args: vec!["/bin/sh".into(), "-c".into(), command.into()],
+        args: vec!["/bin/sh".into(), "-c".into(), options.before.clone()],
         max_output: MAX_EXEC_OUTPUT,
         ..ExecSpec::default()
     };
@@ -81,6 +92,20 @@ fn failure(result: &ExecResult) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_command_of_a_service_runs_only_in_its_own_tasks() {
+        let of = |service: &str| SnapshotOptions {
+            before_service: service.into(),
+            ..SnapshotOptions::default()
+        };
+        let labels = Labels::from([(SERVICE_ID_LABEL.to_owned(), "db".to_owned())]);
+        assert!(may_run_in(&of("db"), true, &labels));
+        assert!(!may_run_in(&of("web"), true, &labels));
+        assert!(!may_run_in(&of("db"), false, &labels));
+        assert!(!may_run_in(&of(""), true, &labels));
+        assert!(may_run_in(&of(""), false, &Labels::new()));
+    }
 
     #[test]
     fn a_failure_shows_the_end_of_the_output_on_one_line() {

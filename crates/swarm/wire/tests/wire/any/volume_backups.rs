@@ -48,12 +48,14 @@ fn retention() -> impl Strategy<Value = Retention> {
 }
 
 fn snapshot() -> BoxedStrategy<SnapshotOptions> {
-    let options = |(stop, max_pause, before)| SnapshotOptions {
+    let options = |(stop, max_pause, before, before_service)| SnapshotOptions {
         stop,
         max_pause,
         before,
+        before_service,
     };
-    (any::<bool>(), nanos(), text()).prop_map(options).boxed()
+    let parts = (any::<bool>(), nanos(), text(), text());
+    parts.prop_map(options).boxed()
 }
 
 fn policy() -> BoxedStrategy<Policy> {
