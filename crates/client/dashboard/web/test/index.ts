@@ -1,3 +1,4 @@
+import "./backups.test.ts";
 import "./health.test.ts";
 import "./mirror.test.ts";
 import "./specs.test.ts";

@@ -113,6 +113,15 @@ export interface Secret extends Stored {
   Spec: { Name: string; Labels?: Labels | null };
 }
 
+export interface VolumeBackups {
+  Requested?: string;
+  Run?: { ID: string };
+  LastGood?: { Run: string; Time: string };
+  /** If `LastGood` has the same run, only pruning failed. */
+  Failure?: { Run: string; Error: string };
+  Overdue?: boolean;
+}
+
 export interface Claim {
   Volume: string;
   NodeID: string;
@@ -121,12 +130,15 @@ export interface Claim {
   Service: string;
   Local: boolean;
   Move?: { To: string; Phase: string; Error?: string };
+  Backups?: VolumeBackups;
 }
 
 export interface VolumeList {
   Volumes: { Name: string; Driver: string; Labels: Labels | null }[] | null;
   Warnings: string[] | null;
   Starling?: { Claims: Claim[] };
+  /** Present only if a target for backups is set. */
+  StarlingBackups?: Record<string, VolumeBackups>;
 }
 
 export interface ClusterEvent {
@@ -175,6 +187,7 @@ export interface Diagnosis {
   Checked: string[];
   NotChecked: string[];
   Findings: { Severity: string; Problem: string; Remedy: string }[];
+  Notes?: { Problem: string; Remedy: string }[];
 }
 
 export interface Backups {

@@ -5,6 +5,7 @@ import { problemsOf } from "../model/problems.ts";
 import { cluster, outage } from "../state/cluster.ts";
 import { route } from "../state/route.ts";
 import { session } from "../state/session.ts";
+import { volumes } from "../state/volumes.ts";
 import { Badge } from "./basics.tsx";
 import { isFinding } from "./finder.tsx";
 import { Icon } from "./icon.tsx";
@@ -39,7 +40,8 @@ export function Sidebar() {
   const [{ path }, known, problem, user] = [route.use(), cluster.use(), outage.use(), session.use()];
   const [isOpen, setOpen] = useState(false);
   useEffect(() => setOpen(false), [path]);
-  const problems = useMemo(() => (known ? problemsOf(known) : []), [known]);
+  const claimed = volumes.use();
+  const problems = useMemo(() => (known ? problemsOf(known, claimed) : []), [known, claimed]);
   const isOfJob = path[0] === "services" && known?.services.some(({ name, service }) => name === path[1] && isJob(service));
   const current = isOfJob ? "jobs" : (path[0] ?? "overview");
   return (

@@ -1,4 +1,6 @@
 // What is wrong with a cluster, and why.
+import type { Claim, VolumeList } from "../api/types.ts";
+import { backupTrouble } from "./backups.ts";
 import type { Cluster, Host, ShownService } from "./cluster.ts";
 import { capital, count, some } from "./format.ts";
 import { isJob } from "./health.ts";
@@ -66,6 +68,19 @@ function ofService(service: ShownService): Problem[] {
     : [];
 }
 
+function ofClaim({ Volume, NodeID, Host, Backups }: Claim): Problem[] {
+  const trouble = backupTrouble(Backups);
+  if (!trouble) return [];
+  const title = `Backup of volume ${Volume}: ${trouble.label.toLowerCase()}`;
+  const reason = capital(Backups?.Failure?.Error ?? `its host ${Host} has missed the schedule`);
+  return [{ key: `${Volume} ${NodeID}`, tone: trouble.tone, title, reason, link: href(["volumes"], { q: Volume }) }];
+}
+
+/** Without a target no backup is made, so nothing would ever clear an old failure. */
+const ofBackups = (list?: VolumeList) => (list?.StarlingBackups && list.Starling?.Claims.flatMap(ofClaim)) ?? [];
+
 /** The most severe first; among equals, causes come before their effects. */
-export const problemsOf = ({ hosts, services }: Cluster) =>
-  [...ofQuorum(hosts), ...hosts.flatMap(ofHost), ...services.flatMap(ofService)].sort((a, b) => SEVERITY[a.tone] - SEVERITY[b.tone]);
+export const problemsOf = ({ hosts, services }: Cluster, volumes?: VolumeList) =>
+  [...ofQuorum(hosts), ...hosts.flatMap(ofHost), ...services.flatMap(ofService), ...ofBackups(volumes)].sort(
+    (a, b) => SEVERITY[a.tone] - SEVERITY[b.tone],
+  );

@@ -65,7 +65,7 @@ export function Doctor({ cluster }: { cluster: Cluster }) {
   return (
     <Card title="Doctor" aside={aside}>
       <Await loaded={state}>
-        {({ Findings, Hosts, Checked, NotChecked }) => (
+        {({ Findings, Notes, Hosts, Checked, NotChecked }) => (
           <>
             <ul class="findings">
               {Findings.length === 0 && <Finding tone="good" title="The doctor found nothing" />}
@@ -76,6 +76,9 @@ export function Doctor({ cluster }: { cluster: Cluster }) {
 
                   remedy={capital(Remedy)}
                 />
+              ))}
+              {Notes?.map(({ Problem, Remedy }) => (
+                <Finding tone="idle" title={`Note: ${Problem}`} remedy={capital(Remedy)} />
               ))}
             </ul>
             <details>

@@ -16,6 +16,7 @@ import type { Tone } from "../model/tasks.ts";
 import { outage } from "../state/cluster.ts";
 import { useEvents, useGet, useMinutes } from "../state/hooks.ts";
 import { useRight } from "../state/session.ts";
+import { volumes } from "../state/volumes.ts";
 import { Doctor, useFindings } from "./doctor.tsx";
 import { Updates } from "./updates.tsx";
 
@@ -192,7 +193,7 @@ function Activity() {
 export function Overview({ cluster }: { cluster: Cluster }) {
   // During an outage, the last known number of reachable managers is probably what has changed.
   const isCutOff = Boolean(outage.use());
-  const problems = problemsOf(cluster).filter(({ key }) => !isCutOff || key !== "quorum");
+  const problems = problemsOf(cluster, volumes.use()).filter(({ key }) => !isCutOff || key !== "quorum");
   const mayExamine = useRight("examine");
   const summary =
     problems.length > 0

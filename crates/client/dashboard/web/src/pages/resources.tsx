@@ -4,6 +4,7 @@ import { Badge, Dash, Notice, ServiceLinks, StackLink, Time } from "../component
 import { Page } from "../components/page.tsx";
 import { Await, Empty } from "../components/states.tsx";
 import { Table } from "../components/table.tsx";
+import { backupStates } from "../model/backups.ts";
 import { type Cluster, type ShownService, groupBy, stackOf } from "../model/cluster.ts";
 import { byName, capital } from "../model/format.ts";
 import { href } from "../model/route.ts";
@@ -80,6 +81,18 @@ function claimStatus(claim: Claim | undefined): Status {
   return { label: `Host ${state ?? claim.Status}`, tone: state ? "warn" : "bad" };
 }
 
+const LastBackup = ({ claim: { Backups } }: { claim: Claim }) => (
+  <>
+    <span class="tags">
+      {Backups?.LastGood ? <Time at={Backups.LastGood.Time} /> : <span class="muted">none</span>}
+      {backupStates(Backups).map((status) => (
+        <Badge status={status} />
+      ))}
+    </span>
+    {Backups?.Failure && <div class="reason">{Backups.Failure.Error}</div>}
+  </>
+);
+
 function volumesOf({ Volumes, Starling }: VolumeList) {
   const claims = Starling?.Claims ?? [];
   const here = new Set(claims.filter((claim) => claim.Local).map((claim) => claim.Volume));
@@ -109,7 +122,13 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
             of="volumes"
             rows={volumesOf(list)}
             id={({ name, claim }) => `${name} ${claim?.NodeID ?? ""}`}
-            text={(it) => [it.name, it.claim?.Host, claimStatus(it.claim).label, usersOf(it)]}
+            text={(it) => [
+              it.name,
+              it.claim?.Host,
+              claimStatus(it.claim).label,
+              backupStates(it.claim?.Backups).map(({ label }) => label),
+              usersOf(it),
+            ]}
             empty={
               <Empty icon="volumes" title="No volumes">
                 A volume is created when a task first mounts it.
@@ -132,6 +151,11 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
                 sort: ({ claim }) => claim?.Host ?? "",
                 cell: ({ claim }) =>
                   claim ? <a href={href(["nodes", claim.NodeID])}>{claim.Host}</a> : <span class="muted">this manager</span>,
+              },
+              {
+                title: "Backup",
+                sort: ({ claim }) => -Date.parse(claim?.Backups?.LastGood?.Time ?? "") || 0,
+                cell: ({ claim }) => (claim ? <LastBackup claim={claim} /> : <Dash />),
               },
               { title: "Services", class: "wide", cell: (it) => <ServiceLinks names={usersOf(it)} /> },
             ]}
