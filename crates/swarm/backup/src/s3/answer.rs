@@ -46,9 +46,9 @@ impl Page {
     }
 }
 
-/// Whether an answer with the status 404 is about the file, rather than its bucket.
+/// Whether an answer with the status 404 is about the file, rather than its bucket, or from another server.
 pub(super) fn lacks_file(xml: &str) -> bool {
-    elements(xml, "Code").all(|code| code == "NoSuchKey")
+    elements(xml, "Code").any(|code| code == "NoSuchKey")
 }
 
 /// Describes an answer that is not a success. `region` is the one that the request was signed for.

@@ -162,6 +162,7 @@ async fn only_a_missing_key_is_an_absent_file() {
         "416 Range\r\n\r\n",
         "404 Not Found\r\n\r\n<Code>NoSuchKey</Code>",
         "404 Not Found\r\n\r\n<Code>NoSuchBucket</Code>",
+        "404 Not Found\r\n\r\n",
         "403 Forbidden\r\n\r\n",
         "200 OK\r\n\r\nthe whole file",
     ])
@@ -171,7 +172,7 @@ async fn only_a_missing_key_is_an_absent_file() {
     assert!(seen.try_recv().unwrap().contains("range: bytes=5-7\r\n"));
     assert_eq!(read().await.unwrap().unwrap(), b"");
     assert_eq!(read().await.unwrap(), None);
-    for reason in ["NoSuchBucket", "403", "ranges"] {
+    for reason in ["NoSuchBucket", "404", "403", "ranges"] {
         assert!(read().await.unwrap_err().0.contains(reason));
     }
 }

@@ -166,7 +166,8 @@ impl Run {
         // It takes up space, and pruning may wait long for a leader.
         drop(snapshot);
         for (member, saved) in stored {
-            match member.part.while_wanted(self.prune(&member)).await {
+            let prune = self.prune(&member, saved.id.clone());
+            match member.part.while_wanted(prune).await {
                 Some(Ok(())) => member.end(Some(saved), String::new()),
                 Some(Err(repository::Error { text, .. })) => member.end(
                     Some(saved),
@@ -229,7 +230,7 @@ impl Run {
         })
     }
 
-    async fn prune(&self, member: &Member) -> Result<(), repository::Error> {
+    async fn prune(&self, member: &Member, new: String) -> Result<(), repository::Error> {
         let retention = || {
             let terms = self.terms.borrow();
             (terms.retention.get(&member.part.name).copied()).unwrap_or_default()
@@ -239,12 +240,18 @@ impl Run {
         }
         let all = repository::list(member.access.clone()).await?;
         let lineage = member.identity.lineage();
-        if repository::expired(&all, &lineage, retention()).is_empty() {
+        let expired = || {
+            let mut ids = repository::expired(&all, &lineage, retention());
+            // After the clock was set back, it is not the newest by its time.
+            ids.retain(|id| *id != new);
+            ids
+        };
+        if expired().is_empty() {
             return Ok(());
         }
         member.part.enter_with_consent(Phase::Pruning).await;
         // The retention may have changed while there was no leader.
-        let expired = repository::expired(&all, &lineage, retention());
+        let expired = expired();
         if expired.is_empty() {
             return Ok(());
         }

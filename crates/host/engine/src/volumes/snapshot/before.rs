@@ -47,9 +47,13 @@ pub(super) async fn run(
         let has_label = label.is_some_and(|it| it.trim() == options.before);
         (has_label, config.name.clone())
     });
-    let Some(writer) = writer.filter(|it| !it.state.borrow().paused) else {
+    let Some(writer) = writer else {
         return Ok(());
     };
+    if writer.state.borrow().paused {
+        let why = format!("is paused, so the command of {BEFORE_LABEL} cannot run: unpause it");
+        return Err(refusal(writer, &why));
+    }
     let spec = ExecSpec {
         args: vec!["/bin/sh".into(), "-c".into(), options.before.clone()],
         max_output: MAX_EXEC_OUTPUT,
