@@ -153,7 +153,8 @@ async fn settings_survive_a_client_that_omits_them() {
         server.get("/swarm").await.json()["Spec"]["Starling"].take()
     };
     let all = json!({
-        "ACMEEmail": "a@example.com", "ACMEDirectory": "https://acme.example", "ACMECACert": "-----BEGIN CERTIFICATE-----",
+        "ACMEEmail": "a@example.com", "ACMEDirectory": "https://acme.example",
+        "ACMECACert": "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
         "TrustedProxies": ["10.0.0.0/8"], "RouterConstraints": ["node.role==manager"],
     });
     assert_eq!(update(all.clone()).await, all);

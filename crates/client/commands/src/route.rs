@@ -53,14 +53,14 @@ pub enum RouteCommand {
     #[command(after_help = "Example:\n  starling route renew shop.example.com")]
     Renew {
         /// The host name of an https route
-        #[arg(value_name = "HOST")]
+        #[arg(value_name = "HOST", value_parser = host_name)]
         host: String,
     },
     /// Show the last requests in the access logs of all nodes
     #[command(after_help = LOGS_HELP)]
     Logs {
         /// Show only the routes with this host name
-        #[arg(value_name = "HOST")]
+        #[arg(value_name = "HOST", value_parser = host_name)]
         host: Option<String>,
         /// Number of lines to show, at most 1000 (default 100)
         #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=api_types::routing::MAX_LOG_LINES))]
@@ -71,6 +71,15 @@ pub enum RouteCommand {
         after_help = "Run this only when the original swarm is gone, or has other names and addresses."
     )]
     Resume,
+}
+
+/// Also takes a URL, which is how `route ls` shows a route.
+fn host_name(text: &str) -> std::result::Result<String, String> {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    match rest.split('/').next().unwrap_or_default() {
+        "" => Err("write a host name, such as shop.example.com".to_owned()),
+        host => Ok(host.to_owned()),
+    }
 }
 
 /// Runs the subcommand.
@@ -179,4 +188,17 @@ pub(crate) async fn unless_too_old(session: &Session, what: &str, done: Result<(
         require(session, what).await?;
     }
     done
+}
+
+#[cfg(test)]
+mod tests {
+    use super::host_name;
+
+    #[test]
+    fn a_url_stands_for_its_host() {
+        for text in ["a.test", "https://a.test", "http://a.test/b", "a.test/"] {
+            assert_eq!(host_name(text).unwrap(), "a.test");
+        }
+        assert!(host_name("https://").is_err());
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::page::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use model::route::BCRYPT_COSTS;
+use model::route::htpasswd;
 use ring::hmac;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -51,40 +51,21 @@ impl Credentials {
 impl Users {
     /// The error is for users, and quotes nothing of the secret.
     pub(crate) fn parse(data: &[u8]) -> Result<Users, String> {
-        let text = std::str::from_utf8(data).map_err(|_| "it is not text in UTF-8")?;
-        let (mut by_name, mut decoy) = (BTreeMap::new(), None);
-        let lines = text
-            .trim_start_matches('\u{feff}')
-            .lines()
-            .map(str::trim)
-            .zip(1..);
-        for (line, number) in lines.filter(|(it, _)| !it.is_empty() && !it.starts_with('#')) {
-            let (name, hash) = line.split_once(':').unwrap_or_default();
-            let is_name = !name.is_empty() && !name.contains(char::is_control);
-            let Some(parts) = hash.parse::<bcrypt::HashParts>().ok().filter(|_| is_name) else {
-                return Err(format!(
-                    "line {number} is not USER:HASH with bcrypt: create it with `htpasswd -nB USER`"
-                ));
-            };
-            if !BCRYPT_COSTS.contains(&parts.get_cost()) {
-                let (least, most) = BCRYPT_COSTS.into_inner();
-                return Err(format!(
-                    "the hash in line {number} needs a cost from {least} to {most}: use `htpasswd -nB -C 10 USER`"
-                ));
-            }
-            decoy = decoy.max(Some((parts.get_cost(), hash)));
-            let user = User {
-                hash: hash.into(),
+        let entries = htpasswd::read(data)?;
+        let costliest = entries.iter().max_by_key(|it| it.cost);
+        let decoy = costliest.map(|it| it.hash.clone()).unwrap_or_default();
+        let mut by_name = BTreeMap::new();
+        for entry in entries {
+            by_name.entry(entry.name).or_insert(User {
+                hash: entry.hash,
                 accepted: Mutex::new(None),
-            };
-            by_name.entry(name.to_owned()).or_insert(user);
+            });
         }
-        let (_, decoy) = decoy.ok_or("it has no user: add the output of `htpasswd -nB USER`")?;
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &ring::rand::SystemRandom::new());
         let key = key.map_err(|_| "the kernel gave no random numbers")?;
         Ok(Users {
             by_name,
-            decoy: decoy.into(),
+            decoy,
             key,
         })
     }

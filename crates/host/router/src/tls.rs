@@ -2,6 +2,7 @@
 
 use model::routing::RoutedService;
 use model::{SecretOrConfigId, ServiceId};
+use notation::pem::MAX_CHAIN;
 use routes::table::Table;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -11,12 +12,11 @@ use rustls::sign::CertifiedKey;
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 
-/// The maximum certificates of a chain. Real ones have up to four.
-const MAX_CHAIN: usize = 16;
-
 /// Reads a chain and its key from PEM, in any order. The error is for users, and quotes nothing of the text.
 pub(crate) fn parse_bundle(pem: &[u8]) -> Result<Arc<CertifiedKey>, String> {
-    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem);
+    let blocks = notation::pem::read(pem).map_err(|fault| fault.to_string())?;
+    let text = [blocks.certificates, blocks.keys].concat().concat();
+    let pem = text.as_bytes();
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem)
         .take(MAX_CHAIN + 1)
         .collect();

@@ -1,5 +1,6 @@
 //! Routes: the HTTP requests that the router sends to a service. A service label `starling.route[.NAME]` sets each.
 
+pub mod htpasswd;
 mod parse;
 
 pub use parse::{is_route_label, of_labels};

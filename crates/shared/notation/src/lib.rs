@@ -6,6 +6,7 @@ pub mod cdi;
 pub mod error;
 pub mod keys;
 pub mod path;
+pub mod pem;
 pub mod reason;
 pub mod reference;
 pub mod template;

@@ -33,23 +33,25 @@ pub(super) struct RoutingFlags {
 }
 
 fn certificates(path: &str) -> std::result::Result<String, String> {
-    let mut pem = String::new();
     if path.is_empty() {
-        return Ok(pem);
+        return Ok(String::new());
     }
+    let mut pem = Vec::new();
     std::fs::File::open(path)
-        .and_then(|file| file.take(MAX_CA_BYTES as u64 + 1).read_to_string(&mut pem))
+        .and_then(|file| file.take(MAX_CA_BYTES as u64 + 1).read_to_end(&mut pem))
         .map_err(|err| format!("cannot read it: {err}"))?;
     if pem.len() > MAX_CA_BYTES {
         return Err(format!(
             "it has more than {MAX_CA_BYTES} bytes: keep only the server's CA"
         ));
     }
+    let blocks = notation::pem::read(&pem).map_err(|fault| fault.to_string())?;
+    let has_key = String::from_utf8_lossy(&pem).contains("PRIVATE KEY-----");
     // Every user of the swarm can read the setting.
-    if !pem.contains("-----BEGIN CERTIFICATE-----") || pem.contains("PRIVATE KEY-----") {
+    if blocks.certificates.is_empty() || has_key {
         return Err("it must contain certificates in PEM, and no key".to_owned());
     }
-    Ok(pem)
+    Ok(blocks.certificates.concat())
 }
 
 fn subnet(text: &str) -> std::result::Result<String, String> {
@@ -111,7 +113,15 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             certificates(file.path().to_str().unwrap())
         };
-        let pem = "-----BEGIN CERTIFICATE-----\n";
+        let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        assert_eq!(read(&pem.trim_end().repeat(2)).unwrap(), pem.repeat(2));
+        assert!(
+            read(&format!(
+                "{pem}{}",
+                pem.replace("CERTIFICATE", "PRIVATE KEY")
+            ))
+            .is_err()
+        );
         assert_eq!(read(pem).unwrap(), pem);
         assert!(read("").is_err() && read(&pem.repeat(MAX_CA_BYTES / 8)).is_err());
         assert!(read(&format!("{pem}-----BEGIN PRIVATE KEY-----")).is_err());

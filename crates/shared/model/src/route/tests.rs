@@ -353,6 +353,8 @@ fn settings_turn_acme_on_and_are_validated() {
         "https://",
     );
     refused(with(|it| it.acme_ca = "/etc/ca.pem".into()), "PEM");
+    let cut = with(|it| it.acme_ca = "-----BEGIN CERTIFICATE-----".into());
+    refused(cut, "END line");
     refused(
         with(|it| it.router_constraints = vec!["node.role==edge".into()]),
         "constraint of routers",

@@ -117,6 +117,10 @@ pub(super) fn host(host: &str) -> Result<(), String> {
         host.is_ascii(),
         format!("the host name {host:?} is not ASCII: write it in punycode (xn--...)"),
     )?;
+    ensure(
+        !host.contains('/'),
+        "write only the host name: leave out the scheme, such as https://, and the path",
+    )?;
     let last = host.rsplit('.').next().unwrap_or_default();
     let is_number = !last.is_empty() && last.bytes().all(|b| b.is_ascii_digit());
     ensure(
@@ -248,4 +252,13 @@ fn headers(route: &Route) -> Result<(), String> {
         )?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_url_is_not_a_host_name() {
+        let why = super::host("https://x.example.com").unwrap_err();
+        assert!(why.contains("leave out the scheme"), "{why}");
+    }
 }

@@ -37,7 +37,9 @@ pub(super) fn settings(settings: &RoutingSettings) -> Result<(), Invalid> {
         ));
     }
     let roots = &settings.acme_ca;
-    let is_pem = roots.contains("-----BEGIN CERTIFICATE-----") && !roots.contains("PRIVATE KEY");
+    let blocks = notation::pem::read(roots.as_bytes())
+        .map_err(|fault| Invalid(format!("invalid CA of the ACME server: {fault}"), None))?;
+    let is_pem = !blocks.certificates.is_empty() && !roots.contains("PRIVATE KEY");
     if !roots.is_empty() && (!is_pem || roots.len() > MAX_ROOTS_BYTES) {
         return invalid(format!(
             "the ACME server's CA must be certificates in PEM, without a key, of at most {MAX_ROOTS_BYTES} bytes"

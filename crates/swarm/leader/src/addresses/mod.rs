@@ -27,6 +27,8 @@ use watch::Watches;
 const ATTEMPTS_WITH_JOB: u32 = 2;
 /// The reason of an address in a clone.
 const SUSPENDED: &str = "this swarm is a clone, and announces no address until routing is resumed";
+/// Begins the reason of an address for as long as its holder cannot add it.
+const NOT_ADDED: &str = "NOT ACTIVE: the node cannot add it (see 'starling doctor'); ";
 
 /// The loop's state. It is reset when leadership changes.
 #[derive(Default)]
@@ -123,7 +125,8 @@ impl Leader {
         let mut load = Load::of(view);
         for address in all(view) {
             self.note_refusal(address);
-            if let Some(changes) = self.decide_holder(step, address, &mut load) {
+            let changes = self.decide_holder(step, address, &mut load);
+            if let Some(changes) = changes.or_else(|| self.show_refusal(step, address)) {
                 let proposal = Proposal {
                     request: None,
                     at: now,
@@ -163,6 +166,22 @@ impl Leader {
         {
             refused_by.insert(holder.clone(), session.id);
         }
+    }
+
+    /// The change that makes the reason of an address that stays say whether its holder could add it, if it needs one.
+    fn show_refusal(&self, step: &Step<'_>, address: &FloatingAddress) -> Option<Vec<Change>> {
+        let said = self.said(address, address.holder.as_ref()?)?;
+        let start = if said.refuses { NOT_ADDED } else { "" };
+        let reason = format!("{start}{}", address.reason.trim_start_matches(NOT_ADDED));
+        (said.has_reported && reason != address.reason).then(|| {
+            moved(
+                step.view,
+                address,
+                address.holder.clone(),
+                &reason,
+                step.now,
+            )
+        })
     }
 
     /// What a node has said on its session; `None` if it has none or is shutting down.

@@ -4,13 +4,11 @@ use super::{
     FOREIGN_SERVICE, Rejected, RequestContext, ensure_managers_have, invalid, networks,
     precondition,
 };
-use model::route::{BCRYPT_COSTS, HTTP_PORT, HTTPS_PORT, Route, RouteSecret};
+use model::route::{HTTP_PORT, HTTPS_PORT, Route, RouteSecret, htpasswd};
 use model::{Feature, Service, ServiceSpec};
+use notation::pem::{self, MAX_CHAIN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The characters of a bcrypt hash after its cost: the salt and the digest.
-const BCRYPT_CHARS: usize = 53;
 
 /// A client's spec, with the IDs of its routes' secrets.
 pub(super) fn resolve(
@@ -65,7 +63,7 @@ fn secrets_are_usable(
     context: &RequestContext<'_>,
     spec: &ServiceSpec,
     option: fn(&Route) -> &Option<RouteSecret>,
-    content: fn(&str) -> Result<(), String>,
+    content: fn(&[u8]) -> Result<(), String>,
 ) -> Result<(), Rejected> {
     let mut seen = BTreeSet::new();
     let secrets = spec.routes.iter().flat_map(option);
@@ -75,8 +73,7 @@ fn secrets_are_usable(
                 "secret not found: {name}: create it, and then set the route that names it"
             ));
         };
-        let text = String::from_utf8_lossy(&secret.spec.data.0);
-        if let Err(why) = content(text.trim_start_matches('\u{feff}')) {
+        if let Err(why) = content(&secret.spec.data.0) {
             return invalid(format!(
                 "a route cannot use secret {}: {why}",
                 secret.spec.name
@@ -87,57 +84,21 @@ fn secrets_are_usable(
 }
 
 /// Checks the form of a chain and its key. Routers check that they belong together.
-fn certificate(text: &str) -> Result<(), String> {
-    let has = |kind: &str| {
-        let block = text.split_once(&format!("-----BEGIN {kind}-----"));
-        block.is_some_and(|(_, rest)| rest.contains(&format!("-----END {kind}-----")))
-    };
-    if !has("CERTIFICATE") {
-        return Err("it has no certificate in PEM: put the chain and its key into one file".into());
-    }
-    if has("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err("its key is encrypted: remove the passphrase with 'openssl pkey'".into());
-    }
-    let mut kinds = ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"].into_iter();
-    match kinds.any(has) {
-        true => Ok(()),
-        false => {
-            Err("it has no private key in PEM: put the chain and its key into one file".into())
+fn certificate(data: &[u8]) -> Result<(), String> {
+    const JOIN: &str = "put the chain and its key into one file";
+    let blocks = pem::read(data).map_err(|fault| format!("{fault}: {JOIN} again"))?;
+    Err(match (blocks.certificates.len(), blocks.keys.len()) {
+        (0, _) => format!("it has no certificate in PEM: {JOIN}"),
+        (_, 0) if blocks.has_encrypted_key => {
+            "its key is encrypted: remove the passphrase with 'openssl pkey'".to_owned()
         }
-    }
-}
-
-fn users(text: &str) -> Result<(), String> {
-    let lines = (1..).zip(text.lines().map(str::trim));
-    let mut lines = lines
-        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-        .peekable();
-    let why = match lines.peek().is_none() {
-        true => Some("it has no user".to_owned()),
-        false => lines
-            .find(|(_, line)| !is_user(line))
-            .map(|(number, _): (usize, _)| {
-                let (least, most) = BCRYPT_COSTS.into_inner();
-                format!(
-                    "line {number} is not USER:HASH with a bcrypt hash of cost {least} to {most}"
-                )
-            }),
-    };
-    why.map_or(Ok(()), |why| {
-        Err(format!("{why}: write it with 'htpasswd -nB USER'"))
+        (_, 0) => format!("it has no private key in PEM: {JOIN}"),
+        (1..=MAX_CHAIN, 1) => return Ok(()),
+        (_, 1) => format!("it has more than {MAX_CHAIN} certificates: keep only the site's chain"),
+        _ => "it has several private keys: keep only that of the certificate".to_owned(),
     })
 }
 
-fn is_user(line: &str) -> bool {
-    let (user, hash) = line.split_once(':').unwrap_or_default();
-    let parts = Vec::from_iter(hash.splitn(4, '$'));
-    let ["", "2a" | "2b" | "2y", cost, rest] = parts[..] else {
-        return false;
-    };
-    let is_digit = |b: u8| b.is_ascii_alphanumeric() || b == b'.' || b == b'/';
-    !user.is_empty()
-        && cost.len() == 2
-        && cost.parse().is_ok_and(|cost| BCRYPT_COSTS.contains(&cost))
-        && rest.len() == BCRYPT_CHARS
-        && rest.bytes().all(is_digit)
+fn users(data: &[u8]) -> Result<(), String> {
+    htpasswd::read(data).map(drop)
 }

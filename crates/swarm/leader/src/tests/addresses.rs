@@ -289,6 +289,11 @@ fn an_address_that_no_node_can_hold_tries_each_once() {
     add(&mut h, ADDRESS, |_| {});
     h.advance(10 * SECOND);
     assert_eq!((address(&h).generation, told(&h)), (3, vec!["c"]));
+    for refuses in [false, true] {
+        assert_eq!(address(&h).reason.starts_with("NOT ACTIVE"), !refuses);
+        agent(&mut h, "c").refuses = refuses;
+        report_router(&mut h, "c");
+    }
     agent(&mut h, "a").refuses = false;
     come_back(&mut h, "a");
     assert_eq!(told(&h), ["a"]);

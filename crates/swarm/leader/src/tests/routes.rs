@@ -11,8 +11,8 @@ use model::routing::RoutingWrite;
 use model::service::{EndpointMode, EndpointSpec, FailureAction, UpdateConfig, UpdateState};
 
 const LONG: Duration = Duration::from_secs(30);
-const CHAIN: &str = "-----BEGIN CERTIFICATE-----\r\nAA\r\n-----END CERTIFICATE-----\r\n";
-const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\r\nhidden\r\n-----END EC PRIVATE KEY-----\r\n";
+const CHAIN: &str = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
+const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\r\nhiddenAA\r\n-----END EC PRIVATE KEY-----\r\n";
 
 fn describe(h: &mut Harness, id: &str, release: Release) {
     let description = Box::new(NodeDescription {
@@ -293,6 +293,19 @@ fn secrets_are_resolved_checked_and_kept() {
     for (name, option, data, why) in [
         ("key", "cert", KEY.to_owned(), "no certificate"),
         ("chain", "cert", CHAIN.to_owned(), "no private key"),
+        (
+            "cut",
+            "cert",
+            format!("{}{CHAIN}{KEY}", &CHAIN[..33]),
+            "END line",
+        ),
+        ("long", "cert", CHAIN.repeat(17) + KEY, "more than 16"),
+        (
+            "two",
+            "cert",
+            format!("{CHAIN}{KEY}{}", KEY.replace("AA", "BB")),
+            "several private keys",
+        ),
         (
             "locked",
             "cert",

@@ -42,7 +42,10 @@ impl Transport {
             .map_err(|_| "the directory is not a valid URL: correct --acme-directory")?;
         // An error means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let roots = Certificate::from_pem_bundle(roots_pem.replace('\u{feff}', "").as_bytes());
+        let roots = notation::pem::read(roots_pem.as_bytes()).map_err(|fault| {
+            format!("the server's CA is unusable, as {fault}: correct --acme-ca")
+        })?;
+        let roots = Certificate::from_pem_bundle(roots.certificates.concat().as_bytes());
         let roots = roots.map_err(|_| "the server's CA is damaged: correct --acme-ca")?;
         let mut builder = Client::builder()
             .https_only(true)

@@ -2,15 +2,12 @@
 
 use crate::tls::provider;
 use model::Timestamp;
+use notation::pem::{self, MAX_CHAIN};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use std::net::IpAddr;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
-
-/// The certificates of a chain that a router accepts. Real ones have up to four.
-const MAX_CHAIN: usize = 16;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// What the certificate of the key says. Like a router, this finds it anywhere in the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +26,9 @@ pub enum UnusableBundle {
     /// It lacks a certificate, or has too many.
     #[error("it needs from 1 to {MAX_CHAIN} certificates in PEM format")]
     NoChain,
+    /// It is not PEM.
+    #[error("{0}")]
+    Pem(pem::Fault),
     /// A certificate or a PEM block cannot be parsed.
     #[error("it has a damaged certificate or PEM block")]
     Damaged,
@@ -49,8 +49,10 @@ impl Bundle {
     /// # Errors
     /// Names what a router could not use.
     pub fn read(chain: &[u8], key: &[u8]) -> Result<Bundle, UnusableBundle> {
-        let [chain, key] = [chain, key].map(|it| it.strip_prefix(BYTE_ORDER_MARK).unwrap_or(it));
-        let chain = CertificateDer::pem_slice_iter(chain).take(MAX_CHAIN + 1);
+        let chain = pem::read(chain).map_err(UnusableBundle::Pem)?;
+        let key = pem::read(key).map_err(UnusableBundle::Pem)?;
+        let (chain, key) = (chain.certificates.concat(), key.keys.concat());
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).take(MAX_CHAIN + 1);
         let chain: Result<Vec<_>, _> = chain.collect();
         let chain = chain.map_err(|_| UnusableBundle::Damaged)?;
         if !(1..=MAX_CHAIN).contains(&chain.len()) {
@@ -59,7 +61,8 @@ impl Bundle {
         let parsed = chain.iter().map(|der| X509Certificate::from_der(der));
         let parsed: Result<Vec<_>, _> = parsed.collect();
         let parsed = parsed.map_err(|_| UnusableBundle::Damaged)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| UnusableBundle::NoKey)?;
+        let key =
+            PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| UnusableBundle::NoKey)?;
         let key = provider().key_provider.load_private_key(key);
         let key = key.map_err(|_| UnusableBundle::UnsupportedKey)?;
         let own = chain.iter().position(|der| {

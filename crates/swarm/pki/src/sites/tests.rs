@@ -78,6 +78,7 @@ fn a_bundle_is_read_in_any_order_and_from_windows_and_its_faults_are_named() {
     for text in [
         format!("{leaf}{root}{key}"),
         format!("{root}{key}{leaf}"),
+        format!("{}{}\u{feff}{key}", root.trim_end(), leaf.trim_end()),
         format!("{key}subject=a.test\n{leaf}{root}"),
         format!("\u{feff}{leaf}{key}").replace('\n', "\r\n"),
     ] {

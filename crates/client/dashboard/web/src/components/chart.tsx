@@ -42,7 +42,10 @@ export function Chart({ label, times, lines, format, least, steps, onPoint }: Pr
       cursor: { y: false, drag: { x: false, y: false }, sync: { key: "usage" } },
       hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx ?? undefined)] },
       scales: {
-        x: { range: (_, first, last) => [Math.min(first, last - SHORTEST), last] },
+        // Without samples both ends are null.
+        x: {
+          range: (_, first, last) => (last ? [Math.min(first, last - SHORTEST), last] : [Date.now() / 1000 - SHORTEST, Date.now() / 1000]),
+        },
         y: { range: (_, __, most) => [0, Math.max(most * 1.15, least)] },
       },
       axes: [
