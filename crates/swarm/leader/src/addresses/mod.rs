@@ -28,7 +28,7 @@ const ATTEMPTS_WITH_JOB: u32 = 2;
 /// The reason of an address in a clone.
 const SUSPENDED: &str = "this swarm is a clone, and announces no address until routing is resumed";
 /// Begins the reason of an address for as long as its holder cannot add it.
-const NOT_ADDED: &str = "NOT ACTIVE: the node cannot add it (see 'starling doctor'); ";
+const NOT_ADDED: &str = "NOT ACTIVE: the node cannot add it (see 'starling swarm doctor'); ";
 
 /// The loop's state. It is reset when leadership changes.
 #[derive(Default)]
