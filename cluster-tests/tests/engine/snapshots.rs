@@ -31,7 +31,7 @@ fn an_export_has_one_point_in_time_and_leaves_nothing_frozen() -> Result<()> {
     let host = cluster.host("m1");
     let run = format!("run -d --network none -v data:/data {IMAGE} sh -c");
     let id = host.cli_words(&run, &[WRITER])?.trim().to_owned();
-    let written = || Ok(fs::metadata(host.dir().join("data/volumes/data/_data/z"))?.len());
+    let written = || anyhow::Ok(fs::metadata(host.dir().join("data/volumes/data/_data/z"))?.len());
     eventually("it writes", DEADLINE, written)?;
 
     let archive = host.dir().join("data.tar").display().to_string();

@@ -173,7 +173,9 @@ fn more_routes(browser: &Browser<'_>) -> Result<()> {
     let own = rcgen::generate_simple_self_signed(["*.own.example.com".to_owned()])?;
     fs::write(dir.join("own.pem"), own.cert.pem())?;
     let key = own.signing_key.serialize_pem();
+    let other_key = rcgen::KeyPair::generate()?.serialize_pem();
     for (name, content) in [
+        ("mixed", format!("{other_key}{}", own.cert.pem())),
         ("users", format!("ann:{}\r\n", bcrypt::hash("sesame", 4)?)),
         ("own", format!("{key}{}", own.cert.pem())),
     ] {
@@ -181,6 +183,9 @@ fn more_routes(browser: &Browser<'_>) -> Result<()> {
         manager.docker_words("secret create", &[name, &dir.join(name).to_string_lossy()])?;
     }
     let mut update = "service update -d shop".to_owned();
+    let mixed = "starling.route.mixed=https://a.example.com,port=8000,cert=mixed";
+    let refusal = manager.docker_refuses(&update, &["--label-add", mixed])?;
+    ensure!(refusal.contains("does not belong"), "{refusal}");
     for label in [
         "admin=https://shop.example.com/admin,port=8000,auth=users,strip,log",
         "cart=https://shop.example.com/cart,port=8000,sticky,hsts,compress,header=X-Shop:open",

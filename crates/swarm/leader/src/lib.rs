@@ -55,10 +55,14 @@ use store::{Dirty, Store};
 /// Runs the checks of one request, which change nothing. If they panic, it may return the text of an error instead.
 pub type Isolate = fn(&mut dyn FnMut()) -> Result<(), String>;
 
+/// Says why routers could not serve the certificate and key in a secret. The leader has no cryptography of its own.
+pub type CheckKey = fn(&[u8]) -> Result<(), String>;
+
 /// The leader's non-replicated state. A follower has one too, which stays idle.
 pub struct Leader {
     limits: Limits,
     isolate: Isolate,
+    check_key: CheckKey,
     /// The node that this manager runs on.
     own: Option<NodeId>,
     leading: bool,
@@ -102,6 +106,7 @@ impl Leader {
                 checks();
                 Ok(())
             },
+            check_key: |_| Ok(()),
             own: None,
             leading: false,
             next_token: 0,
@@ -134,6 +139,13 @@ impl Leader {
     #[must_use]
     pub fn isolating(mut self, isolate: Isolate) -> Leader {
         self.isolate = isolate;
+        self
+    }
+
+    /// Refuses a route's certificate unless `check_key` accepts it.
+    #[must_use]
+    pub fn checking_keys(mut self, check_key: CheckKey) -> Leader {
+        self.check_key = check_key;
         self
     }
 

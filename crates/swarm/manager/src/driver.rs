@@ -92,6 +92,7 @@ impl Driver {
         let driver = Driver {
             leader: Leader::new(limits)
                 .on_node(own)
+                .checking_keys(crate::certificates::check_key)
                 .isolating(|checks| isolation::catch(checks).map_err(|it| it.to_string())),
             limits,
             clock: Clock::start(),

@@ -47,15 +47,17 @@ pub fn plan(
     limits: &Limits,
     write: Write,
 ) -> Result<WritePlan, ControlError> {
-    plan_as(&Grant::of(UserRole::Admin), state, now, limits, write)
+    let admin = Grant::of(UserRole::Admin);
+    plan_as(&admin, |_| Ok(()), state, now, limits, write)
 }
 
-/// Like [`plan`], but its refusals and notes name only the services that `grant` may see.
+/// Like [`plan`], but its refusals and notes name only the services that `grant` may see, and it checks keys.
 ///
 /// # Errors
 /// As [`plan`].
 pub fn plan_as(
     grant: &Grant,
+    check_key: crate::CheckKey,
     mut state: Store,
     now: Timestamp,
     limits: &Limits,
@@ -69,6 +71,7 @@ pub fn plan_as(
         view: &state,
         ids: &mut ids,
         grant,
+        check_key,
     };
     let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {

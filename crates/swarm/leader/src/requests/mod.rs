@@ -132,6 +132,7 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) ids: &'a mut dyn IdSource,
     /// The rights of the caller, which limit what a refusal may name.
     pub(crate) grant: &'a Grant,
+    pub(crate) check_key: crate::CheckKey,
 }
 
 impl RequestContext<'_> {
@@ -198,6 +199,7 @@ impl Leader {
             view: step.view,
             ids: step.ids,
             grant: &actor.grant,
+            check_key: self.check_key,
         };
         let again = names_no_version(&asked.write).then(|| asked.clone());
         let releases_claim = matches!(

@@ -54,8 +54,9 @@ pub(super) fn check(
             "routes need port {port} of the hosts, on which the managers listen: move the managers to another port first"
         ));
     }
-    secrets_are_usable(context, spec, |it| &it.auth, users)?;
-    secrets_are_usable(context, spec, |it| &it.cert, certificate)
+    secrets_are_usable(context, spec, |it| &it.auth, &users)?;
+    let usable = |data: &[u8]| certificate(data).and_then(|()| (context.check_key)(data));
+    secrets_are_usable(context, spec, |it| &it.cert, &usable)
 }
 
 /// Checks the secrets of one option with `content`, whose errors must not quote what they read.
@@ -63,7 +64,7 @@ fn secrets_are_usable(
     context: &RequestContext<'_>,
     spec: &ServiceSpec,
     option: fn(&Route) -> &Option<RouteSecret>,
-    content: fn(&[u8]) -> Result<(), String>,
+    content: &dyn Fn(&[u8]) -> Result<(), String>,
 ) -> Result<(), Rejected> {
     let mut seen = BTreeSet::new();
     let secrets = spec.routes.iter().flat_map(option);
@@ -83,7 +84,7 @@ fn secrets_are_usable(
     Ok(())
 }
 
-/// Checks the form of a chain and its key. Routers check that they belong together.
+/// Checks the form of a chain and its key.
 fn certificate(data: &[u8]) -> Result<(), String> {
     const JOIN: &str = "put the chain and its key into one file";
     let blocks = pem::read(data).map_err(|fault| format!("{fault}: {JOIN} again"))?;

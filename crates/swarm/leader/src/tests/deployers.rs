@@ -119,7 +119,14 @@ fn refusals_name_no_service_of_another_stack() {
         ..publishing("shop_web")
     }));
     let (state, limits) = (harness.store.clone(), Limits::default());
-    let dry_run = crate::plan_as(&shop(), state, harness.now, &limits, publish.clone());
+    let dry_run = crate::plan_as(
+        &shop(),
+        |_| Ok(()),
+        state,
+        harness.now,
+        &limits,
+        publish.clone(),
+    );
     let names_it = |text: &str| text.contains("blog") || text.contains(foreign.as_str());
     assert!(!names_it(&dry_run.unwrap_err().to_string()));
     for write in [

@@ -247,6 +247,7 @@ fn conflicts_name_the_other_service_and_dry_runs_list_routes() {
     let plan = |role, write| {
         crate::plan_as(
             &Grant::of(role),
+            |_| Ok(()),
             h.store.clone(),
             h.now,
             &Limits::default(),

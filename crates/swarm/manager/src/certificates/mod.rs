@@ -197,3 +197,9 @@ async fn write(here: &LocalControl, change: Option<CertificateChange>) -> Result
     };
     here.driver.write(request).await.map(drop)
 }
+
+/// The leader's [`leader::CheckKey`].
+pub(crate) fn check_key(secret: &[u8]) -> Result<(), String> {
+    let bundle = pki::sites::Bundle::read(secret, secret);
+    bundle.map(drop).map_err(|why| why.to_string())
+}

@@ -191,7 +191,14 @@ impl LocalControl {
         let plan = isolation::spawn_blocking(move || {
             // The thread goes on if the caller leaves.
             let _turn = turn;
-            plan_as(&grant, state, wall(), &limits, write)
+            plan_as(
+                &grant,
+                crate::certificates::check_key,
+                state,
+                wall(),
+                &limits,
+                write,
+            )
         });
         let ended = |error: tokio::task::JoinError| match error.is_panic() {
             true => ControlError::Internal(isolation::Panicked.to_string()),
