@@ -176,7 +176,8 @@ fn has_rows(host: &Host, volume: &str) -> Result<()> {
     Ok(())
 }
 
-/// The last backup has one start, because it was made while the database was stopped.
+/// The last backup has one start, because it was made while the database was stopped. The first backup of the restored
+/// volume stops it once more, unless it has not started by then.
 fn runs_on_its_data(host: &Host) -> Result<()> {
     let api = host.api();
     for name in ["db", "once"] {
@@ -185,7 +186,12 @@ fn runs_on_its_data(host: &Host) -> Result<()> {
         let all = tasks(&api, name)?;
         ensure!(!all.iter().any(is_rejected), "{}", summary(&api, name)?);
     }
-    has_rows(host, "data").and(has_started(host, 2))
+    eventually("the database has started on its data", DEADLINE, || {
+        let starts = fs::read_to_string(file(host, "data", "starts"))?;
+        ensure!((2..=3).contains(&starts.lines().count()), "{starts}");
+        Ok(())
+    })?;
+    has_rows(host, "data")
 }
 
 fn shell(host: &Host, script: &str) -> Result<String> {

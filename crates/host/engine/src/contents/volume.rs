@@ -122,7 +122,8 @@ impl Engine {
     ) -> Result<TarStream, FilesError> {
         let mut options = self.labeled_options(name)?;
         options.max_pause = max_pause.unwrap_or(options.max_pause);
-        let prepared = self.prepare_snapshot(vec![name.to_owned()], options, Default::default());
+        let prepared =
+            self.prepare_snapshot(vec![name.to_owned()], options, None, Default::default());
         let snapshot = prepared.await?.take().await?;
         let (directory, aborted) = (snapshot.directory(name), snapshot.aborted());
         let tar = blocking(move || pack(&directory)).await?;

@@ -59,7 +59,8 @@ type Taken = (u64, Duration);
 
 impl Engine {
     /// Checks the space, runs `options.before` and makes the first copy. `work` rises meanwhile, and during
-    /// [`PreparedSnapshot::take`]. Dropping the future cancels it.
+    /// [`PreparedSnapshot::take`]. Dropping the future cancels it. The command runs in a managed container that has the
+    /// label `before_in`, or without one in a standalone container.
     ///
     /// # Errors
     /// When a volume is missing or on a device, the disk has too little space, a writer cannot be frozen, or the command
@@ -68,6 +69,7 @@ impl Engine {
         &self,
         mut volumes: Vec<String>,
         options: SnapshotOptions,
+        before_in: Option<(&'static str, String)>,
         work: Arc<AtomicU64>,
     ) -> BoxFuture<'static, Result<PreparedSnapshot, FilesError>> {
         let engine = self.clone();
@@ -97,7 +99,7 @@ impl Engine {
             if !prepared.options.before.is_empty() {
                 let writers = prepared.engine.writers_of(&prepared.volumes);
                 let (options, area) = (&prepared.options, &prepared.area);
-                before::run(&prepared.engine, &writers, options, area).await?;
+                before::run(&prepared.engine, &writers, options, before_in, area).await?;
                 prepared.on_thread(copier::check_room).await?;
             }
             prepared.on_thread(copier::first_passes).await?;

@@ -45,9 +45,9 @@ async fn take(host: &Host, stop: bool, before: &str) -> Result<Snapshot, FilesEr
         before: before.into(),
         before_service: String::new(),
     };
-    let prepared = host
-        .engine()
-        .prepare_snapshot(vec!["data".into()], options, Default::default());
+    let prepared =
+        host.engine()
+            .prepare_snapshot(vec!["data".into()], options, None, Default::default());
     prepared.await?.take().await
 }
 
@@ -79,10 +79,7 @@ async fn writers_are_frozen_or_stopped_and_keep_their_state() {
     );
     assert!(state(&host) == before && events.is_empty());
     drop(snapshot);
-    eventually("it is deleted", || {
-        host.names_in("data/snapshots").is_empty()
-    })
-    .await;
+    eventually("it is deleted", || host.names_in("snapshots").is_empty()).await;
 
     host.engine().pause("writer").await.unwrap();
     take(&host, false, "exit 1").await.unwrap();
@@ -137,7 +134,7 @@ async fn a_snapshot_gives_way_before_the_disk_is_full() {
     assert!(reason.to_string().contains("free some space"), "{reason}");
     assert!(snapshot.check().is_err());
     eventually("both are deleted while they are held", || {
-        host.names_in("data/snapshots").len() == 1
+        host.names_in("snapshots").len() == 1
     })
     .await;
     let error = unread.try_concat().await.map(drop).unwrap_err();

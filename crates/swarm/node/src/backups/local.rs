@@ -21,7 +21,7 @@ use isolation::lock;
 use model::doctor::Problem;
 use model::volume_backup::{ClaimBackups, Report, Target, VolumeBackupChange, is_backup_label};
 use model::{BackupRunId, Timestamp};
-use plan::Plan;
+use plan::BackupPlan;
 use state::State;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -86,7 +86,7 @@ impl LocalBackups {
     }
 
     /// Replaces the plan with the one that `make` returns. Blocks.
-    fn replan(&self, make: &dyn Fn() -> Plan) {
+    fn replan(&self, make: &dyn Fn() -> BackupPlan) {
         let _in_order = lock(&self.0.written);
         let plan = make();
         lock(&self.0.state).follow(plan, now());
@@ -143,7 +143,7 @@ impl Backups {
     }
 
     /// Blocks.
-    fn plan(&self) -> Plan {
+    fn plan(&self) -> BackupPlan {
         let containers = self.engine.list().into_iter().map(|it| it.record);
         let volumes = self.engine.volumes().into_iter().map(|it| it.volume);
         let in_swarm = self.is_in_swarm();
@@ -151,7 +151,7 @@ impl Backups {
         let has_mark =
             |name: &str| matches!(self.engine.volume_mark(name), Ok(VolumeMark::Marked(_)));
         let is_claimed = |name: &str| in_swarm && has_mark(name);
-        Plan::new(
+        BackupPlan::new(
             containers.collect(),
             volumes.collect(),
             in_swarm,

@@ -4,6 +4,7 @@ use super::Backups;
 use super::job::{Job, Owner, Part};
 use super::turns::Turn;
 use engine::{Engine, Snapshot, VolumeMark};
+use model::service::SERVICE_ID_LABEL;
 use model::volume_backup::{Access, News, Phase, Retention, Saved, SnapshotOptions};
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
@@ -185,7 +186,9 @@ impl Run {
         work: Arc<AtomicU64>,
     ) -> Result<Snapshot, String> {
         let names = members.iter().map(|it| it.part.name.clone()).collect();
-        let prepared = engine.prepare_snapshot(names, self.snapshot.clone(), work);
+        let service = Some(self.snapshot.before_service.clone()).filter(|id| !id.is_empty());
+        let before_in = service.map(|id| (SERVICE_ID_LABEL, id));
+        let prepared = engine.prepare_snapshot(names, self.snapshot.clone(), before_in, work);
         let prepared = prepared.await.map_err(|error| with_causes(&error))?;
         if !self.terms.borrow().may_snapshot {
             members.iter().for_each(|it| it.part.enter(Phase::Stopping));

@@ -248,7 +248,7 @@ impl Run<'_> {
     }
 
     /// Unlike `put`, this leaves `Meta::changed`. After a restore, that tells whether a claim is still as in the swarm's
-    /// backup, and a backup of the volume is no evidence that it has not moved since.
+    /// backup, and a backup of the volume does not show that it has not moved since.
     fn write_backups(&mut self, mut claim: Claim, write: impl FnOnce(&mut ClaimBackups)) {
         let old = claim.backups.clone();
         write(claim.backups.get_or_insert_default());

@@ -224,7 +224,7 @@ fn a_run_ends_whenever_its_claim_may_leave_its_node() {
     f.must_apply(volumes::begin(&["data"], "n2"));
     f.must_apply([set_state("t", TaskState::Shutdown)]);
     f.must_apply(advance("run", Phase::Snapshot, 0));
-    assert!(f.dirty().claims, "it is no progress of the waiting move");
+    assert!(f.dirty().claims, "the waiting move has not progressed");
     f.must_apply(volumes::enter(model::moves::Phase::Copying));
     assert_failed(&mut f, "a move");
 

@@ -7,7 +7,6 @@ use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
 use model::Labels;
-use model::service::SERVICE_ID_LABEL;
 use model::volume_backup::{BEFORE_LABEL, SnapshotOptions};
 use sandbox::spec::MAX_EXEC_OUTPUT;
 use sandbox::{ExecResult, ExecSpec};
@@ -21,25 +20,30 @@ const SIGN_PERIOD: Duration = Duration::from_secs(1);
 /// The bytes of its output in an error, which is stored in the swarm's state.
 const SHOWN_BYTES: usize = 400;
 
-/// Whoever may set a service's label need not have any right to the other writers of its volumes.
-fn may_run_in(options: &SnapshotOptions, is_task: bool, labels: &Labels) -> bool {
-    match options.before_service.is_empty() {
-        true => !is_task,
-        false => is_task && labels.get(SERVICE_ID_LABEL) == Some(&options.before_service),
+/// A label's key and value.
+type Label = (&'static str, String);
+
+/// Whoever has set the command need not have any right to the other writers of the volumes.
+fn may_run_in(wanted: Option<&Label>, is_managed: bool, labels: &Labels) -> bool {
+    match wanted {
+        None => !is_managed,
+        Some((key, value)) => is_managed && labels.get(*key) == Some(value),
     }
 }
 
-/// Runs the command in a task of its service, or else in a standalone writer, preferably the one that has it as a label.
-/// It is skipped if none runs, and killed if the future is dropped.
+/// Runs the command in a writer that suits `wanted`, preferably the one that has the command as a label. It is skipped
+/// if none runs, and killed if the future is dropped.
 pub(super) async fn run(
     engine: &Engine,
     writers: &[Arc<Container>],
     options: &SnapshotOptions,
+    wanted: Option<Label>,
     area: &Area,
 ) -> Result<(), FilesError> {
     let suited = writers.iter().filter(|writer| {
         let config = &writer.record().config;
-        writer.phase() == Phase::Running && may_run_in(options, config.managed, &config.labels)
+        writer.phase() == Phase::Running
+            && may_run_in(wanted.as_ref(), config.managed, &config.labels)
     });
     let writer = suited.max_by_key(|writer| {
         let config = &writer.record().config;
@@ -99,16 +103,13 @@ mod tests {
 
     #[test]
     fn the_command_of_a_service_runs_only_in_its_own_tasks() {
-        let of = |service: &str| SnapshotOptions {
-            before_service: service.into(),
-            ..SnapshotOptions::default()
-        };
-        let labels = Labels::from([(SERVICE_ID_LABEL.to_owned(), "db".to_owned())]);
-        assert!(may_run_in(&of("db"), true, &labels));
-        assert!(!may_run_in(&of("web"), true, &labels));
-        assert!(!may_run_in(&of("db"), false, &labels));
-        assert!(!may_run_in(&of(""), true, &labels));
-        assert!(may_run_in(&of(""), false, &Labels::new()));
+        let [db, web] = ["db", "web"].map(|value| ("owner", value.to_owned()));
+        let labels = Labels::from([("owner".to_owned(), "db".to_owned())]);
+        assert!(may_run_in(Some(&db), true, &labels));
+        assert!(!may_run_in(Some(&web), true, &labels));
+        assert!(!may_run_in(Some(&db), false, &labels));
+        assert!(!may_run_in(None, true, &labels));
+        assert!(may_run_in(None, false, &Labels::new()));
     }
 
     #[test]

@@ -127,7 +127,7 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
     }
     let hint = match copied {
         0 => "",
-        _ => ", or keep the data root on XFS, where a snapshot is no full copy",
+        _ => ", or keep the data root on XFS, where a snapshot needs no full copy",
     };
     Err(FilesError::Conflict(format!(
         "the disk has too little space for a snapshot, which needs {} and leaves {} free: free another {}{hint}",

@@ -100,7 +100,7 @@ fn failures_lengthen_the_pause_and_change_the_node() {
     let mut case = Case::new(&[("a", "1"), ("b", "1")]);
     for (node, seconds) in [("b", 60), ("a", 120), ("b", 240)] {
         assert_eq!(case.ordered(), node);
-        // Even without a reason, this is no success.
+        // Even without a reason, this has failed.
         case.finish(&[], "");
         let retry_at = case.h.now + SECOND * seconds;
         assert_eq!(case.decide(), Next::Wait(Some(retry_at)));

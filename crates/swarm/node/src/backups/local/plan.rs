@@ -23,7 +23,7 @@ pub(super) struct Covered {
 
 /// What this host has, and what its labels ask for.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct BackupPlan {
     /// The creation times of the volumes whose files are in the data root, except labelled ones that have a claim.
     pub(super) volumes: BTreeMap<String, u64>,
     pub(super) covered: BTreeMap<String, Covered>,
@@ -33,18 +33,18 @@ pub(super) struct Plan {
     claimed: BTreeSet<String>,
 }
 
-impl Plan {
+impl BackupPlan {
     pub(super) fn new(
         mut containers: Vec<Arc<ContainerRecord>>,
         volumes: Vec<Volume>,
         in_swarm: bool,
         is_claimed: &dyn Fn(&str) -> bool,
-    ) -> Plan {
+    ) -> BackupPlan {
         let on_disk = volumes.into_iter().filter(|it| it.options.is_empty());
-        let mut plan = Plan {
+        let mut plan = BackupPlan {
             volumes: on_disk.map(|it| (it.name, it.created_at)).collect(),
             in_swarm,
-            ..Plan::default()
+            ..BackupPlan::default()
         };
         containers.sort_by_key(|it| it.created_at);
         for container in containers.iter().filter(|it| !it.config.managed) {

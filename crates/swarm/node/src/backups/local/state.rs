@@ -1,6 +1,6 @@
 //! Decides on this host's own backups, as the leader and the store do in a swarm. It uses no I/O and no clock.
 
-use super::plan::{Plan, problem};
+use super::plan::{BackupPlan, problem};
 use crate::backups::job::Answer;
 use backend::Error;
 use http::StatusCode;
@@ -31,7 +31,7 @@ pub(super) struct State {
     pub(super) target: Option<Target>,
     /// The volumes that have a policy, a request or a result.
     pub(super) volumes: BTreeMap<String, Entry>,
-    pub(super) plan: Plan,
+    pub(super) plan: BackupPlan,
     /// Why the file cannot be used. There is no target then, and so nothing that would be written to the file.
     pub(super) unreadable: Option<Problem>,
     /// Why the file lacks the latest results.
@@ -45,7 +45,7 @@ impl State {
     }
 
     /// Adopts a new plan. The run of a volume that is gone ends with its entry.
-    pub(super) fn follow(&mut self, plan: Plan, now: Timestamp) {
+    pub(super) fn follow(&mut self, plan: BackupPlan, now: Timestamp) {
         self.plan = plan;
         let existing = &self.plan.volumes;
         (self.volumes).retain(|name, it| existing.get(name) == Some(&it.created_at));

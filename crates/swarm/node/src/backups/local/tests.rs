@@ -33,7 +33,7 @@ fn container(label: &str, volumes: &[&str]) -> ContainerRecord {
 }
 
 /// The volume `nfs` is on a server, and `claimed` has a claim.
-fn plan(containers: &[ContainerRecord], created_at: u64) -> Plan {
+fn plan(containers: &[ContainerRecord], created_at: u64) -> BackupPlan {
     let volume = |name: &str| Volume {
         name: name.into(),
         labels: BTreeMap::new(),
@@ -44,7 +44,7 @@ fn plan(containers: &[ContainerRecord], created_at: u64) -> Plan {
     };
     let volumes = ["data", "wal", "other", "ro", "anon", "nfs", "claimed"].map(volume);
     let containers = containers.iter().cloned().map(Arc::new).collect();
-    Plan::new(containers, volumes.into(), false, &|it| it == "claimed")
+    BackupPlan::new(containers, volumes.into(), false, &|it| it == "claimed")
 }
 
 fn set_target(destination: &str) -> VolumeBackupChange {
