@@ -98,7 +98,6 @@ install_test_tools() {
         apparmor_parser curl iptables sshd sudo
     need prometheus promtool
     need pebble restic
-    need restic
     install_web_tools
     install_log_receivers
     # The package would create a database cluster, and start it at the next boot. Tests create their own.

@@ -17,8 +17,8 @@ Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens t
 The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
 
 Example:
-  starling volume backup target set s3://backups/volumes --passphrase-file pass.txt \\
-      --s3-endpoint https://s3.example.com";
+  starling volume backup target set s3://backups/volumes \\
+      --passphrase-file pass.txt --s3-endpoint https://s3.example.com";
 
 /// The subcommands for the target.
 #[derive(Debug, Clone, Subcommand)]

@@ -417,9 +417,9 @@ fn only_the_last_pass_clones_busy_files_and_only_those() {
     let open = |name| File::open(pair.path(name)).unwrap();
     let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
     let text = |name| fs::read_to_string(pair.path("target/copy").join(name)).ok();
-    fs::write(pair.path("source/idle"), "x").unwrap();
+    fs::write(pair.path("source/idle"), "12345").unwrap();
     let settled = Some(past_tick());
-    fs::write(pair.path("source/busy"), "x").unwrap();
+    fs::write(pair.path("source/busy"), "1234").unwrap();
     cloner.fill = |_, to| to.write_all_at(b"first", 0);
     cloner
         .pass(&open("source"), settled, false, &|| Ok(()))
