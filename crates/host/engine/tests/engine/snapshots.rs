@@ -82,7 +82,8 @@ async fn writers_are_frozen_or_stopped_and_keep_their_state() {
     eventually("it is deleted", || host.names_in("snapshots").is_empty()).await;
 
     host.engine().pause("writer").await.unwrap();
-    take(&host, false, "exit 1").await.unwrap();
+    take(&host, false, "").await.unwrap();
+    assert!(take(&host, false, "true").await.is_err());
     assert!(take(&host, true, "").await.is_err() && state(&host).paused);
     host.engine().unpause("writer").await.unwrap();
 
