@@ -40,6 +40,9 @@ struct Swarm<'a> {
 pub(crate) fn measure(size: Size, options: &Options, row: &mut Row) -> Result<()> {
     let builder = Cluster::builder().managers(3).daemon_args(&FLAGS);
     let cluster = builder.without_image().start()?;
+    if let Some(period) = &options.heartbeat {
+        (cluster.leader()?).cli_words("swarm update --dispatcher-heartbeat", &[period])?;
+    }
     let swarm = cluster.host("m1").api().get("/swarm")?;
     let token = swarm["JoinTokens"]["Worker"].as_str();
     let began = Instant::now();

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, Watch, ids, serving, settled, summary};
 use cluster_tests::hosts::{Api, Cluster, Host, IMAGE, Story, eventually};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
@@ -18,6 +19,8 @@ const QUIET_PERIOD: Duration = Duration::from_secs(30);
 const BETWEEN_MOVES: Duration = Duration::from_secs(10);
 /// Allows for the delay between a join and the test noticing it.
 const TOLERANCE: Duration = Duration::from_secs(5);
+/// A join outlasts a manager's stall of this length, which is above the timeouts of other calls.
+const STALL: Duration = Duration::from_secs(4);
 
 #[test]
 fn hosts_join_with_labels_and_receive_tasks() -> Result<()> {
@@ -130,7 +133,14 @@ fn labelled_token(cluster: &Cluster, api: &Api) -> Result<()> {
     );
     let twice = host.cli_refuses("swarm token create rack7 --label rack=9", &[])?;
     ensure!(twice.contains("rack7"), "{twice}");
+    let daemon = host.daemon().context("no daemon")?;
+    daemon.signal(Signal::SIGSTOP)?;
+    let resumed = std::thread::spawn(move || {
+        std::thread::sleep(STALL);
+        daemon.signal(Signal::SIGCONT)
+    });
     ensure_joins(w1, &token)?;
+    resumed.join().map_err(|_| anyhow!("it panicked"))??;
     let node = ready(api, "w1")?;
     ensure!(
         node["Spec"]["Labels"] == json!({"rack": "7", "row": "b"})

@@ -31,6 +31,16 @@ pub(crate) fn change(host: &Host, to: Ipv4Addr) -> Result<()> {
     })
 }
 
+/// During an election, the refusal has another reason.
+fn is_refused(host: &Host, wrong: Ipv4Addr) -> Result<()> {
+    let line = format!("swarm change-address --advertise-addr {wrong}");
+    eventually("the leader refuses the address", DEADLINE, || {
+        let refusal = host.cli_refuses(&line, &[])?;
+        ensure!(refusal.contains("the leader cannot reach"), "{refusal}");
+        Ok(())
+    })
+}
+
 /// Waits until the task on `from` reaches the one on `to` through their overlay network.
 fn reaches(from: &Host, to: &Host) -> Result<()> {
     let script = format!("timeout 2 wget -qO- http://on-{}/hosts", to.name());
@@ -60,9 +70,7 @@ fn managers_change_their_addresses_and_workers_find_them() -> Result<()> {
         let follower = cluster.follower()?;
         // The first is another host's. The second is its own, so it begins to listen there.
         for wrong in [w1.address(), Ipv4Addr::LOCALHOST] {
-            let line = format!("swarm change-address --advertise-addr {wrong}");
-            let refusal = follower.cli_refuses(&line, &[])?;
-            ensure!(refusal.contains("the leader cannot reach"), "{refusal}");
+            is_refused(follower, wrong)?;
         }
         eventually("it is reached at its old address", DEADLINE, || {
             let status = &cluster.nodes()?[follower.name()]["ManagerStatus"];
@@ -98,9 +106,7 @@ fn managers_change_their_addresses_and_workers_find_them() -> Result<()> {
             Ok(())
         })?;
         for wrong in [w1.address(), Ipv4Addr::LOCALHOST] {
-            let line = format!("swarm change-address --advertise-addr {wrong}");
-            let refusal = leader.cli_refuses(&line, &[])?;
-            ensure!(refusal.contains("the leader cannot reach"), "{refusal}");
+            is_refused(leader, wrong)?;
         }
         let to = renumber(leader, at.trim().parse()?, 150)?;
         at = format!("{to}:2377");

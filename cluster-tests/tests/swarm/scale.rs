@@ -15,6 +15,8 @@ fn simulated_hosts_keep_their_tasks_through_a_lost_leader_and_restarts() -> Resu
             "--networks",
             "--steady",
             "0.1",
+            "--heartbeat",
+            "20s",
             "--limit",
             "60",
             "--json",

@@ -66,6 +66,15 @@ const BESIDE_SESSION: KeepAlive = KeepAlive {
     timeout: Duration::from_millis(2500),
     ..SESSION
 };
+/// A join is not repeated, and many hosts join at once, so it waits for a busy manager as long as its kernel answers.
+const JOIN: KeepAlive = KeepAlive {
+    interval: Duration::from_secs(1),
+    timeout: Duration::from_secs(20),
+    while_idle: true,
+    buffer: None,
+    unacknowledged: Some(Duration::from_secs(5)),
+    queued: Duration::from_secs(20),
+};
 /// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. These limits only clean up
 /// connections left over from a partition.
 const RAFT: KeepAlive = KeepAlive {
@@ -292,6 +301,14 @@ impl consensus::Connector for Connector {
 /// Connects without a client certificate to a manager whose root certificate is known.
 pub fn connect_with(addr: &str, config: Arc<ClientConfig>) -> BoxFuture<'_, io::Result<Channel>> {
     Box::pin(async move { connect(addr, MANAGER_UNIT, CALL, move || Arc::clone(&config)).await })
+}
+
+/// As [`connect_with`], with the patience that a join needs.
+pub fn connect_to_join(
+    addr: &str,
+    config: Arc<ClientConfig>,
+) -> BoxFuture<'_, io::Result<Channel>> {
+    Box::pin(async move { connect(addr, MANAGER_UNIT, JOIN, move || Arc::clone(&config)).await })
 }
 
 async fn tcp(target: &str, alive: KeepAlive) -> io::Result<TcpStream> {

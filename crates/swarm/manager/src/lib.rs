@@ -44,7 +44,7 @@ pub mod tunnel;
 mod volume_backups;
 mod volume_moves;
 
-pub use connector::{Connector, connect_with, is_local};
+pub use connector::{Connector, connect_to_join, connect_with, is_local};
 pub use control::forward::{control as control_client, membership as membership_client};
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};

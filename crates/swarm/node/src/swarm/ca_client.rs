@@ -1,7 +1,7 @@
 //! Calls to the managers' CA: enrollment with a token, renewals and reports.
 
 use super::SwarmError;
-use manager::{Connector, connect_with};
+use manager::{Connector, connect_to_join, connect_with};
 use model::control::{ControlError, Found, Query};
 use model::{Availability, Role};
 use pki::tls;
@@ -58,7 +58,6 @@ async fn connect_to_ca(
     parsed: &JoinToken,
     token: &str,
 ) -> Result<CaConnection, SwarmError> {
-    let refused = |e: std::io::Error| SwarmError::refused(e);
     let root = unverified_root(remote).await?;
     parsed
         .check_root(&root.cert_pem)
@@ -68,7 +67,9 @@ async fn connect_to_ca(
         &root.cert_pem,
         root.endorsements.into_iter().map(Into::into),
     );
-    let channel = connect(remote, &root_pem).await.map_err(refused)?;
+    let config = tls::anonymous(&root_pem).map_err(SwarmError::refused)?;
+    let channel = connect_to_join(remote, config).await;
+    let channel = channel.map_err(SwarmError::refused)?;
     Ok(CaConnection {
         remote: remote.into(),
         root_pem,
@@ -80,7 +81,7 @@ async fn connect_to_ca(
 /// The server is not trusted yet, so this sends nothing secret.
 async fn unverified_root(remote: &str) -> Result<pb::RootReply, SwarmError> {
     let config = tls::unverified().map_err(SwarmError::refused)?;
-    let channel = connect_with(remote, config).await;
+    let channel = connect_to_join(remote, config).await;
     let mut ca = CaClient::new(channel.map_err(SwarmError::refused)?);
     let reply = ca.root(timed(pb::RootRequest {})).await;
     Ok(reply.map_err(|it| no_root(remote, it))?.into_inner())
