@@ -35,9 +35,9 @@ struct Options {
     /// How long the CPU time of the steady swarm is counted.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     steady: Duration,
-    /// The swarm's --dispatcher-heartbeat, for a machine that is busy with other work.
-    #[arg(long, value_name = "DURATION")]
-    heartbeat: Option<String>,
+    /// For a machine with other work: sets a heartbeat of 20 s, and allows hosts to be late for their first session.
+    #[arg(long)]
+    busy: bool,
     /// Also writes the figures to this file, as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,

@@ -40,8 +40,8 @@ struct Swarm<'a> {
 pub(crate) fn measure(size: Size, options: &Options, row: &mut Row) -> Result<()> {
     let builder = Cluster::builder().managers(3).daemon_args(&FLAGS);
     let cluster = builder.without_image().start()?;
-    if let Some(period) = &options.heartbeat {
-        (cluster.leader()?).cli_words("swarm update --dispatcher-heartbeat", &[period])?;
+    if options.busy {
+        (cluster.leader()?).cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     }
     let swarm = cluster.host("m1").api().get("/swarm")?;
     let token = swarm["JoinTokens"]["Worker"].as_str();
@@ -71,13 +71,14 @@ impl<'a> Swarm<'a> {
     fn live(&mut self, began: Instant) -> Result<()> {
         self.wait_for_sessions()?;
         self.took("join_s", began, "all hosts have joined and are ready");
+        let (late, _) = self.count_in_logs()?;
         self.deploy()?;
         self.steady()?;
         self.requests()?;
         let lost = self.fail_over()?;
         self.restart(lost)?;
         self.restart_all()?;
-        self.count_mistakes()
+        self.count_mistakes(if self.options.busy { late } else { 0 })
     }
 
     fn deploy(&mut self) -> Result<()> {
@@ -254,9 +255,8 @@ impl<'a> Swarm<'a> {
         Ok(())
     }
 
-    fn count_mistakes(&mut self) -> Result<()> {
-        let all = self.fleet.ask(&Question::Look)?;
-        let replaced = all.stopped.max(all.prepared.saturating_sub(self.tasks));
+    /// How often a simulated host was down, and how many leaders were elected.
+    fn count_in_logs(&self) -> Result<(usize, usize)> {
         // Managers did lose power, so they may have been down.
         let managers = eventually("the managers are listed", self.options.limit, || {
             let api = self.api(self.cluster.host("m1"));
@@ -274,6 +274,14 @@ impl<'a> Swarm<'a> {
                 leaders += usize::from(line.contains("this manager leads the cluster"));
             }
         }
+        Ok((down, leaders))
+    }
+
+    fn count_mistakes(&mut self, excused: usize) -> Result<()> {
+        let all = self.fleet.ask(&Question::Look)?;
+        let replaced = all.stopped.max(all.prepared.saturating_sub(self.tasks));
+        let (down, leaders) = self.count_in_logs()?;
+        let down = down - excused;
         self.row
             .add("leaders", leaders as f64, "were elected; the phases need 3");
         self.row.add("tasks_replaced", replaced as f64, "must be 0");
