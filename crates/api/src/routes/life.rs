@@ -224,9 +224,10 @@ impl From<StartError> for ApiError {
         let status = match error {
             StartError::Find(error) => return error.into(),
             StartError::Network(ref error) => crate::convert::local_network::status(error),
-            StartError::Paused | StartError::Removing | StartError::AlreadyRan(_) => {
-                StatusCode::CONFLICT
-            }
+            StartError::Paused
+            | StartError::Removing
+            | StartError::AlreadyRan(_)
+            | StartError::NoLease(_) => StatusCode::CONFLICT,
             // The command does not exist or cannot be executed.
             StartError::Failed {
                 exit_code: 126 | 127,

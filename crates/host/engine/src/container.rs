@@ -42,6 +42,8 @@ pub(crate) struct Container {
     pub(crate) ends: watch::Sender<State>,
     /// The number of snapshots that have frozen it.
     pub(crate) holds: watch::Sender<usize>,
+    /// The last run that was frozen for lack of a lease, and when.
+    pub(crate) fencing: watch::Sender<(u64, sandbox::Fencing)>,
     pending: Mutex<Pending>,
 }
 
@@ -54,6 +56,10 @@ pub(crate) struct Pending {
     pub(crate) removal: bool,
     /// Manual restarts in progress. The exit that they cause does not trigger auto-removal.
     pub(crate) restarts: usize,
+    /// Counts the stops and kills that were asked for. One during a snapshot cancels the start after it.
+    pub(crate) wanted_stops: u64,
+    /// The run that a snapshot stopped, if the start afterwards failed.
+    pub(crate) failed_after_snapshot: Option<u64>,
     /// The last delay applied by its restart policy.
     pub(crate) restart_delay: Option<Duration>,
     /// The number of the newest scheduled restart. Older ones are obsolete.
@@ -85,6 +91,7 @@ impl Container {
             oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),
             holds: watch::Sender::default(),
+            fencing: watch::Sender::default(),
             pending: Mutex::default(),
         }
     }

@@ -49,6 +49,7 @@ pub(crate) struct Inner {
     first_listener: Mutex<Option<broadcast::Receiver<ContainerEvent>>>,
     pub(crate) volumes: volumes::Store,
     pub(crate) pauses: volumes::Pauses,
+    pub(crate) leases: volumes::lease::Leases,
     pub(crate) networks: Networks,
     /// Set when the daemon is shutting down. Restart policies are then left to the next daemon.
     pub(crate) closing: AtomicBool,
@@ -268,6 +269,7 @@ impl Engine {
                 first_listener: Mutex::new(Some(first_listener)),
                 volumes,
                 pauses: volumes::Pauses::default(),
+                leases: volumes::lease::Leases::default(),
                 networks,
                 closing: AtomicBool::new(false),
                 trash: Arc::new(Notify::new()),

@@ -216,6 +216,11 @@ pub enum StartError {
         "the secrets and configs of container {0} are not in memory: it has to be prepared again"
     )]
     NotInjected(String),
+    /// A volume that it writes to lacks its lease. A retry may succeed.
+    #[error(
+        "{0}: try again when this host reaches the swarm's leader or all of the volume's standbys"
+    )]
+    NoLease(String),
     /// One of its volumes is unavailable.
     #[error(transparent)]
     Volume(#[from] VolumeError),

@@ -97,9 +97,10 @@ impl Engine {
         &self,
         container: &Container,
         spec: sandbox::ContainerSpec,
+        order: Option<OwnedRwLockReadGuard<()>>,
     ) -> Result<Started, sandbox::StartError> {
         let (supervisor, mut interrupt) = (self.0.supervisor(), container.interrupt.subscribe());
-        let mut start = pin!(supervisor.start(spec));
+        let mut start = pin!(supervisor.start_ordered(spec, order));
         loop {
             tokio::select! {
                 started = &mut start => return started,

@@ -98,15 +98,16 @@ pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
 pub use inject::{Injected, InjectedFile, InjectedVariable};
 pub use limits::check as check_ulimits;
-pub use networks::{ClusterNetworks, Lease, LeaseRequest, NetworkError};
+pub use networks::{ClusterNetworks, LeaseRequest, NetworkError};
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;
 pub use rename::RenameError;
 pub use sandbox::spec::DEFAULT_SHM_SIZE as SHM_SIZE;
 pub use sandbox::tuning::{DiskLimit, DiskRate, Tuning};
-pub use sandbox::{MASKED_PATHS, READONLY_PATHS, Support};
+pub use sandbox::{MASKED_PATHS, READONLY_PATHS, Support, boot_time};
 pub use stop::StopOptions;
 pub use update::UpdateError;
+pub use volumes::lease::Lease;
 pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeMark, VolumeRequest,
     VolumeView,

@@ -96,6 +96,8 @@ impl Engine {
     }
 
     async fn launch(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        // Before the gates, so that snapshots do not wait with it.
+        self.await_leases(container).await?;
         let _gates = self.pass_gates_unless_interrupted(container).await?;
         let rejoined = crate::networks::set_on_host_network(container, true).await;
         rejoined.map_err(StartError::Network)?;
@@ -112,17 +114,20 @@ impl Engine {
     pub(crate) async fn hand_over(
         &self,
         container: &Arc<Container>,
-        spec: sandbox::ContainerSpec,
+        mut spec: sandbox::ContainerSpec,
     ) -> Result<(), StartError> {
+        let (leases, order) = self.leases_of(container).await?;
+        spec.leases = leases;
         // A process must not run unknown to the engine. The next daemon would learn of it from the supervisor.
         let _launching = isolation::critical();
         let run = spec.run;
-        match self.start_unless_interrupted(container, spec).await {
+        match self.start_unless_interrupted(container, spec, order).await {
             Ok(started) => {
                 self.now_running(container, run, started);
                 Ok(())
             }
             Err(sandbox::StartError::Client(error)) => Err(StartError::Supervisor(error)),
+            Err(sandbox::StartError::NoLease(why)) => Err(StartError::NoLease(why)),
             // The reply to an earlier start was lost.
             Err(sandbox::StartError::AlreadyExists(_)) => self.already_there(container, run).await,
             Err(error) => Err(StartError::Failed {

@@ -39,6 +39,10 @@ impl Engine {
         Box::pin(async move {
             let (engine, container) = (self.clone(), self.0.find(reference)?);
             run_to_completion(async move {
+                let ends = [signal::KILL, container.record().process.stop_signal].contains(&signal);
+                if ends && container.state.borrow().is_up() {
+                    engine.keep_stopped(&container).await;
+                }
                 if signal == signal::KILL {
                     return engine.kill_hard(&container).await;
                 }
@@ -74,7 +78,11 @@ impl Engine {
     ) -> BoxFuture<'a, Result<(), StopError>> {
         Box::pin(async move {
             let (engine, container) = (self.clone(), self.0.find(reference)?);
-            run_to_completion(async move { engine.stop_run(&container, options).await }).await
+            run_to_completion(async move {
+                engine.keep_stopped(&container).await;
+                engine.stop_run(&container, options).await
+            })
+            .await
         })
     }
 
@@ -145,6 +153,9 @@ impl Engine {
             container.wake_waiters();
             return Ok(());
         }
+        // Without its lease, it must not run to handle a signal.
+        let is_fenced = container.fencing_of(before.run).since.is_some();
+        let number = if is_fenced { signal::KILL } else { number };
         self.send(container, number).await?;
         // Frozen processes do not handle signals.
         if before.paused

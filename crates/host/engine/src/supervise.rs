@@ -47,6 +47,7 @@ pub(crate) async fn run(
             Some(Event::Exited { id, exit }) => {
                 drop(isolation::plain::spawn(engine.reported(id, exit)))
             }
+            Some(Event::Fencing { id, run, fencing }) => engine.note_fencing(&id, run, fencing),
             Some(Event::SupervisorLost) | None => {
                 tracing::error!("lost the container supervisor; starting a new one");
                 reports = engine.reconnect(&config).await;

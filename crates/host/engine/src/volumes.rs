@@ -13,6 +13,7 @@ mod copies;
 pub(crate) mod copy;
 mod device;
 pub(crate) mod image;
+pub(crate) mod lease;
 mod mark;
 mod mirror;
 mod snapshot;

@@ -11,12 +11,13 @@
 //! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
 //! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw`, `Attach`, `Resize`, sessions |
 //! | 5 | 0.3.0 | `KeepListener`; `KillAll` also cancels a queued start |
-//! | 6 | 0.4.0 | `Hold`, `Release`: freezing with a deadline |
+//! | 6 | 0.4.0 | `Hold`, `Release`: freezing with a deadline; `Lease`, `Revoke`, `Fencing`: leases of volumes |
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::identity::FileIdentity;
+use crate::lease::{Fencing, VolumeLease};
 use crate::spec::{ContainerSpec, ExecSpec};
 use crate::state::{ContainerState, ExecResult, Exit, HoldEnd};
 use crate::stopping::StopRule;
@@ -80,6 +81,12 @@ pub(crate) enum Request {
     /// The reply is [`Reply::HoldEnded`].
     Release {
         hold: u64,
+    },
+    /// Changes this lease in the containers that have it. A deadline never becomes earlier.
+    Lease(VolumeLease),
+    /// Kills the containers that write to a volume of this name.
+    Revoke {
+        name: String,
     },
     Shutdown,
     /// The request's `seq` identifies the exec on this connection.
@@ -187,6 +194,11 @@ pub(crate) enum ServerFrame {
         id: String,
         exit: Exit,
     },
+    Fencing {
+        id: String,
+        run: u64,
+        fencing: Fencing,
+    },
     /// Sent only to the requesting client. `exec` is the `seq` of its request.
     ExecEnded {
         exec: u64,
@@ -236,6 +248,7 @@ pub(crate) enum RefusalKind {
     SetupFailed,
     Conflict,
     NotRunning,
+    NoLease,
 }
 
 impl Refusal {

@@ -71,6 +71,9 @@ pub struct ContainerSpec {
     /// Bind and tmpfs mounts. Parents are mounted first, regardless of their order here.
     #[serde(default)]
     pub mounts: Vec<Mount>,
+    /// All volumes that it writes to, since any of them may get a lease later.
+    #[serde(default)]
+    pub leases: Vec<crate::VolumeLease>,
     /// Whether the root (not the mounts on it) is read-only.
     #[serde(default)]
     pub readonly_root: bool,
@@ -576,6 +579,7 @@ impl ContainerSpec {
             masked_paths: None,
             readonly_paths: None,
             mounts: Vec::new(),
+            leases: Vec::new(),
             readonly_root: false,
             volatile: false,
             init: false,

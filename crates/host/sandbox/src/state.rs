@@ -96,6 +96,15 @@ pub enum Event {
         /// How it exited.
         exit: Exit,
     },
+    /// A container was frozen because a lease has expired, or has its leases again. Repeated on each new connection.
+    Fencing {
+        /// The container's ID.
+        id: String,
+        /// The run number.
+        run: u64,
+        /// Its new state.
+        fencing: crate::Fencing,
+    },
     /// The connection is lost. This is the last event: reconnect, or start a new supervisor.
     SupervisorLost,
 }

@@ -195,7 +195,8 @@ impl Tasks {
             match self.engine.start(&id).await {
                 Ok(view) => Ok(outcome::status(&view)),
                 Err(error) => {
-                    let permanent = !matches!(error, StartError::Supervisor(_));
+                    let permanent =
+                        !matches!(error, StartError::Supervisor(_) | StartError::NoLease(_));
                     let ExecError { message, .. } = failure(permanent, &error);
                     Err(ExecError {
                         message: format!("{}: {message}", TaskStatus::START_FAILED),

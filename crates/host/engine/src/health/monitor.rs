@@ -46,23 +46,34 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
             let pause = {
                 let state = container.state.borrow();
                 let health = state.health.clone().unwrap_or_default();
-                probe.pause(&health, running_for(state.started_at))
+                let frozen = container.fencing_of(number).earlier;
+                probe.pause(
+                    &health,
+                    running_for(state.started_at).saturating_sub(frozen),
+                )
             };
             tokio::time::sleep(pause).await;
-            let Some(engine) = engine.upgrade().map(Engine) else {
-                return;
-            };
             // A paused container cannot respond, and that must not count against it.
             let mut states = container.state.subscribe();
             let mut holds = container.holds.subscribe();
-            let result = loop {
-                // Nor can one that is frozen for a snapshot, after which the probe is repeated.
+            let mut fencing = container.fencing.subscribe();
+            let (engine, result) = loop {
+                // Nor can one that is frozen for a snapshot or lacks a lease, after which the probe is repeated.
+                drop(
+                    fencing
+                        .wait_for(|(run, it)| *run != number || it.since.is_none())
+                        .await,
+                );
                 drop(holds.wait_for(|count| *count == 0).await);
+                let Some(engine) = engine.upgrade().map(Engine) else {
+                    return;
+                };
                 tokio::select! {
                     biased;
-                    _ = states.wait_for(|state| state.paused) => break None,
+                    _ = states.wait_for(|state| state.paused) => break (engine, None),
                     _ = holds.wait_for(|count| *count > 0) => {}
-                    result = run(&engine, container, &probe) => break result,
+                    _ = fencing.changed() => {}
+                    result = run(&engine, container, &probe) => break (engine, result),
                 }
             };
             if let Some(result) = result {
@@ -149,6 +160,7 @@ fn record_result(
             return false;
         }
         let running = Duration::from_nanos(result.start.saturating_sub(state.started_at));
+        let running = running.saturating_sub(container.fencing_of(run).earlier);
         let health = state.health.get_or_insert_default();
         let before = health.status;
         health.take(result, probe, running);

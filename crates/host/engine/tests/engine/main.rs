@@ -3,6 +3,7 @@
 
 mod create;
 mod health;
+mod leases;
 mod life;
 mod limits;
 mod moves;

@@ -2,7 +2,10 @@
 
 use crate::support::Host;
 use engine::contents::FilesError;
-use engine::{ContainerConfig, MountConfig, MountKind, Phase, Snapshot, VolumeMount};
+use engine::{
+    ContainerConfig, HealthConfig, MountConfig, MountKind, Phase, RestartPolicy, Snapshot,
+    VolumeMount,
+};
 use futures_util::TryStreamExt as _;
 use model::volume_backup::SnapshotOptions;
 use rustix::mount::{MountFlags, UnmountFlags};
@@ -11,15 +14,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 use test_support::{eventually, in_time};
 
-/// Starts `writer`, which leaves the file `stopped` when it is stopped.
-async fn with_writer() -> Host {
-    let host = Host::new().await;
+/// A standalone container that has the volume at `/data`.
+pub(crate) fn writer(host: &Host, name: &str, volume: &str, script: &str) -> ContainerConfig {
     let volume = VolumeMount {
-        name: "data".into(),
+        name: volume.into(),
         ..VolumeMount::default()
     };
-    let script = "trap 'echo >/data/stopped; exit' TERM; head -c 2097152 /dev/zero >/data/large; echo >/data/ready; sleep 1000 & wait";
-    let config = ContainerConfig {
+    ContainerConfig {
         mounts: vec![MountConfig {
             origin: Default::default(),
             target: "/data".into(),
@@ -27,8 +28,15 @@ async fn with_writer() -> Host {
             kind: MountKind::Volume(volume),
         }],
         managed: false,
-        ..host.shell("writer", script)
-    };
+        ..host.shell(name, script)
+    }
+}
+
+/// Starts `writer`, which leaves the file `stopped` when it is stopped.
+async fn with_writer() -> Host {
+    let host = Host::new().await;
+    let script = "trap 'echo >/data/stopped; exit' TERM; head -c 2097152 /dev/zero >/data/large; echo >/data/ready; sleep 1000 & wait";
+    let config = writer(&host, "writer", "data", script);
     let id = host.engine().create(config).await.unwrap();
     host.engine().start(&id).await.unwrap();
     eventually("it is ready", || {
@@ -108,7 +116,7 @@ async fn writers_are_frozen_or_stopped_and_keep_their_state() {
 }
 
 /// A small disk for snapshots.
-struct SmallDisk(std::path::PathBuf);
+pub(crate) struct SmallDisk(pub(crate) std::path::PathBuf);
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
@@ -122,6 +130,10 @@ async fn a_snapshot_gives_way_before_the_disk_is_full() {
     let disk = SmallDisk(host.path("data/snapshots"));
     fs::create_dir(&disk.0).unwrap();
     rustix::mount::mount("tmpfs", &disk.0, "tmpfs", MountFlags::empty(), c"size=10m").unwrap();
+    fs::write(disk.0.join("other"), vec![1; 8 << 20]).unwrap();
+    let error = take(&host, false, "").await.map(drop).unwrap_err();
+    assert!(error.to_string().contains("too little space"), "{error}");
+    fs::remove_file(disk.0.join("other")).unwrap();
     let snapshot = take(&host, false, "").await.unwrap();
     let limit = Some(Duration::from_secs(300));
     let unread = host
@@ -140,4 +152,86 @@ async fn a_snapshot_gives_way_before_the_disk_is_full() {
     .await;
     let error = unread.try_concat().await.map(drop).unwrap_err();
     assert!(error.to_string().contains("aborted"), "{error}");
+}
+
+/// Starts a writer, and returns during its first probe. That one never ends, and later ones succeed.
+pub(crate) async fn probed_writer(host: &Host) -> String {
+    let check = "test -e /data/probed || exec sleep 1000 >/data/probed";
+    let mut config = writer(host, "writer", "data", "exec sleep 1000");
+    config.healthcheck = Some(HealthConfig {
+        test: vec!["CMD-SHELL".into(), check.into()],
+        interval: Duration::from_millis(100),
+        timeout: Duration::from_secs(1000),
+        ..HealthConfig::default()
+    });
+    let id = host.engine().create(config).await.unwrap();
+    host.engine().start(&id).await.unwrap();
+    let probed = host.path("data/volumes/data/_data/probed");
+    eventually("the first probe", || probed.exists()).await;
+    id
+}
+
+/// The first probe is abandoned with its timeout, and leaves no result.
+pub(crate) async fn assert_probe_is_repeated(host: &Host, id: &str) {
+    let log = || host.engine().inspect(id).unwrap().state.health.unwrap().log;
+    eventually("a result", || !log().is_empty()).await;
+    assert_eq!(log()[0].exit_code, 0);
+}
+
+#[tokio::test]
+async fn a_probe_is_repeated_after_a_pause() {
+    let host = Host::new().await;
+    let id = probed_writer(&host).await;
+    take(&host, false, "").await.unwrap();
+    assert_probe_is_repeated(&host, &id).await;
+}
+
+#[tokio::test]
+async fn a_stop_during_a_snapshot_lasts() {
+    let host = Host::new().await;
+    let file = |name| host.path("data/volumes/data/_data").join(name);
+    let script =
+        "trap 'echo >/data/stopping' TERM; echo >/data/ready; while :; do sleep 1000 & wait; done";
+    let mut config = writer(&host, "writer", "data", script);
+    config.stop_timeout = Some(Duration::from_secs(1000));
+    let id = host.engine().create(config).await.unwrap();
+    host.engine().start(&id).await.unwrap();
+    eventually("it is ready", || file("ready").exists()).await;
+    let (snapshot, ()) = tokio::join!(take(&host, true, ""), async {
+        eventually("the signal", || file("stopping").exists()).await;
+        host.engine().stop(&id, Some(Duration::ZERO)).await.unwrap();
+        assert!(
+            !host
+                .names_in(&format!("containers/{id}"))
+                .contains("stopped-for-snapshot")
+        );
+    });
+    snapshot.unwrap();
+    assert!(!host.engine().inspect(&id).unwrap().state.is_up());
+}
+
+#[tokio::test]
+async fn a_failed_start_after_a_snapshot_is_reported_and_repeated() {
+    let host = Host::new().await;
+    let mut config = writer(&host, "writer", "data", "exec sleep 1000");
+    config.command[0] = "/data/sh".into();
+    (config.restart, config.stop_timeout) = (RestartPolicy::UnlessStopped, Some(Duration::ZERO));
+    let id = host.engine().create(config).await.unwrap();
+    let program = host.path("data/volumes/data/_data/sh");
+    let install = || std::os::unix::fs::symlink("/bin/busybox", &program).unwrap();
+    install();
+    host.engine().start(&id).await.unwrap();
+    fs::remove_file(&program).unwrap();
+    take(&host, true, "").await.unwrap();
+    let problem = host.engine().snapshot_problems()[0].to_string();
+    assert!(
+        problem.contains("writer") && problem.contains("/data/sh"),
+        "{problem}"
+    );
+    install();
+    eventually("the restart", || {
+        host.engine().inspect(&id).unwrap().state.is_in(2)
+    })
+    .await;
+    assert!(host.engine().snapshot_problems().is_empty());
 }

@@ -103,11 +103,15 @@ impl Host {
 
     /// Opens the engine, or reopens it after [`Host::close`].
     pub(crate) async fn open(&mut self) {
+        self.open_with(crate::SUPERVISOR.into()).await;
+    }
+
+    pub(crate) async fn open_with(&mut self, supervisor_binary: PathBuf) {
         let config = EngineConfig {
             networks: Default::default(),
             data_root: self.directory.path().join("data"),
             exec_root: self.exec_root(),
-            supervisor_binary: crate::SUPERVISOR.into(),
+            supervisor_binary,
             cgroup_parent: self.cgroup_parent.clone(),
             prefer_offline_images: self.offline,
             defaults: ContainerDefaults::default(),
@@ -170,6 +174,16 @@ impl Host {
         let lines: Vec<_> = in_time("its log", lines.collect()).await;
         let bytes: Vec<u8> = lines.into_iter().flat_map(|line| line.data).collect();
         String::from_utf8(bytes).unwrap()
+    }
+
+    /// What the kernel was told, in any layout of cgroups.
+    pub(crate) fn is_frozen(&self, id: &str) -> bool {
+        ["", "/unified", "/freezer"].iter().any(|hierarchy| {
+            let group = format!("{CGROUPS}{hierarchy}{}/{id}", self.cgroup_parent);
+            let read = |name| std::fs::read_to_string(format!("{group}/{name}"));
+            read("cgroup.freeze").is_ok_and(|it| it == "1\n")
+                || read("freezer.state").is_ok_and(|it| it != "THAWED\n")
+        })
     }
 
     /// Finds this host's supervisor processes by their command line.

@@ -105,7 +105,7 @@ impl Group {
         }
         for path in self.paths(layout) {
             for _ in 0..KILL_ROUNDS {
-                let pids = processes(&path);
+                let pids = processes_below(&path);
                 if pids.is_empty() {
                     break;
                 }
@@ -183,6 +183,18 @@ fn remove_tree(path: &Path) -> io::Result<()> {
         }
     }
     std::fs::remove_dir(path)
+}
+
+/// Includes the cgroups that the container created, whose processes a thaw would also resume.
+fn processes_below(path: &Path) -> Vec<i32> {
+    let (mut pids, mut groups) = (Vec::new(), vec![path.to_owned()]);
+    while let Some(group) = groups.pop() {
+        pids.extend(processes(&group));
+        let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
+        let children = entries.filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
+        groups.extend(children.map(|it| it.path()));
+    }
+    pids
 }
 
 pub(super) fn processes(path: &Path) -> Vec<i32> {

@@ -79,6 +79,9 @@ pub enum StartError {
     /// The spec is invalid, so nothing was attempted.
     #[error("{0}")]
     InvalidSpec(String),
+    /// A lease expired before the command was executed.
+    #[error("{0}")]
+    NoLease(String),
     /// Setup failed, or the command cannot be executed. The message gives the reason.
     #[error("{message}")]
     Failed {
@@ -155,6 +158,7 @@ pub(super) fn start_error(refusal: Refusal) -> StartError {
     match refusal.kind {
         RefusalKind::AlreadyExists => StartError::AlreadyExists(refusal.message),
         RefusalKind::InvalidSpec => StartError::InvalidSpec(refusal.message),
+        RefusalKind::NoLease => StartError::NoLease(refusal.message),
         _ => StartError::Failed {
             message: refusal.message,
             exit_code: refusal.exit_code,

@@ -109,7 +109,7 @@ impl Link {
             exec: Box::new(spec),
             session: None,
         };
-        let reply = self.request_as(seq, request).await;
+        let reply = self.request_as(seq, request, None).await;
         let reply = reply.map_err(ExecError::Client)?;
         if !matches!(reply, Ok(Reply::ExecStarted { .. })) {
             // There is nothing to kill.

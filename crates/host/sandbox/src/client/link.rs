@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 
 use super::Started;
 use super::error::{ClientError, StartError, start_error, unexpected};
@@ -62,8 +62,13 @@ impl Link {
         }
     }
 
-    pub(super) async fn start(&self, spec: ContainerSpec) -> Result<Started, StartError> {
-        let reply = self.request(Request::Start(Box::new(spec))).await;
+    pub(super) async fn start(
+        &self,
+        spec: ContainerSpec,
+        guard: Option<OwnedRwLockReadGuard<()>>,
+    ) -> Result<Started, StartError> {
+        let request = Request::Start(Box::new(spec));
+        let reply = self.request_as(self.next_seq(), request, guard).await;
         match reply.map_err(StartError::Client)? {
             Ok(Reply::Started {
                 pid,
@@ -91,17 +96,19 @@ impl Link {
         &self,
         request: Request,
     ) -> Result<Result<Reply, Refusal>, ClientError> {
-        self.request_as(self.next_seq(), request).await
+        self.request_as(self.next_seq(), request, None).await
     }
 
     pub(super) fn next_seq(&self) -> u64 {
         self.next_seq.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// Drops the guard once later requests cannot overtake this one.
     pub(super) async fn request_as(
         &self,
         seq: u64,
         request: Request,
+        guard: Option<OwnedRwLockReadGuard<()>>,
     ) -> Result<Result<Reply, Refusal>, ClientError> {
         let frame = protocol::encode(&RequestFrame { seq, request })
             .map_err(|error| ClientError::Unsendable(error.to_string()))?;
@@ -116,6 +123,7 @@ impl Link {
             .send(frame)
             .await
             .map_err(|_| ClientError::Lost)?;
+        drop(guard);
         receiver.await.map_err(|_| ClientError::Lost)
     }
 }
@@ -230,6 +238,9 @@ async fn read_frames(
                     // The caller may have cancelled.
                     let _ = waiting.send(result);
                 }
+            }
+            Ok(ServerFrame::Fencing { id, run, fencing }) => {
+                let _ = events.send(Event::Fencing { id, run, fencing });
             }
             Ok(ServerFrame::Hello { .. }) => {}
             Err(error) => {

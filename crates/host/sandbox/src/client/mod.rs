@@ -20,6 +20,7 @@ mod exec;
 mod freezing;
 mod holding;
 mod keeping;
+mod leases;
 mod link;
 mod sessions;
 
@@ -28,7 +29,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedRwLockReadGuard, mpsc};
 
 pub use attach::{Attachment, Input, Output};
 pub use connect::SupervisorConfig;
@@ -142,6 +143,15 @@ impl Supervisor {
     /// Starts a container and returns once its command has been executed. If the caller cancels or the connection
     /// breaks, the container may have started anyway: check with [`Supervisor::list`].
     pub async fn start(&self, spec: ContainerSpec) -> Result<Started, StartError> {
+        self.start_ordered(spec, None).await
+    }
+
+    /// Like [`Supervisor::start`]. Drops the guard as soon as later requests cannot overtake the start.
+    pub async fn start_ordered(
+        &self,
+        spec: ContainerSpec,
+        guard: Option<OwnedRwLockReadGuard<()>>,
+    ) -> Result<Started, StartError> {
         if spec.run > 1 && self.0.holders().contains_key(&spec.id) {
             // This fails while the earlier run is still running, and then so does the start.
             let _ = self.acknowledge(&spec.id, spec.run - 1).await;
@@ -150,7 +160,7 @@ impl Supervisor {
             let text = format!("container {} already exists", spec.id);
             return Err(StartError::AlreadyExists(text));
         }
-        self.0.current.start(spec).await
+        self.0.current.start(spec, guard).await
     }
 
     /// Sends a signal to the container's init. Succeeds if the container has already exited.
@@ -180,13 +190,15 @@ impl Supervisor {
     /// Announces that this daemon is exiting. Containers that are rescheduled elsewhere are stopped unless a daemon
     /// connects within [`SupervisorConfig::absence_limit`].
     pub async fn leave(&self) -> Result<(), ClientError> {
-        self.all_that_stop_alone(|| Request::Leave).await
+        self.tell_all_since(AUTONOMOUS_STOP_PROTOCOL, || Request::Leave)
+            .await
     }
 
     /// Stops every container by its own [`StopRule`] for a host shutdown, and rejects further starts. Returns once the
     /// supervisors have accepted the request. Exits are reported as usual.
     pub async fn stop_all(&self) -> Result<(), ClientError> {
-        self.all_that_stop_alone(|| Request::StopAll).await
+        self.tell_all_since(AUTONOMOUS_STOP_PROTOCOL, || Request::StopAll)
+            .await
     }
 
     /// Sets how running containers are stopped when no daemon is connected. Containers started under this version
@@ -235,10 +247,14 @@ impl Supervisor {
         self.0.current.done(Request::Shutdown).await
     }
 
-    async fn all_that_stop_alone(&self, request: impl Fn() -> Request) -> Result<(), ClientError> {
+    async fn tell_all_since(
+        &self,
+        protocol: u32,
+        request: impl Fn() -> Request,
+    ) -> Result<(), ClientError> {
         let older = self.0.older_supervisors().map(|older| &older.link);
         for link in older.chain([&self.0.current]) {
-            if link.hello.protocol >= AUTONOMOUS_STOP_PROTOCOL {
+            if link.hello.protocol >= protocol {
                 link.done(request()).await?;
             }
         }

@@ -170,6 +170,10 @@ impl Server {
             }
             eprintln!("container {} is {why}", container.state.id);
             live.stopped = Some(why);
+            if live.fencing.since.is_some() {
+                self.absence.kills.insert((now, Target::Own(*number)));
+                continue;
+            }
             if !live.stop_signal_sent {
                 // SAFETY: takes no pointers. The process is our child and not reaped yet, so the pid is its own.
                 unsafe { libc::kill(container.state.pid, rule.signal) };

@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use crate::container::{
     ContainerPlan, REPORT_EXEC, REPORT_FAILURE, REPORT_PID, RootId, error::START_FAILED,
 };
+use crate::lease::Fencing;
 use crate::protocol::{Refusal, RefusalKind};
 use crate::state::ContainerState;
 use crate::sys;
@@ -39,6 +40,7 @@ pub(super) struct Live {
     pub(super) stop_signal_sent: bool,
     /// The reason, if the supervisor is stopping the container on its own.
     pub(super) stopped: Option<&'static str>,
+    pub(super) fencing: Fencing,
 }
 
 /// A setup in progress.
@@ -75,6 +77,7 @@ impl Live {
             start: Some(start),
             stop_signal_sent: false,
             stopped: None,
+            fencing: Fencing::default(),
         }
     }
 

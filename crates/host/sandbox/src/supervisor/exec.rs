@@ -100,6 +100,7 @@ impl Server {
     }
 
     fn begin_exec(&mut self, queued: QueuedExec) {
+        self.check_leases();
         match self.start_exec(&queued) {
             Ok(joined) => self.insert_exec(queued, joined),
             Err(refusal) => self.reply(queued.requester, Err(refusal)),
@@ -112,6 +113,7 @@ impl Server {
             id, exec, session, ..
         } = queued;
         let (number, container) = self.find(id)?;
+        container.check_not_fenced()?;
         let running = container.state.status == Status::Running && !container.state.frozen;
         let Some(live) = container.live.as_ref().filter(|_| running) else {
             return Err(Refusal::not_running(id));
@@ -220,6 +222,13 @@ impl Server {
             .any(|exec| exec.number == container && exec.start.is_some())
     }
 
+    pub(super) fn kill_starting_execs(&mut self, container: u64) {
+        let execs = self.execs.values_mut();
+        execs
+            .filter(|exec| exec.number == container && exec.start.is_some())
+            .for_each(Exec::kill);
+    }
+
     /// Handles an exec's helper or process being reaped.
     pub(super) fn exec_child_ended(&mut self, number: u64, pid: i32, status: i32) {
         self.read_exec_report(number);
@@ -244,7 +253,11 @@ impl Server {
             }
             let refusal = match start.outcome() {
                 Outcome::Failed(refusal) => refusal,
-                _ => silent_failure(status, false),
+                _ => {
+                    let container = self.containers.get(&exec.number);
+                    let fenced = container.and_then(|it| it.check_not_fenced().err());
+                    fenced.unwrap_or_else(|| silent_failure(status, false))
+                }
             };
             self.finish_streams(number);
             if let Some(id) = &exec.session {

@@ -8,10 +8,10 @@ use crate::state::Status;
 
 impl Container {
     pub(super) fn thaw(&mut self, layout: &Layout) -> Result<(), CgroupError> {
-        if self.state.frozen {
+        if self.state.frozen && !self.is_fenced() {
             Group::from_name(&self.state.cgroup).thaw(layout)?;
-            self.state.frozen = false;
         }
+        self.state.frozen = false;
         Ok(())
     }
 
@@ -24,6 +24,20 @@ impl Container {
 }
 
 impl Server {
+    /// Thaws a container unless it is paused, held or fenced.
+    pub(super) fn thaw_if_free(&self, number: u64) {
+        if let Some(container) = self.containers.get(&number)
+            && container.live.is_some()
+            && !container.state.frozen
+            && !container.is_fenced()
+            && !self.is_held(number)
+            && let Err(error) =
+                Group::from_name(&container.state.cgroup).thaw(&self.launcher.host.layout)
+        {
+            eprintln!("container {} stays frozen: {error}", container.state.id);
+        }
+    }
+
     pub(super) fn set_frozen(&mut self, id: &str, frozen: bool) -> Answer {
         let (number, _) = self.find(id)?;
         // A child frozen before its exec would keep copies of our descriptors and hold up other starts.

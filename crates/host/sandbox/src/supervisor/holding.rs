@@ -104,15 +104,7 @@ impl Server {
             }
         }
         for number in freed {
-            if let Some(container) = self.containers.get(&number)
-                && container.live.is_some()
-                && !container.state.frozen
-                && !self.is_held(number)
-                && let Err(error) =
-                    Group::from_name(&container.state.cgroup).thaw(&self.launcher.host.layout)
-            {
-                eprintln!("container {} stays frozen: {error}", container.state.id);
-            }
+            self.thaw_if_free(number);
         }
     }
 }

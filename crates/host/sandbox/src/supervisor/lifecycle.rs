@@ -4,6 +4,7 @@ use std::mem::offset_of;
 use std::time::Instant;
 
 use crate::cgroup::Group;
+use crate::lease::{Fencing, boot_time};
 use crate::logfile::LogWriter;
 use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
 use crate::spec::{ContainerSpec, Namespace};
@@ -13,6 +14,7 @@ use crate::supervisor_dirs;
 use crate::{sys, systemd};
 
 use super::container::{Container, Live, Outcome, ReadAgain, Requester, Start, silent_failure};
+use super::fencing;
 use super::poller::Token;
 use super::server::{Queued, Server};
 use super::streams::Sink;
@@ -48,6 +50,10 @@ impl Server {
         if self.by_id.contains_key(&spec.id) {
             let text = format!("container {} already exists", spec.id);
             return Err(Refusal::new(RefusalKind::AlreadyExists, text));
+        }
+        let deadline = fencing::deadline(&spec);
+        if deadline.is_some_and(|it| it <= boot_time()) {
+            return Err(fencing::refused_start());
         }
         let mut plan = self
             .launcher
@@ -101,6 +107,9 @@ impl Server {
         };
         self.open_streams(number, Some(target), launched.ends, sink);
         self.insert(number, state, Box::new(live));
+        if deadline.is_some() {
+            self.enforce_leases();
+        }
         Ok(())
     }
 
@@ -255,6 +264,7 @@ impl Server {
                 self.start_turns.release(number);
                 let refusal = match start.outcome() {
                     Outcome::Failed(refusal) => refusal,
+                    _ if live.fencing != Fencing::default() => fencing::refused_start(),
                     _ => silent_failure(status, oom_killed),
                 };
                 self.forget(number);

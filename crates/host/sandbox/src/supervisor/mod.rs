@@ -5,6 +5,7 @@
 //! loop       server    epoll (poller): clients (connection) and their requests
 //! containers lifecycle starting, reaping; freezing; turns: limits concurrent starts
 //!            holding   freezing with a deadline, for snapshots
+//!            fencing   freezing when the lease of a volume expires
 //!            launch    validation, cgroup, pipes, clone; the child sets itself up (crate::container)
 //!            container in-memory state: the validated spec, the setup report
 //! execs      exec      processes in running containers; sessions: those that outlive a daemon
@@ -22,6 +23,7 @@ mod attaching;
 mod connection;
 mod container;
 mod exec;
+mod fencing;
 mod freezing;
 mod holding;
 mod idle;

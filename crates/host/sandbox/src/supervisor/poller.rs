@@ -16,6 +16,7 @@ use crate::sys::check;
 pub(super) enum Token {
     Listener,
     Signals,
+    LeaseTimer,
     Connection(u64),
     /// A pipe that a process writes to.
     Output(u64, StreamName),
@@ -47,6 +48,7 @@ impl Token {
             Token::Caller(number) => (7, number),
             Token::Output(number, StreamName::Stdout) => (8, number),
             Token::Output(number, StreamName::Stderr) => (9, number),
+            Token::LeaseTimer => (10, 0),
         };
         kind << KIND_SHIFT | number
     }
@@ -63,7 +65,8 @@ impl Token {
             6 => Token::ExecReport(number),
             7 => Token::Caller(number),
             8 => Token::Output(number, StreamName::Stdout),
-            _ => Token::Output(number, StreamName::Stderr),
+            9 => Token::Output(number, StreamName::Stderr),
+            _ => Token::LeaseTimer,
         }
     }
 }
@@ -208,6 +211,7 @@ mod tests {
         for token in [
             Token::Listener,
             Token::Signals,
+            Token::LeaseTimer,
             Token::Connection(1),
             Token::Streams(u64::from(u32::MAX) + 7),
             Token::EarlyClient(2),

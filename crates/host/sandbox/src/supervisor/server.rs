@@ -15,6 +15,7 @@ use super::attaching::AllStreams;
 use super::connection::Connection;
 use super::container::{Container, Requester};
 use super::exec::{Exec, QueuedExec};
+use super::fencing::LeaseTimer;
 use super::holding::Hold;
 use super::idle::{Idle, Verdict};
 use super::keeping::{AcceptMode, Kept};
@@ -72,6 +73,7 @@ pub(super) struct Server {
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
     pub(super) holds: Vec<Hold>,
+    pub(super) lease_timer: LeaseTimer,
     idle: Idle,
     pub(super) kept: Kept,
     /// This process's executable.
@@ -101,6 +103,7 @@ impl Server {
         poller.add(&signals, Token::Signals)?;
         let cpus = std::thread::available_parallelism().map_or(1, |n| n.get());
         let mut server = Server {
+            lease_timer: LeaseTimer::new(&poller)?,
             poller,
             listener,
             signals,
@@ -143,6 +146,7 @@ impl Server {
     pub(super) fn run(mut self) -> StartupError {
         let mut ready = Vec::new();
         loop {
+            self.check_leases();
             let removal = (!self.removals.is_empty()).then_some(REMOVAL_PAUSE);
             let now = Instant::now();
             let pauses = [
@@ -193,7 +197,9 @@ impl Server {
     }
 
     fn dispatch(&mut self, token: Token, flags: EventFlags) {
+        self.check_leases();
         match token {
+            Token::LeaseTimer => {}
             Token::Listener => self.accept(),
             Token::Signals => self.take_signals(),
             Token::Connection(number) => self.serve(number, flags),
@@ -232,6 +238,13 @@ impl Server {
         );
         for exited in self.exits() {
             self.send(number, &exited);
+        }
+        let fenced = self
+            .containers
+            .values()
+            .filter_map(Container::fencing_report);
+        for report in Vec::from_iter(fenced) {
+            self.send(number, &report);
         }
     }
 
@@ -356,6 +369,8 @@ impl Server {
                 limit_ms,
             } => self.begin_hold((connection, hold), &ids, Duration::from_millis(limit_ms)),
             Request::Release { hold } => self.release_hold((connection, hold)),
+            Request::Lease(lease) => self.set_lease(&lease),
+            Request::Revoke { name } => self.revoke_lease(&name),
             Request::Shutdown => self.shutdown(requester),
             Request::Exec { id, exec, session } => {
                 return self.queue_exec(QueuedExec {
@@ -437,6 +452,15 @@ impl Server {
     }
 
     fn signal(&mut self, id: &str, signal: i32) -> Answer {
+        let (_, container) = self.find(id)?;
+        let stop_signal = container.live.as_ref().map(|it| it.plan.spec.stop.signal);
+        match container.is_fenced() && (signal == libc::SIGKILL || Some(signal) == stop_signal) {
+            true => self.kill_all(id),
+            false => self.signal_init(id, signal),
+        }
+    }
+
+    fn signal_init(&mut self, id: &str, signal: i32) -> Answer {
         let (number, _) = self.find(id)?;
         let Some(container) = self.containers.get_mut(&number) else {
             return Ok(Reply::Done);
@@ -480,7 +504,7 @@ impl Server {
         let runs = container.live.is_some();
         let killed = Group::from_name(&container.state.cgroup).kill(&self.launcher.host.layout);
         // Killing the init also kills all other processes in its PID namespace.
-        let result = self.signal(id, libc::SIGKILL);
+        let result = self.signal_init(id, libc::SIGKILL);
         match killed {
             Err(error) if runs && result.is_err() => {
                 Err(Refusal::new(RefusalKind::Conflict, error.to_string()))

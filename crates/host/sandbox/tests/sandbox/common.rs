@@ -162,6 +162,7 @@ impl Host {
             }
             match self.event().await {
                 Event::Exited { id, exit } => self.exits.insert(id, exit),
+                Event::Fencing { .. } => None,
                 Event::SupervisorLost => panic!("the supervisor is lost"),
             };
         }

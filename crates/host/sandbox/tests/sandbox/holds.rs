@@ -7,10 +7,10 @@ use sandbox::{ContainerSpec, Hold, HoldEnd};
 use test_support::{eventually, in_time};
 
 /// Longer than any test.
-const LONG: Duration = Duration::from_secs(3000);
+pub(crate) const LONG: Duration = Duration::from_secs(3000);
 
 /// What the kernel was told, in either version of cgroups.
-fn is_frozen(spec: &ContainerSpec) -> bool {
+pub(crate) fn is_frozen(spec: &ContainerSpec) -> bool {
     cgroup_directories(&spec.cgroup_parent)
         .iter()
         .any(|parent| {
@@ -29,7 +29,7 @@ async fn started() -> (Host, [ContainerSpec; 2]) {
     (host, specs)
 }
 
-async fn frozen(host: &Host, specs: &[ContainerSpec]) -> Hold {
+pub(crate) async fn frozen(host: &Host, specs: &[ContainerSpec]) -> Hold {
     let ids = Vec::from_iter(specs.iter().map(|it| it.id.clone()));
     let hold = host.supervisor.hold_of(&ids, LONG).unwrap();
     assert_eq!(in_time("the freeze", hold.freeze()).await, Ok(None));

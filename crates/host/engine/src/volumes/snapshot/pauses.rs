@@ -102,11 +102,13 @@ impl Pauses {
 }
 
 impl Engine {
-    /// A warning for each volume whose last snapshot under this daemon missed its deadline, or came near it.
+    /// A warning for each volume whose last snapshot under this daemon missed its deadline, or came near it, and for
+    /// each container that did not start again after one.
     pub fn snapshot_problems(&self) -> Vec<Problem> {
         let mut problems = lock(&self.0.pauses.0);
         problems.retain(|name, _| self.volume(name).is_ok());
-        problems.values().cloned().collect()
+        let pauses = problems.values().cloned();
+        pauses.chain(self.failed_starts()).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Standalone containers that are stopped for a snapshot.
 //!
-//! `<data root>/containers/<id>/stopped-for-snapshot` exists until the container was started again. If the daemon dies
-//! before that, the next one starts it.
+//! `<data root>/containers/<id>/stopped-for-snapshot` exists until the container was started again, or a user has
+//! stopped it. If the daemon dies before that, the next one starts it.
 
 use super::refusal;
 use crate::container::{Container, blocking};
@@ -9,10 +9,12 @@ use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
 use crate::stop::StopOptions;
+use model::doctor::Problem;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -26,7 +28,7 @@ pub(super) struct Stopped {
 }
 
 impl Stopped {
-    /// Also waits for the starts. One that fails is logged and shown in its container's state, and spoils no snapshot.
+    /// Also waits for the starts. One that fails spoils no snapshot, which may then be needed most.
     pub(super) async fn start_again(self) {
         drop(self.lasts);
         for task in self.tasks {
@@ -41,33 +43,32 @@ impl Stopped {
         container: Arc<Container>,
     ) -> oneshot::Receiver<io::Result<()>> {
         let ((tell, told), mut lasts) = (oneshot::channel(), self.lasts.subscribe());
+        // As in a restart, the exit must not remove the container.
+        container.pending().restarts += 1;
+        let wanted_stops = container.pending().wanted_stops;
         self.tasks.push(isolation::plain::spawn(async move {
             let marker = engine.marker_of(&container);
-            let path = marker.clone();
-            let marked = blocking(move || disk::replace(&path, disk::PUBLIC).write("")).await;
-            if let Err(error) = marked {
-                return drop(tell.send(Err(io::Error::other(error))));
+            match blocking(move || disk::replace(&marker, disk::PUBLIC).write("")).await {
+                Err(error) => drop(tell.send(Err(io::Error::other(error)))),
+                Ok(()) => {
+                    let stopped = engine.stop_run(&container, StopOptions::default()).await;
+                    drop(tell.send(stopped.map_err(io::Error::other)));
+                    drop(lasts.changed().await);
+                }
             }
-            // As in a restart, the exit must not remove the container.
-            container.pending().restarts += 1;
-            let stopped = engine.stop_run(&container, StopOptions::default()).await;
-            drop(tell.send(stopped.map_err(io::Error::other)));
-            drop(lasts.changed().await);
             let _busy = container.busy.lock().await;
-            container.pending().restarts -= 1;
-            if engine.0.closing.load(Ordering::Acquire) || container.phase() == Phase::Removed {
-                return;
+            let is_left =
+                engine.0.closing.load(Ordering::Acquire) || container.phase() == Phase::Removed;
+            let stays_stopped = container.pending().wanted_stops != wanted_stops;
+            if !is_left && !stays_stopped {
+                engine.start_after_snapshot(&container).await;
             }
-            let started = engine.start_manually(&container).await;
-            let started = started.map_err(|error| notation::error::with_causes(&error));
-            let remove =
-                move || std::fs::remove_file(&marker).and_then(|()| disk::sync_parent(&marker));
-            if let Err(error) = started.and(blocking(remove).await) {
-                tracing::error!(
-                    container = container.id,
-                    error,
-                    "cannot start the container after a snapshot"
-                );
+            if !is_left || stays_stopped {
+                engine.unmark(&container).await;
+            }
+            container.pending().restarts -= 1;
+            if stays_stopped {
+                engine.remove_if_automatic(&container).await;
             }
         }));
         told
@@ -77,6 +78,66 @@ impl Stopped {
 impl Engine {
     fn marker_of(&self, container: &Container) -> PathBuf {
         self.0.paths.container(&container.id).join(MARKER)
+    }
+
+    async fn unmark(&self, container: &Container) {
+        let marker = self.marker_of(container);
+        let remove = move || match std::fs::remove_file(&marker) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| disk::sync_parent(&marker)),
+        };
+        if let Err(error) = blocking(remove).await {
+            tracing::error!(
+                container = container.id,
+                error,
+                "cannot remove the marker of a snapshot: the next daemon restarts the container"
+            );
+        }
+    }
+
+    /// Keeps a snapshot in progress, and the next daemon, from starting the container again.
+    pub(crate) async fn keep_stopped(&self, container: &Container) {
+        container.pending().wanted_stops += 1;
+        container.pending().failed_after_snapshot = None;
+        if container.pending().restarts > 0 {
+            self.unmark(container).await;
+        }
+    }
+
+    /// A failure is left to the restart policy, and reported to the doctor. The caller holds `busy`.
+    async fn start_after_snapshot(&self, container: &Arc<Container>) {
+        let Err(error) = self.start_manually(container).await else {
+            return;
+        };
+        let error = notation::error::with_causes(&error);
+        tracing::error!(
+            container = container.id,
+            error,
+            "cannot start the container after a snapshot"
+        );
+        let mut state = container.view().state;
+        if state.phase != Phase::Exited || state.dead || container.pending().removal {
+            return;
+        }
+        container.pending().failed_after_snapshot = Some(state.run);
+        state.stopped_by_hand = false;
+        self.plan_restart(container, &mut state, Duration::ZERO);
+        container.state.send_replace(state);
+        container.write_for_policy().await;
+    }
+
+    /// A problem for each container that a snapshot has stopped and could not start, until it runs or a user stops it.
+    pub(super) fn failed_starts(&self) -> impl Iterator<Item = Problem> {
+        self.0.all().into_iter().filter_map(|container| {
+            let run = container.pending().failed_after_snapshot?;
+            let view = container.view();
+            let (name, error) = (&view.record.config.name, &view.state.error);
+            let problem = format!(
+                "container {name} was stopped for a snapshot, and did not start again: {error}"
+            );
+            let remedy = format!("remove the cause, and run 'starling start {name}'");
+            (view.state.run == run).then(|| Problem::warning("volumes", problem, remedy))
+        })
     }
 
     /// Stops these writers together, or none if one of them could not be brought back to its state.

@@ -138,6 +138,7 @@ impl Store {
             disk::sync_parent(&volume.mountpoint)?;
             // After the content, so that a crash never leaves the mark on other files.
             mark(&directory)?;
+            crate::volumes::lease::remove_marker(&directory)?;
             if read(&directory).is_err() {
                 write(&directory, &volume)?;
             }

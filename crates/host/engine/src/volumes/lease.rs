@@ -1,0 +1,274 @@
+//! Leases: a volume that another host may take over is written to only until a deadline, which the supervisor enforces.
+//!
+//! ```text
+//! <data root>/volumes/<name>/leased   an empty file: no writer starts until this daemon was given a lease
+//! ```
+//! A container's spec names every volume that it writes to, with or without a deadline. A start is sent to the supervisor
+//! either with a change of a lease or before it, so no writer misses one.
+
+mod starts;
+
+use crate::container::{Container, run_to_completion};
+use crate::engine::Engine;
+use crate::error::StopError;
+use crate::interrupt::START_PATIENCE;
+use crate::record::Phase;
+use crate::stop::KILL_TIMEOUT;
+use futures_util::future::{BoxFuture, join_all};
+use sandbox::{Fencing, VolumeLease};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{RwLock, watch};
+
+const MARKER: &str = "leased";
+
+/// How long containers of this host may write to a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lease {
+    /// It needs no lease.
+    Unlimited,
+    /// Its writers are frozen from this [`boot_time`](crate::boot_time) on.
+    Until(Duration),
+    /// Another host was promoted, so its writers are killed.
+    Revoked,
+}
+
+/// What this daemon was told.
+#[derive(Default)]
+pub(crate) struct Leases {
+    /// By volume. A deadline counts only while the marker exists, and the other values last only while they are applied.
+    known: watch::Sender<BTreeMap<String, Lease>>,
+    /// Shared by a start from reading `known` until its request is queued, and exclusive for a change of `known`.
+    order: Arc<RwLock<()>>,
+    /// The changes of one volume take turns.
+    turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl Leases {
+    fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = isolation::lock(&self.turns);
+        turns.retain(|_, it| Arc::strong_count(it) > 1);
+        Arc::clone(turns.entry(name.into()).or_default())
+    }
+
+    async fn record(&self, name: &str, lease: Option<Lease>) {
+        let _order = self.order.write().await;
+        self.known.send_if_modified(|known| match lease {
+            Some(lease) => known.insert(name.into(), lease) != Some(lease),
+            None => known.remove(name).is_some(),
+        });
+    }
+}
+
+/// A volume's directory.
+#[derive(Clone, Copy)]
+struct Found {
+    /// See [`VolumeLease::directory`]. A writer's mount keeps the inode from being reused.
+    directory: (u64, u64),
+    is_leased: bool,
+}
+
+impl Found {
+    fn at(path: &Path) -> io::Result<Option<Found>> {
+        let metadata = match path.metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            other => other?,
+        };
+        Ok(Some(Found {
+            directory: (metadata.dev(), metadata.ino()),
+            is_leased: metadata.is_dir() && path.join(MARKER).try_exists()?,
+        }))
+    }
+
+    fn lease(self, name: &str, until: Option<Duration>) -> VolumeLease {
+        VolumeLease {
+            name: name.into(),
+            directory: self.directory,
+            until,
+        }
+    }
+}
+
+/// The file is empty, so that it needs no block of a full disk.
+fn write_marker(directory: &Path) -> io::Result<()> {
+    let marker = directory.join(MARKER);
+    if !marker.try_exists()? {
+        File::create(&marker)?;
+    }
+    disk::sync_parent(&marker)
+}
+
+/// Lets new writers use the volume in this directory without a lease. Running ones keep their deadlines.
+pub(super) fn remove_marker(directory: &Path) -> io::Result<()> {
+    let marker = directory.join(MARKER);
+    match fs::remove_file(&marker) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| disk::sync_parent(&marker)),
+    }
+}
+
+impl Engine {
+    /// Changes the lease of a volume. A deadline before the one in force changes nothing. Only [`Lease::Revoked`] reaches
+    /// the writers of a retired copy that had this name. Runs to completion even if the caller is cancelled.
+    ///
+    /// # Errors
+    /// When the supervisor or the disk fails, or killed writers do not exit. For [`Lease::Until`], also when the volume
+    /// is missing ([`ErrorKind::NotFound`]), or an earlier version started a writer ([`ErrorKind::Unsupported`]).
+    pub fn set_lease(&self, volume: &str, lease: Lease) -> BoxFuture<'static, io::Result<()>> {
+        let (engine, name) = (self.clone(), volume.to_owned());
+        Box::pin(async move {
+            engine.0.volumes.directory(&name)?;
+            let turn = engine.0.leases.turn(&name).lock_owned().await;
+            run_to_completion(async move {
+                let _turn = turn;
+                match lease {
+                    Lease::Until(until) => return engine.extend_lease(&name, until).await,
+                    Lease::Unlimited => engine.lift_lease(&name).await?,
+                    Lease::Revoked => engine.revoke_lease(&name).await?,
+                }
+                engine.in_volume(&name, remove_marker).await?;
+                engine.0.leases.record(&name, None).await;
+                Ok(())
+            })
+            .await
+        })
+    }
+
+    /// The names of the volumes that need a lease, sorted. Blocks.
+    ///
+    /// # Errors
+    /// When a volume's directory cannot be read.
+    pub fn leased_volumes(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(self.0.paths.volumes())? {
+            let entry = entry?;
+            if Found::at(&entry.path())?.is_some_and(|it| it.is_leased) {
+                names.push(entry.file_name().to_string_lossy().into_owned());
+            }
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Works in a volume's directory without the store's locks, which others hold while they wait for the disk.
+    async fn in_volume<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: fn(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let directory = self.0.paths.volumes().join(name);
+        let done = isolation::spawn_blocking(move || work(&directory)).await;
+        done.map_err(io::Error::other)?
+    }
+
+    async fn extend_lease(&self, name: &str, mut until: Duration) -> io::Result<()> {
+        let missing = || io::Error::new(ErrorKind::NotFound, format!("no such volume: {name}"));
+        let found = self.in_volume(name, Found::at).await?.ok_or_else(missing)?;
+        let leases = &self.0.leases;
+        let known = leases.known.borrow().get(name).copied();
+        match known {
+            Some(Lease::Until(earlier)) if found.is_leased => until = until.max(earlier),
+            _ => {
+                self.check_supervisors(name)?;
+                // The marker must not revive the lease of an earlier volume of this name.
+                leases.record(name, None).await;
+                self.in_volume(name, write_marker).await?;
+            }
+        }
+        leases.record(name, Some(Lease::Until(until))).await;
+        let lease = found.lease(name, Some(until));
+        self.supervisor()
+            .set_lease(&lease)
+            .await
+            .map_err(io::Error::other)
+    }
+
+    fn check_supervisors(&self, name: &str) -> io::Result<()> {
+        for writer in self.writers_of(&[name.into()]) {
+            if writer.phase() == Phase::Running && !self.supervisor().can_fence(&writer.id) {
+                let text = format!(
+                    "container {} writes to volume {name}, and was started by an earlier version of Starling, which cannot enforce a lease: restart it (for a service, use service update --force)",
+                    writer.record().config.name
+                );
+                return Err(io::Error::new(ErrorKind::Unsupported, text));
+            }
+        }
+        Ok(())
+    }
+
+    async fn lift_lease(&self, name: &str) -> io::Result<()> {
+        let Some(found) = self
+            .in_volume(name, Found::at)
+            .await?
+            .filter(|it| it.is_leased)
+        else {
+            return Ok(());
+        };
+        self.0.leases.record(name, Some(Lease::Unlimited)).await;
+        let lease = found.lease(name, None);
+        self.supervisor()
+            .set_lease(&lease)
+            .await
+            .map_err(io::Error::other)
+    }
+
+    async fn revoke_lease(&self, name: &str) -> io::Result<()> {
+        self.0.leases.record(name, Some(Lease::Revoked)).await;
+        self.supervisor()
+            .revoke_lease(name)
+            .await
+            .map_err(io::Error::other)?;
+        // This also waits for starts in progress to fail, cancels restarts by policy, and reaches older supervisors.
+        let mut writers = self.0.all();
+        writers.retain(|it| self.written_by(it).contains(name));
+        let kills = join_all(writers.iter().map(|it| self.kill_writer(it))).await;
+        Result::<(), _>::from_iter(kills).map_err(io::Error::other)
+    }
+
+    async fn kill_writer(&self, writer: &Arc<Container>) -> Result<(), StopError> {
+        self.keep_stopped(writer).await;
+        match tokio::time::timeout(START_PATIENCE + KILL_TIMEOUT, self.kill_hard(writer)).await {
+            Ok(Err(StopError::NotRunning(_))) => Ok(()),
+            Ok(killed) => killed,
+            Err(_) => Err(StopError::StillRuns(writer.id.clone())),
+        }
+    }
+
+    /// Takes the supervisor's report that it has frozen or thawed a writer.
+    pub(crate) fn note_fencing(&self, id: &str, run: u64, fencing: Fencing) {
+        let Some(container) = self.0.get(id) else {
+            return;
+        };
+        let (_, before) = container.fencing.send_replace((run, fencing));
+        let what = match (before.since, fencing.since) {
+            (_, Some(_)) => {
+                "a volume's lease has expired: its writer is frozen until this host reaches the leader or all standbys"
+            }
+            (Some(_), None) => {
+                "a frozen writer has the leases of its volumes again, and may resume"
+            }
+            (None, None) => return,
+        };
+        let volumes = Vec::from_iter(self.written_by(&container)).join(",");
+        tracing::warn!(
+            container = container.record().config.name,
+            volumes,
+            "{what}"
+        );
+    }
+}
+
+impl Container {
+    /// When this run was frozen for lack of a lease.
+    pub(crate) fn fencing_of(&self, run: u64) -> Fencing {
+        match *self.fencing.borrow() {
+            (of, fencing) if of == run => fencing,
+            _ => Fencing::default(),
+        }
+    }
+}
