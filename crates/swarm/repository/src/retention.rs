@@ -12,8 +12,14 @@ const DAY: i64 = 24 * HOUR;
 /// The days from a Monday to the first of January 1970.
 const THURSDAY: i64 = 3;
 
-/// The IDs of the backups of `lineage` that `restic forget` would remove, in UTC. The newest is never among them.
-pub fn expired(backups: &[Backup], lineage: &[String], retention: Retention) -> Vec<String> {
+/// The IDs of the backups of `lineage` that `restic forget` would remove, in UTC. The newest is never among them, nor
+/// is the one just made, `new`, which is not the newest after the clock was set back.
+pub fn expired(
+    backups: &[Backup],
+    lineage: &[String],
+    retention: Retention,
+    new: &str,
+) -> Vec<String> {
     if retention.keeps_all() {
         return Vec::new();
     }
@@ -43,7 +49,7 @@ pub fn expired(backups: &[Backup], lineage: &[String], retention: Retention) -> 
                 (*left, *previous, is_kept) = (*left - 1, Some(period), true);
             }
         }
-        if !is_kept {
+        if !is_kept && backup.id != new {
             expired.push(backup.id.clone());
         }
     }
@@ -90,8 +96,22 @@ mod tests {
                 monthly,
                 yearly,
             };
-            let expired = expired(&backups, &["new".into(), "old".into()], retention);
+            let expired = expired(&backups, &["new".into(), "old".into()], retention, "f");
             assert_eq!(expired.concat(), expected, "{retention:?}");
         }
+    }
+
+    #[test]
+    fn the_new_backup_stays_after_the_clock_was_set_back() {
+        let backups = [("a", 2), ("b", 3), ("new", 1)].map(|(id, at)| {
+            let mut backup = Backup::default();
+            (backup.id, backup.description.at.0) = (id.into(), at);
+            backup
+        });
+        let retention = Retention {
+            last: 1,
+            ..Retention::default()
+        };
+        assert_eq!(expired(&backups, &[String::new()], retention, "new"), ["a"]);
     }
 }

@@ -243,12 +243,7 @@ impl Run {
         }
         let all = repository::list(member.access.clone()).await?;
         let lineage = member.identity.lineage();
-        let expired = || {
-            let mut ids = repository::expired(&all, &lineage, retention());
-            // After the clock was set back, it is not the newest by its time.
-            ids.retain(|id| *id != new);
-            ids
-        };
+        let expired = || repository::expired(&all, &lineage, retention(), &new);
         if expired().is_empty() {
             return Ok(());
         }
