@@ -13,7 +13,8 @@
 //! <data root>/networks/          <id>.json for each network of this host
 //! <data root>/mounts/            parts of volumes while a container is being started
 //! <data root>/imports/           archives that are being unpacked for volumes
-//! <data root>/snapshots/         copies of volumes while they are exported or backed up
+//! <data root>/snapshots/         copies of volumes while they are exported, backed up or sent to standbys
+//! <data root>/standbys/          standby copies of other hosts' volumes
 //! <data root>/trash/             what is being deleted
 //! ```
 //! The record is on disk before a container can start, and before the supervisor forgets its end. Nothing is deleted
@@ -113,3 +114,4 @@ pub use volumes::{
     VolumeView,
 };
 pub use volumes::{IncomingVolume, PreparedSnapshot, Snapshot, Transfer};
+pub use volumes::{RoundOptions, StandbyCopy, StandbySnapshot, StandbySource};

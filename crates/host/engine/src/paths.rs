@@ -198,6 +198,11 @@ impl Paths {
         self.volumes.with_file_name("snapshots")
     }
 
+    /// The standby copies of other hosts' volumes.
+    pub(crate) fn standbys(&self) -> PathBuf {
+        self.volumes.with_file_name("standbys")
+    }
+
     /// Moves a copy in [`Paths::incoming`] or [`Paths::snapshots`] to the trash.
     pub(crate) fn discard_copy(&self, directory: &Path) -> io::Result<()> {
         std::fs::rename(directory, self.trash_name("copy"))

@@ -17,6 +17,7 @@ pub(crate) mod lease;
 mod mark;
 mod mirror;
 mod snapshot;
+mod standby;
 mod store;
 pub(crate) mod subpath;
 mod transfer;
@@ -26,6 +27,7 @@ pub use mark::VolumeMark;
 pub use mirror::Transfer;
 pub(crate) use snapshot::Pauses;
 pub use snapshot::{PreparedSnapshot, Snapshot};
+pub use standby::{RoundOptions, StandbyCopy, StandbySnapshot, StandbySource};
 pub(crate) use store::Store;
 pub use transfer::IncomingVolume;
 

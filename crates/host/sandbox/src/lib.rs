@@ -13,6 +13,7 @@ mod base64_bytes;
 mod cgroup;
 pub mod client;
 mod container;
+pub mod extents;
 mod heap;
 mod identity;
 mod kernel;

@@ -11,17 +11,22 @@
 //! A move skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
 //! time, so that a later write through a mapping sets another. Every other file is hashed again.
 
+pub(super) mod chunk;
 mod clone;
+mod extents;
 mod frame;
+mod index;
+pub(super) mod listing;
 mod metadata;
 mod receive;
 mod send;
 mod stack;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(super) use clone::{Cloner, can_clone};
-pub(super) use frame::Frame;
+pub(super) use frame::{Fields, Frame, invalid, put};
+pub(super) use index::{Basis, Index, Written};
 pub(super) use receive::Receiver;
 pub(super) use send::{Sender, measure, settle};
 pub(super) use stack::identity;
@@ -38,7 +43,9 @@ const MAX_PASSES: usize = 5;
 const FEW_BYTES: u64 = 4 << 20;
 
 /// The first half of a SHA-256.
-type Hash = [u8; 16];
+pub(super) type Hash = [u8; 16];
+/// Counts a step of work, and fails if the work must end.
+pub(super) type Step<'a> = &'a dyn Fn() -> io::Result<()>;
 /// The numbers and hashes of those blocks of a file that are not holes, in order.
 type Blocks = Box<[(u64, Hash)]>;
 
@@ -74,14 +81,14 @@ fn shorten(context: Context) -> Hash {
     hash
 }
 
-fn hash(parts: &[&[u8]]) -> Hash {
+pub(super) fn hash(parts: &[&[u8]]) -> Hash {
     let mut context = Context::new(&SHA256);
     parts.iter().for_each(|part| context.update(part));
     shorten(context)
 }
 
 /// The hash of a file's content.
-fn digest(blocks: &[(u64, Hash)]) -> Hash {
+pub(super) fn digest(blocks: &[(u64, Hash)]) -> Hash {
     let mut context = Context::new(&SHA256);
     for (number, hash) in blocks {
         context.update(&number.to_be_bytes());

@@ -10,10 +10,13 @@
 mod area;
 mod before;
 mod copier;
+mod kept;
 mod pauses;
 mod stopping;
 mod writers;
 
+pub(super) use area::Space;
+pub(super) use kept::{KeptSnapshot, Version};
 pub(crate) use pauses::Pauses;
 
 use crate::clock;
@@ -41,6 +44,10 @@ pub struct PreparedSnapshot {
     area: Owner,
     /// Absent during a pass.
     copiers: Vec<Copier>,
+    /// Whether the copies are used again after a missed deadline.
+    is_kept: bool,
+    /// When the last pass began, by `CLOCK_BOOTTIME`.
+    still_at: Duration,
 }
 
 /// A copy of volumes at one point in time. It is deleted when dropped.
@@ -67,35 +74,14 @@ impl Engine {
     /// fails.
     pub fn prepare_snapshot(
         &self,
-        mut volumes: Vec<String>,
+        volumes: Vec<String>,
         options: SnapshotOptions,
         before_in: Option<(&'static str, String)>,
         work: Arc<AtomicU64>,
     ) -> BoxFuture<'static, Result<PreparedSnapshot, FilesError>> {
         let engine = self.clone();
-        // Gates are locked in this order.
-        volumes.sort_unstable();
-        volumes.dedup();
         Box::pin(async move {
-            for name in &volumes {
-                refuse_device(&engine.volume(name)?.volume)?;
-                engine.0.volumes.check_no_upload(name)?;
-            }
-            if !options.stop {
-                engine.check_freezable(&engine.writers_of(&volumes))?;
-            }
-            let host = engine.clone();
-            let area = blocking(move || Ok(Area::create(host, work)?)).await?;
-            let (names, shared) = (volumes.clone(), area.share());
-            let open = move || names.iter().map(|it| Copier::new(&shared, it)).collect();
-            let mut prepared = PreparedSnapshot {
-                copiers: blocking(open).await?,
-                engine,
-                volumes,
-                options,
-                area,
-            };
-            prepared.on_thread(copier::check_room).await?;
+            let mut prepared = engine.begin_snapshot(volumes, options, work).await?;
             if !prepared.options.before.is_empty() {
                 let writers = prepared.engine.writers_of(&prepared.volumes);
                 let (options, area) = (&prepared.options, &prepared.area);
@@ -105,6 +91,45 @@ impl Engine {
             prepared.on_thread(copier::first_passes).await?;
             Ok(prepared)
         })
+    }
+
+    fn check_snapshot(&self, volumes: &[String], stops: bool) -> Result<(), FilesError> {
+        for name in volumes {
+            refuse_device(&self.volume(name)?.volume)?;
+            self.0.volumes.check_no_upload(name)?;
+        }
+        if !stops {
+            self.check_freezable(&self.writers_of(volumes))?;
+        }
+        Ok(())
+    }
+
+    /// Makes an empty snapshot, if there is room to fill it.
+    pub(super) async fn begin_snapshot(
+        &self,
+        mut volumes: Vec<String>,
+        options: SnapshotOptions,
+        work: Arc<AtomicU64>,
+    ) -> Result<PreparedSnapshot, FilesError> {
+        // Gates are locked in this order.
+        volumes.sort_unstable();
+        volumes.dedup();
+        self.check_snapshot(&volumes, options.stop)?;
+        let host = self.clone();
+        let area = blocking(move || Ok(Area::create(host, work)?)).await?;
+        let (names, shared) = (volumes.clone(), area.share());
+        let open = move || names.iter().map(|it| Copier::new(&shared, it)).collect();
+        let mut prepared = PreparedSnapshot {
+            copiers: blocking(open).await?,
+            engine: self.clone(),
+            volumes,
+            options,
+            area,
+            is_kept: false,
+            still_at: Duration::ZERO,
+        };
+        prepared.on_thread(copier::check_room).await?;
+        Ok(prepared)
     }
 }
 
@@ -120,14 +145,8 @@ impl PreparedSnapshot {
                 true => self.take_stopped().await?,
                 false => self.take_frozen().await?,
             };
-            let has_reflinks = self.copiers.iter().all(Copier::has_reflinks);
             self.on_thread(copier::finish).await?;
-            tracing::info!(
-                volumes = self.volumes.join(","),
-                reflinks = has_reflinks,
-                pause_ms = pause.as_millis(),
-                "took a snapshot"
-            );
+            self.log(pause);
             Ok(Snapshot {
                 engine: self.engine,
                 area: self.area,
@@ -137,32 +156,50 @@ impl PreparedSnapshot {
         })
     }
 
+    fn log(&self, pause: Duration) {
+        tracing::info!(
+            volumes = self.volumes.join(","),
+            reflinks = self.copiers.iter().all(Copier::has_reflinks),
+            pause_ms = pause.as_millis(),
+            "took a snapshot"
+        );
+    }
+
     async fn take_frozen(&mut self) -> Result<Taken, FilesError> {
-        self.on_thread(copier::write_back).await?;
+        self.on_thread(copier::catch_up).await?;
         let (engine, limit) = (self.engine.clone(), self.options.max_pause);
-        let _gates = engine.close_gates(&self.volumes).await?;
+        let gates = engine.close_gates(&self.volumes).await?;
         let writers = engine.writers_of(&self.volumes);
         let ids = engine.check_freezable(&writers)?;
         if ids.is_empty() {
-            return Ok((self.last_pass().await?, Duration::ZERO));
+            return Ok((self.last_pass(None).await?, Duration::ZERO));
         }
         let has_reflinks = self.copiers.iter().all(Copier::has_reflinks);
-        let _probes = Probes::suspend(writers);
+        let probes = Probes::suspend(writers);
         let hold = engine.0.supervisor().hold_of(&ids, limit);
         let (hold, begun) = (hold.map_err(unfrozen)?, Instant::now());
         if let Some(end) = hold.freeze().await.map_err(unfrozen)? {
             return Err(pauses::never_still(end, limit));
         }
         let left = limit.saturating_sub(begun.elapsed());
-        let copied = tokio::time::timeout(left, self.last_pass()).await;
+        let is_kept = self.is_kept;
+        let mut pass = Box::pin(self.last_pass(begun.checked_add(limit)));
+        let copied = tokio::time::timeout(left, &mut pass).await;
+        let is_late = begun.elapsed() >= limit;
         let end = hold.release().await.map_err(unfrozen)?;
         let (pause, pauses) = (begun.elapsed(), &engine.0.pauses);
-        match (end, copied) {
+        drop((probes, gates));
+        if is_kept && copied.is_err() {
+            // The missed deadline is the error to report.
+            let _ = (&mut pass).await;
+        }
+        drop(pass);
+        match (end, copied.ok().filter(|_| !is_late)) {
             (HoldEnd::Stopped, _) => Err(pauses::interrupted()),
-            (HoldEnd::Deadline, _) | (_, Err(_)) => {
+            (HoldEnd::Deadline, _) | (_, None) => {
                 Err(pauses.missed(&self.volumes, limit, has_reflinks))
             }
-            (HoldEnd::Released, Ok(at)) => {
+            (HoldEnd::Released, Some(at)) => {
                 let at = at?;
                 pauses.note(&self.volumes, pause, limit, has_reflinks);
                 Ok((at, pause))
@@ -183,7 +220,7 @@ impl PreparedSnapshot {
                 "was started during the snapshot: try again",
             ));
         }
-        let at = self.last_pass().await;
+        let at = self.last_pass(None).await;
         drop(gates);
         stopped.start_again().await;
         let at = at?;
@@ -199,7 +236,9 @@ impl PreparedSnapshot {
     }
 
     /// Returns the snapshot's point in time.
-    async fn last_pass(&mut self) -> Result<u64, FilesError> {
+    async fn last_pass(&mut self, thaws_at: Option<Instant>) -> Result<u64, FilesError> {
+        self.copiers.iter_mut().for_each(|it| it.set_thaw(thaws_at));
+        self.still_at = sandbox::boot_time();
         let at = clock::now();
         self.on_thread(copier::last_pass).await.map(|()| at)
     }

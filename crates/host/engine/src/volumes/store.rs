@@ -3,6 +3,7 @@
 mod moves;
 mod replace;
 
+use super::standby::Standbys;
 use super::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView, device,
     event, subpath,
@@ -79,6 +80,7 @@ pub(crate) struct Store {
     index: Mutex<Index>,
     events: broadcast::Sender<VolumeEvent>,
     changes: watch::Sender<()>,
+    pub(super) standbys: Standbys,
 }
 
 /// A volume that a container got; see [`Store::claim`].
@@ -97,6 +99,7 @@ impl Store {
             index: Mutex::default(),
             events: broadcast::Sender::new(QUEUE),
             changes: watch::Sender::default(),
+            standbys: Standbys::open(paths),
         };
         subpath::clear(&paths.mounts())?;
         paths.discard_import(None);

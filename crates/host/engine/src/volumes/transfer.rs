@@ -43,7 +43,7 @@ pub struct IncomingVolume {
     transfer: Arc<Transfer>,
 }
 
-fn explain(error: io::Error) -> io::Error {
+pub(super) fn explain(error: io::Error) -> io::Error {
     let text = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
             "the target's disk is full: free some space there, or choose another node"

@@ -13,6 +13,7 @@ mod records;
 mod restart;
 mod runs;
 mod snapshots;
+mod standbys;
 mod support;
 mod volume_archives;
 mod volumes;

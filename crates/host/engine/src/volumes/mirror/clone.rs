@@ -1,38 +1,62 @@
 //! Mirrors a tree within one file system by reflinks, which copy no data.
 
+use super::extents::{Piece, Update};
 use super::metadata::Metadata;
-use super::receive::{advance, create, enter, inode_name, link, open};
-use super::send::{Found, is_settled, stamp, walk};
+use super::receive::{advance, create, enter, inode_name, link, open, remove};
+use super::send::{Found, LARGE, is_frozen, is_settled, stamp, walk};
 use super::stack::{self, Stack};
-use super::{Hash, frame::invalid, hash};
+use super::{Hash, Step, Written, frame::invalid, hash};
 use rustix::fs::{IFlags, Mode, OFlags, ioctl_ficlone, ioctl_getflags, ioctl_setflags};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 /// Gives an empty file, the second one, the content of the first.
 pub(super) type Fill = fn(&File, &File) -> io::Result<()>;
 
+/// A file that was cloned.
+#[derive(Default)]
+struct Cloned {
+    /// The stamp that it had then, if any later write changes it, or else 0.
+    stamp: u64,
+    /// The last pass that found it.
+    pass: u32,
+    is_inode: bool,
+    is_large: bool,
+    pieces: Option<Vec<Piece>>,
+}
+
 /// After an error, it is unusable.
 pub(crate) struct Cloner {
     root: File,
-    /// Has a hard link to each file with several names.
+    /// Has a hard link to each file that is large or has several names.
     inodes: File,
-    /// For each file, the stamp that it had when it was cloned, and the last pass that found it.
-    files: BTreeMap<Hash, (u64, u32)>,
+    files: BTreeMap<Hash, Cloned>,
     pass: u32,
     pub(super) fill: Fill,
+    /// From this size in bytes, only the changed ranges of a file are cloned.
+    pub(super) large: u64,
+    /// See [`is_frozen`].
+    pub(crate) thaws_at: Option<Instant>,
+    pub(crate) written: Written,
+}
+
+/// Btrfs shares data only between files that agree in this flag, which is often set for databases. `to` is empty.
+fn copy_nocow(from: &File, to: &File) -> io::Result<()> {
+    let flags = ioctl_getflags(to)?;
+    if (flags ^ ioctl_getflags(from)?).contains(IFlags::NOCOW) {
+        ioctl_setflags(to, flags ^ IFlags::NOCOW)?;
+    }
+    Ok(())
 }
 
 fn reflink(from: &File, to: &File) -> io::Result<()> {
     match ioctl_ficlone(to, from) {
-        // Btrfs shares data only between files that agree in this flag, which is often set for databases.
         Err(Errno::INVAL) => {
-            let others = ioctl_getflags(to)? - IFlags::NOCOW;
-            ioctl_setflags(to, others | (ioctl_getflags(from)? & IFlags::NOCOW))?;
+            copy_nocow(from, to)?;
             Ok(ioctl_ficlone(to, from)?)
         }
         cloned => Ok(cloned?),
@@ -58,23 +82,27 @@ impl Cloner {
             files: BTreeMap::new(),
             pass: 0,
             fill: reflink,
+            large: LARGE,
+            thaws_at: None,
+            written: Written::default(),
         }
     }
 
     /// Makes one pass, as [`Sender::pass`](super::Sender::pass) does, and calls `step` for each entry.
     ///
-    /// Only the last pass clones files that are being written. An earlier clone would be outdated, and each write to its
-    /// source would split an extent, which makes the next clone slower.
+    /// A clone takes time for each extent, so every pass clones what has changed in a large file. A small file that is
+    /// being written is left to the last pass.
     pub(crate) fn pass(
         &mut self,
         source: &File,
         settled: Option<SystemTime>,
         is_last: bool,
-        step: &dyn Fn() -> io::Result<()>,
+        step: Step<'_>,
     ) -> io::Result<()> {
         self.pass += 1;
         let mut stack = Stack::<Metadata>::new();
-        walk(source, is_last, |found| {
+        let thaws_at = self.thaws_at;
+        walk(source, &|| is_last && is_frozen(thaws_at), |found| {
             step()?;
             let Some(found) = found else {
                 let level = stack.top().ok_or_else(invalid)?;
@@ -87,43 +115,107 @@ impl Cloner {
                 Some(level) => {
                     let parent = advance(level, Some(found.name))?;
                     if !found.stat.is_dir() {
-                        let is_due = is_last || is_settled(found.stat, settled);
-                        return if is_due {
-                            self.file(&found, parent, is_last)
-                        } else {
-                            Ok(())
-                        };
+                        return self.file(
+                            &found,
+                            parent,
+                            is_settled(found.stat, settled),
+                            is_last,
+                            step,
+                        );
                     }
                     enter(parent, found.name)?
                 }
             };
             stack.push(found.name, directory, Metadata::of(found.file, found.stat)?)
         })?;
-        self.files.retain(|_, (_, pass)| *pass == self.pass);
+        for (key, cloned) in &self.files {
+            if cloned.is_inode && cloned.pass != self.pass {
+                remove(&self.inodes, &inode_name(key))?;
+            }
+        }
+        self.files.retain(|_, cloned| cloned.pass == self.pass);
         Ok(())
     }
 
-    fn file(&mut self, found: &Found<'_>, parent: &File, is_last: bool) -> io::Result<()> {
+    fn file(
+        &mut self,
+        found: &Found<'_>,
+        parent: &File,
+        is_settled: bool,
+        is_last: bool,
+        step: Step<'_>,
+    ) -> io::Result<()> {
         let stat = found.stat;
-        let is_inode = stat.nlink() > 1;
+        let is_large = stat.is_file() && stat.len() >= self.large;
+        if !(is_large || is_settled || is_last) {
+            return Ok(());
+        }
+        let is_inode = is_large || stat.nlink() > 1;
         let key = match is_inode {
             true => hash(&[&stat.dev().to_be_bytes(), &stat.ino().to_be_bytes()]),
             false => found.path,
         };
-        let known = self.files.insert(key, (stamp(stat), self.pass));
-        if known.is_none_or(|(known, _)| known != stamp(stat)) {
+        let cloned = self.files.entry(key).or_default();
+        if cloned.pass != self.pass && cloned.stamp != stamp(stat) {
             let (directory, name) = match is_inode {
                 true => (&self.inodes, inode_name(&key)),
                 false => (parent, found.name.to_vec()),
             };
             let metadata = Metadata::of(found.file, stat)?;
-            create(directory, &name, &metadata)?;
-            let clone = open(directory, &name)?;
-            if metadata.size > 0 {
-                let from = stack::reopen(found.file, OFlags::RDONLY)?;
-                (self.fill)(&from, &stack::reopen(&clone, OFlags::RDWR)?)?;
+            let is_new = !(is_large && cloned.is_large);
+            if is_new {
+                create(directory, &name, &metadata)?;
+                *cloned = Cloned {
+                    is_inode,
+                    is_large,
+                    ..Cloned::default()
+                };
             }
-            metadata.apply(&clone, is_last)?;
+            let clone = open(directory, &name)?;
+            let (inode, size) = (clone.metadata()?.ino(), metadata.size);
+            let mut changes = |range| self.written.add(inode, range);
+            if is_new {
+                changes(0..u64::MAX);
+            }
+            let is_still = || is_last && is_frozen(self.thaws_at);
+            let mut is_complete = size == 0;
+            if size > 0 {
+                let from = &stack::reopen(found.file, OFlags::RDONLY)?;
+                let to = &stack::reopen(&clone, OFlags::RDWR)?;
+                if is_large {
+                    if is_new {
+                        copy_nocow(from, to)?;
+                    }
+                    let known = &mut cloned.pieces;
+                    is_complete = Update {
+                        from,
+                        to,
+                        size,
+                        known,
+                        is_last,
+                    }
+                    .run(step, &mut changes)?;
+                }
+                if !is_large || !is_complete && is_still() {
+                    if is_large {
+                        changes(0..u64::MAX);
+                        to.set_len(0)?;
+                    }
+                    (self.fill)(from, to)?;
+                    is_complete = true;
+                }
+            }
+            metadata.apply(&clone, is_still())?;
+            cloned.stamp = if is_settled && is_complete {
+                stamp(stat)
+            } else {
+                0
+            };
+        }
+        cloned.pass = self.pass;
+        if is_last {
+            // Before the next snapshot, a defragmentation may give the clone other addresses.
+            cloned.pieces = None;
         }
         match is_inode {
             true => link(&self.inodes, &key, parent, found.name),

@@ -47,14 +47,14 @@ pub(crate) enum Frame {
     Failed(String),
 }
 
-pub(super) fn invalid() -> io::Error {
+pub(crate) fn invalid() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "the source host sent invalid data",
     )
 }
 
-fn put(out: &mut impl Write, numbers: &[u64], fields: &[&[u8]]) -> io::Result<()> {
+pub(crate) fn put(out: &mut impl Write, numbers: &[u64], fields: &[&[u8]]) -> io::Result<()> {
     for number in numbers {
         out.write_all(&number.to_be_bytes())?;
     }
@@ -65,7 +65,7 @@ fn put(out: &mut impl Write, numbers: &[u64], fields: &[&[u8]]) -> io::Result<()
     Ok(())
 }
 
-fn put_metadata(out: &mut impl Write, it: &Metadata) -> io::Result<()> {
+pub(super) fn put_metadata(out: &mut impl Write, it: &Metadata) -> io::Result<()> {
     let ids = [it.mode, it.owner.0, it.owner.1].map(u64::from);
     put(out, &ids, &[])?;
     let times = [it.modified.0, it.modified.1, it.accessed.0, it.accessed.1];
@@ -76,10 +76,10 @@ fn put_metadata(out: &mut impl Write, it: &Metadata) -> io::Result<()> {
     attributes.try_for_each(|(name, value)| put(out, &[], &[name, value]))
 }
 
-struct Fields<'a, R>(&'a mut R);
+pub(crate) struct Fields<'a, R>(pub(crate) &'a mut R);
 
 impl<R: Read> Fields<'_, R> {
-    fn number(&mut self) -> io::Result<u64> {
+    pub(crate) fn number(&mut self) -> io::Result<u64> {
         let mut bytes = [0; 8];
         self.0.read_exact(&mut bytes)?;
         Ok(u64::from_be_bytes(bytes))
@@ -93,7 +93,7 @@ impl<R: Read> Fields<'_, R> {
         Ok((self.number()?.cast_signed(), self.number()?.cast_signed()))
     }
 
-    fn bytes(&mut self, limit: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn bytes(&mut self, limit: u64) -> io::Result<Vec<u8>> {
         let length = self.number()?;
         if length > limit {
             return Err(invalid());
@@ -103,7 +103,7 @@ impl<R: Read> Fields<'_, R> {
         Ok(bytes)
     }
 
-    fn hash(&mut self) -> io::Result<Hash> {
+    pub(crate) fn hash(&mut self) -> io::Result<Hash> {
         self.bytes(MAX_NAME)?.try_into().map_err(|_| invalid())
     }
 

@@ -3,7 +3,7 @@
 use super::frame::invalid;
 use super::metadata::Metadata;
 use super::stack::{self, Level, Stack, identity};
-use super::{BLOCK, Blocks, Frame, Hash, Transfer, digest, hash};
+use super::{BLOCK, Blocks, Frame, Hash, Transfer, Written, digest, hash};
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -34,6 +34,7 @@ pub(crate) struct Receiver {
     inodes: File,
     files: BTreeMap<Hash, Held>,
     pass: u32,
+    pub(crate) written: Written,
 }
 
 /// The frames of one pass.
@@ -60,7 +61,7 @@ pub(super) fn inode_name(key: &Hash) -> Vec<u8> {
     format!("{:x}", u128::from_be_bytes(*key)).into_bytes()
 }
 
-fn remove(directory: &File, name: &[u8]) -> io::Result<()> {
+pub(super) fn remove(directory: &File, name: &[u8]) -> io::Result<()> {
     if name.is_empty() {
         return Err(invalid());
     }
@@ -103,6 +104,7 @@ impl Receiver {
             inodes,
             files: BTreeMap::new(),
             pass: 0,
+            written: Written::default(),
         }
     }
 
@@ -169,9 +171,17 @@ impl Receiver {
             } => {
                 let parent = advance(level, Some(&name))?;
                 let old = self.files.remove(&key).map(|held| held.blocks);
+                let written = &mut self.written;
                 let blocks = match is_inode {
-                    true => update(&self.inodes, &inode_name(&key), &metadata, old, input)?,
-                    false => update(parent, &name, &metadata, old, input)?,
+                    true => update(
+                        &self.inodes,
+                        &inode_name(&key),
+                        &metadata,
+                        old,
+                        input,
+                        written,
+                    )?,
+                    false => update(parent, &name, &metadata, old, input, written)?,
                 };
                 let held = Held {
                     blocks,
@@ -234,8 +244,10 @@ fn update(
     metadata: &Metadata,
     old: Option<Blocks>,
     input: &mut Input<'_, impl Read>,
+    written: &mut Written,
 ) -> io::Result<Blocks> {
-    if old.is_none() {
+    let is_new = old.is_none();
+    if is_new {
         create(directory, name, metadata)?;
     }
     let (file, mut blocks) = (open(directory, name)?, old.unwrap_or_default());
@@ -245,10 +257,12 @@ fn update(
     }
     if stat.is_file() {
         let content = stack::reopen(&file, OFlags::RDWR)?;
-        if stat.len() != metadata.size {
+        let mut changes = |range| written.add(stat.ino(), range);
+        if is_new || stat.len() != metadata.size {
+            changes(stat.len().min(metadata.size)..u64::MAX);
             content.set_len(metadata.size)?;
         }
-        blocks = receive_blocks(&content, metadata.size, blocks, input)?;
+        blocks = receive_blocks(&content, metadata.size, blocks, input, changes)?;
     }
     metadata.apply(&file, input.is_last)?;
     Ok(blocks)
@@ -260,12 +274,15 @@ fn receive_blocks(
     size: u64,
     old: Blocks,
     input: &mut Input<'_, impl Read>,
+    mut changes: impl FnMut(std::ops::Range<u64>),
 ) -> io::Result<Blocks> {
     let mut blocks: BTreeMap<u64, Hash> = old.into_iter().collect();
     let (mut written, mut flushed) = (0_u32, 0);
-    let range = |number: u64| {
+    let mut range = |number: u64| {
         let offset = number.checked_mul(BLOCK).ok_or_else(invalid)?;
-        io::Result::Ok((offset, size.saturating_sub(offset).min(BLOCK)))
+        let length = size.saturating_sub(offset).min(BLOCK);
+        changes(offset..offset + length);
+        io::Result::Ok((offset, length))
     };
     let expected = loop {
         match input.read()? {

@@ -10,11 +10,11 @@ use std::fs::File;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// From this size in bytes, a renamed file is not sent again. That costs the receiver a hard link, whose removal
 /// prolongs the last pass.
-const LARGE: u64 = 256 << 10;
+pub(super) const LARGE: u64 = 256 << 10;
 /// Two changes within this time may leave the same change time. Some file systems store only seconds.
 const GRANULARITY: Duration = Duration::from_secs(2);
 /// The blocks between two signs of progress: 16 MiB.
@@ -34,6 +34,8 @@ struct Sent {
 pub(crate) struct Sender {
     files: BTreeMap<Hash, Sent>,
     pass: u32,
+    /// See [`is_frozen`].
+    pub(crate) thaws_at: Option<Instant>,
 }
 
 /// An entry of a directory.
@@ -49,6 +51,11 @@ fn changed() -> io::Error {
     io::Error::other(
         "it changed during the last copy: stop the process on the host that writes to it",
     )
+}
+
+/// A last pass that outlasts the freeze goes on as an ordinary pass, so that the mirror stays usable.
+pub(super) fn is_frozen(thaws_at: Option<Instant>) -> bool {
+    thaws_at.is_none_or(|it| Instant::now() < it)
 }
 
 pub(super) fn stamp(stat: &std::fs::Metadata) -> u64 {
@@ -77,7 +84,7 @@ pub(crate) fn settle(root: &File) -> io::Result<Option<SystemTime>> {
 /// The bytes that a tree occupies.
 pub(crate) fn measure(root: &File) -> io::Result<u64> {
     let mut bytes = 0;
-    walk(root, false, |found| {
+    walk(root, &|| false, |found| {
         if let Some(Found { stat, .. }) = found.filter(|it| it.stat.is_file()) {
             bytes += stat.blocks() * 512 / stat.nlink().max(1);
         }
@@ -90,7 +97,7 @@ pub(crate) fn measure(root: &File) -> io::Result<u64> {
 /// tree should be still, they are an error, and so is one that changes during its visit.
 pub(super) fn walk(
     root: &File,
-    is_still: bool,
+    is_still: &dyn Fn() -> bool,
     mut visit: impl FnMut(Option<Found<'_>>) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut stack = Stack::<Hash>::new();
@@ -99,7 +106,7 @@ pub(super) fn walk(
     loop {
         let visited = opened.and_then(|file| {
             let Some(file) = file else {
-                return if is_still { Err(changed()) } else { Ok(()) };
+                return if is_still() { Err(changed()) } else { Ok(()) };
             };
             let stat = file.metadata()?;
             visit(Some(Found {
@@ -108,7 +115,7 @@ pub(super) fn walk(
                 file: &file,
                 stat: &stat,
             }))?;
-            if is_still && stamp(&file.metadata()?) != stamp(&stat) {
+            if is_still() && stamp(&file.metadata()?) != stamp(&stat) {
                 return Err(changed());
             }
             match stat.is_dir() {
@@ -142,7 +149,8 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         self.pass += 1;
-        walk(root, is_last, |found| {
+        let thaws_at = self.thaws_at;
+        walk(root, &|| is_last && is_frozen(thaws_at), |found| {
             let Some(found) = found else {
                 return Frame::Leave.write(out);
             };
@@ -196,7 +204,7 @@ impl Sender {
 }
 
 /// The offset of the next data or hole, unless the file ends before it.
-fn seek(file: &File, to: SeekFrom) -> io::Result<Option<u64>> {
+pub(super) fn seek(file: &File, to: SeekFrom) -> io::Result<Option<u64>> {
     match rustix::fs::seek(file, to) {
         Err(Errno::NXIO) => Ok(None),
         offset => Ok(Some(offset?)),
@@ -204,7 +212,7 @@ fn seek(file: &File, to: SeekFrom) -> io::Result<Option<u64>> {
 }
 
 /// Reads `length` bytes. What a truncation has just removed is read as zeros.
-fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+pub(super) fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
     let (mut data, mut filled) = (vec![0; length as usize], 0);
     while filled < data.len() {
         match file.read_at(&mut data[filled..], offset + filled as u64)? {

@@ -1,6 +1,6 @@
 //! These tests change owners and mount, so they need root.
 
-mod random;
+pub(crate) mod random;
 
 use super::metadata::Metadata;
 use super::*;
@@ -27,7 +27,7 @@ struct Pair {
 }
 
 /// The current time, once the coarse clock of file systems has passed it.
-fn past_tick() -> SystemTime {
+pub(crate) fn past_tick() -> SystemTime {
     let (now, probe) = (SystemTime::now(), tempfile::tempfile().unwrap());
     while probe.metadata().unwrap().modified().unwrap() <= now {
         std::thread::sleep(Duration::from_millis(1));
@@ -37,7 +37,7 @@ fn past_tick() -> SystemTime {
 }
 
 /// Describes a tree by paths, without the code under test. Each entry names the first path of its inode.
-fn describe(root: &Path) -> Vec<String> {
+pub(crate) fn describe(root: &Path) -> Vec<String> {
     let (mut lines, mut left, mut inodes) = (Vec::new(), vec![root.to_owned()], BTreeMap::new());
     while let Some(path) = left.pop() {
         let (it, name) = (

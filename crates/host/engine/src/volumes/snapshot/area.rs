@@ -40,10 +40,22 @@ pub(super) struct Area {
 pub(super) struct Owner(Arc<Area>);
 
 /// The state of a disk, without what is reserved for root.
-pub(super) struct Space {
-    pub(super) free: u64,
-    pub(super) reserve: u64,
-    lacks_inodes: bool,
+pub(crate) struct Space {
+    pub(crate) free: u64,
+    pub(crate) reserve: u64,
+    pub(crate) lacks_inodes: bool,
+}
+
+impl Space {
+    pub(crate) fn of(disk: &File) -> io::Result<Space> {
+        let disk = rustix::fs::fstatvfs(disk)?;
+        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
+        Ok(Space {
+            free: disk.f_bavail.saturating_mul(disk.f_frsize),
+            reserve: MAX_RESERVE.min(total / RESERVE_DIVISOR),
+            lacks_inodes: disk.f_favail < MAX_INODE_RESERVE.min(disk.f_files / RESERVE_DIVISOR),
+        })
+    }
 }
 
 pub(super) fn size(bytes: u64) -> String {
@@ -68,19 +80,9 @@ impl Area {
         Ok(owner)
     }
 
-    pub(super) fn space(&self) -> io::Result<Space> {
-        let disk = rustix::fs::fstatvfs(&self.disk)?;
-        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-        Ok(Space {
-            free: disk.f_bavail.saturating_mul(disk.f_frsize),
-            reserve: MAX_RESERVE.min(total / RESERVE_DIVISOR),
-            lacks_inodes: disk.f_favail < MAX_INODE_RESERVE.min(disk.f_files / RESERVE_DIVISOR),
-        })
-    }
-
     /// Aborts the snapshot if the disk's reserve is in use, and fails once it is aborted.
     pub(super) fn check_space(&self) -> Result<(), FilesError> {
-        let why = match self.space() {
+        let why = match Space::of(&self.disk) {
             Err(error) => format!("the free space is unknown: {error}"),
             Ok(space) if space.lacks_inodes => {
                 "the disk has few inodes left: delete files, or enlarge it".into()

@@ -1,8 +1,8 @@
 //! The passes of a snapshot over its volumes. Everything here blocks.
 
-use super::area::{Area, size};
+use super::area::{Area, Space, size};
 use crate::contents::FilesError;
-use crate::volumes::mirror::{self, Cloner, Receiver, Sender, Transfer};
+use crate::volumes::mirror::{self, Cloner, Receiver, Sender, Transfer, Written};
 use crate::volumes::transfer::{BUFFER, INODES};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read};
@@ -13,19 +13,21 @@ use std::time::{Duration, Instant};
 
 /// The name of a volume's content, and of its copy.
 pub(super) const CONTENT: &str = "_data";
-/// The most writebacks before a freeze. Each has only the pages that became dirty during the previous one.
-const MAX_WRITEBACKS: usize = 5;
-/// After a writeback that is this short, another one would not noticeably shorten the pause.
-const SHORT_WRITEBACK: Duration = Duration::from_millis(30);
+/// The most passes by reflinks just before a freeze. Each has only what was written during the previous one.
+const MAX_CATCH_UPS: usize = 8;
+/// After a pass that is this short, another one would not noticeably shorten the pause.
+const SHORT_PASS: Duration = Duration::from_millis(30);
 
 /// A stage of a snapshot.
 pub(super) type Work = fn(&mut [Copier], &Area) -> Result<(), FilesError>;
 
 /// Copies one volume.
 pub(super) struct Copier {
-    name: String,
+    pub(super) name: String,
     live: PathBuf,
     method: Method,
+    /// The directory that the last pass has read.
+    pub(super) copied: Option<File>,
 }
 
 enum Method {
@@ -57,11 +59,31 @@ impl Copier {
             false => Method::Blocks(Sender::default(), Receiver::new(root, inodes)),
         };
         let name = name.to_owned();
-        Ok(Copier { name, live, method })
+        Ok(Copier {
+            name,
+            live,
+            method,
+            copied: None,
+        })
     }
 
     pub(super) fn has_reflinks(&self) -> bool {
         matches!(self.method, Method::Reflinks(_))
+    }
+
+    pub(super) fn written(&mut self) -> &mut Written {
+        match &mut self.method {
+            Method::Reflinks(cloner) => &mut cloner.written,
+            Method::Blocks(_, receiver) => &mut receiver.written,
+        }
+    }
+
+    /// From this time on, a last pass does not notice changes, so the caller must not take it for a snapshot.
+    pub(super) fn set_thaw(&mut self, at: Option<Instant>) {
+        match &mut self.method {
+            Method::Reflinks(cloner) => cloner.thaws_at = at,
+            Method::Blocks(sender, _) => sender.thaws_at = at,
+        }
     }
 
     /// Returns the bytes that were copied.
@@ -98,6 +120,7 @@ impl Copier {
             if mirror::identity(&self.live.metadata()?) != mirror::identity(&root.metadata()?) {
                 return Err(io::Error::other("it was removed or replaced meanwhile"));
             }
+            self.copied = Some(root.try_clone()?);
         }
         Ok(transfer.bytes.load(Relaxed))
     }
@@ -119,7 +142,7 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
             &mut copied
         }) += bytes;
     }
-    let space = area.space()?;
+    let space = Space::of(&area.disk)?;
     // Reflinks take space only as the volume is written. Without room for that, they would soon be aborted.
     let needed = copied + space.reserve.min(shared);
     if needed + space.reserve <= space.free {
@@ -146,17 +169,20 @@ pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), Fi
     Ok(())
 }
 
-/// A clone waits for the writeback of its file, so most of that is done before the freeze.
-pub(super) fn write_back(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
-    if copiers.iter().any(Copier::has_reflinks) {
-        for _ in 0..MAX_WRITEBACKS {
-            area.step()?;
-            let begun = Instant::now();
-            // An error may concern any file of the disk. If it concerns the volume, the clone reports it.
-            if rustix::fs::syncfs(&area.disk).is_err() || begun.elapsed() < SHORT_WRITEBACK {
-                break;
-            }
+/// Clones what was written since the previous pass, as long as that leaves less for the freeze.
+pub(super) fn catch_up(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    let mut previous = Duration::MAX;
+    for _ in 0..MAX_CATCH_UPS {
+        let begun = Instant::now();
+        for copier in copiers.iter_mut().filter(|it| it.has_reflinks()) {
+            let copied = copier.pass(area, false);
+            copied.map_err(|error| explain(&copier.name, error))?;
         }
+        let time = begun.elapsed();
+        if time < SHORT_PASS || time > previous / 4 * 3 {
+            break;
+        }
+        previous = time;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 //! <data root>/volumes/<name>/leaving       the last copy has begun, so no container may start with the volume
 //! ```
 
-use super::{COPY, Entry, FILLING, META, Store, check_name, io_error, lock};
+use super::{COPY, Entry, FILLING, Index, META, Store, check_name, io_error, lock};
 use super::{read, read_file, write, write_record};
 use crate::engine::Engine;
 use crate::error::VolumeError;
@@ -117,12 +117,23 @@ impl Store {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             entries => entries.map_err(io_error(&copies))?.flatten().next(),
         };
-        copy.map_or(Ok(()), |copy| {
+        let standbys = self.paths.standbys();
+        let reserved = self
+            .standbys
+            .reservations(name)
+            .map_err(io_error(&standbys))?;
+        let reserved = reserved.first().map(|(id, _)| standbys.join(id));
+        copy.map(|it| it.path()).or(reserved).map_or(Ok(()), |copy| {
             Err(VolumeError::Invalid(format!(
                 "the volume {name} is being moved to this host: wait until the move has ended. If no move is under way, the copy is in {}: take what you need and delete it",
-                copy.path().display()
+                copy.display()
             )))
         })
+    }
+
+    /// The file that exists while a volume is leaving.
+    pub(crate) fn leaving_marker(&self, name: &str) -> io::Result<PathBuf> {
+        Ok(self.directory(name)?.join(LEAVING))
     }
 
     pub(super) fn check_not_leaving(&self, name: &str) -> Result<(), VolumeError> {
@@ -162,6 +173,33 @@ impl Store {
         disk::create_private_dir(&self.paths.incoming().join(&volume.name))?;
         disk::sync_parent(&self.paths.incoming())?;
         rename(partial, &sealed)
+    }
+
+    /// Makes a volume of a private directory whose `_data` is complete and synced.
+    pub(crate) fn install_tree(
+        &self,
+        tree: &Path,
+        volume: &Volume,
+        mark: Option<&str>,
+    ) -> io::Result<()> {
+        write(tree, volume)?;
+        match mark {
+            Some(mark) => {
+                disk::replace(&tree.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))?
+            }
+            None => remove_if_exists(&tree.join(MARK))?,
+        }
+        self.install(&mut lock(&self.index), tree, &volume.name)
+    }
+
+    fn install(&self, index: &mut Index, sealed: &Path, name: &str) -> io::Result<()> {
+        let directory = self.directory(name)?;
+        self.check_vacant(name)?;
+        rename(sealed, &directory)?;
+        let entry = Arc::new(Entry::new(read(&directory)?));
+        index.entries.insert(name.into(), entry);
+        self.emit(event(name, "create", None));
+        Ok(())
     }
 }
 
@@ -223,7 +261,7 @@ impl Engine {
     /// # Errors
     /// When the volume's directory cannot be read.
     pub fn is_leaving(&self, name: &str) -> io::Result<bool> {
-        self.0.volumes.directory(name)?.join(LEAVING).try_exists()
+        self.0.volumes.leaving_marker(name)?.try_exists()
     }
 
     /// Lets containers use the volume again, if it has this mark.
@@ -257,12 +295,19 @@ impl Engine {
         self.0.volumes.check_vacant(name)
     }
 
-    /// Whether the move `id` has a sealed copy here, which may be installed already.
+    /// Whether the move `id` has a sealed copy or a reserved standby copy here, which may be installed already.
     ///
     /// # Errors
     /// When the directories cannot be read.
     pub fn has_copy(&self, id: &str, name: &str) -> io::Result<bool> {
         Ok(self.0.volumes.sealed_copy(id, name)?.try_exists()?
+            || self
+                .0
+                .volumes
+                .standbys
+                .reservations(name)?
+                .iter()
+                .any(|it| it.1 == id)
             || self.volume_mark(name)? == VolumeMark::Marked(id.into()))
     }
 
@@ -272,16 +317,13 @@ impl Engine {
     /// When the name is taken, or on an I/O error.
     pub fn install_copy(&self, id: &str, name: &str) -> io::Result<()> {
         let store = &self.0.volumes;
-        let (sealed, directory) = (store.sealed_copy(id, name)?, store.directory(name)?);
+        let sealed = store.sealed_copy(id, name)?;
         let mut index = lock(&store.index);
         if !sealed.try_exists()? {
-            return Ok(());
+            drop(index);
+            return self.install_standby(id, name);
         }
-        store.check_vacant(name)?;
-        rename(&sealed, &directory)?;
-        let entry = Arc::new(Entry::new(read(&directory)?));
-        index.entries.insert(name.into(), entry);
-        store.emit(event(name, "create", None));
+        store.install(&mut index, &sealed, name)?;
         let _ = fs::remove_dir(store.paths.incoming().join(name));
         Ok(())
     }

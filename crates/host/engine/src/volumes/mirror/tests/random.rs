@@ -10,10 +10,10 @@ const SEEDS: u64 = 12;
 /// Few names collide often. Their order as bytes differs from that of whole paths.
 const NAMES: [&[u8]; 5] = [b"a", b"a.b", b"b", b"\xff\n", b"c"];
 
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
+    pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -33,7 +33,7 @@ impl Random {
     }
 
     /// Many changes do not fit the path, and fail.
-    fn change(&mut self, root: &Path) -> io::Result<()> {
+    pub(crate) fn change(&mut self, root: &Path) -> io::Result<()> {
         let (path, other) = (self.path(root), self.path(root));
         let found = path.symlink_metadata();
         let is_plain = found.as_ref().is_ok_and(|it| it.is_file() || it.is_dir());
@@ -139,6 +139,7 @@ fn a_clone_equals_a_tree_that_changed_between_and_during_passes() {
         let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
         // Few test machines have reflinks; `scripts/try-snapshots` uses real ones.
         cloner.fill = |mut from, mut to| io::copy(&mut from, &mut to).map(drop);
+        cloner.large = u64::MAX;
         let change = |count| {
             (0..count).for_each(|_| drop(random.borrow_mut().change(&pair.path("source"))));
             Ok(())

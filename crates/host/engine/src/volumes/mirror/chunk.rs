@@ -1,0 +1,67 @@
+//! The two levels of hashes by which a standby finds what it lacks: a file has chunks, and a chunk has pages.
+
+use super::send::{read, seek};
+use super::{Hash, hash};
+use rustix::fs::SeekFrom;
+use std::fs::File;
+use std::io;
+
+/// The bytes that are compared and sent as one. Databases scatter writes of 4 to 16 KiB, and the hashes take 1 MB of the
+/// primary's memory for each GB.
+pub(crate) const PAGE: u64 = 16 << 10;
+/// The pages of a chunk, so that a set of them is one number.
+pub(crate) const PAGES: usize = u64::BITS as usize;
+/// The bytes of a chunk: 1 MiB.
+pub(crate) const CHUNK: u64 = PAGE * PAGES as u64;
+/// In place of the hash of a page that is a hole, or lies beyond the end.
+pub(crate) const HOLE: Hash = [0; 16];
+
+/// The hashes of a chunk's pages.
+pub(crate) type Hashes = [Hash; PAGES];
+
+/// Without the holes at the end, which is most of a small file's chunk.
+pub(crate) fn trim(hashes: &[Hash]) -> &[Hash] {
+    &hashes[..hashes
+        .iter()
+        .rposition(|it| *it != HOLE)
+        .map_or(0, |it| it + 1)]
+}
+
+/// Reverses [`trim`].
+pub(crate) fn pad(trimmed: &[Hash]) -> Hashes {
+    let mut hashes = [HOLE; PAGES];
+    hashes[..trimmed.len()].copy_from_slice(trimmed);
+    hashes
+}
+
+pub(crate) fn digest(hashes: &[Hash]) -> Hash {
+    hash(&[trim(hashes).as_flattened()])
+}
+
+/// The offset and the length of a page in a file of `size` bytes.
+pub(crate) fn locate(chunk: u64, page: usize, size: u64) -> (u64, u64) {
+    let offset = chunk * CHUNK + page as u64 * PAGE;
+    (offset, size.saturating_sub(offset).min(PAGE))
+}
+
+/// Reads the set `pages` of a chunk, and replaces their hashes.
+pub(crate) fn rehash(
+    file: &File,
+    size: u64,
+    chunk: u64,
+    pages: u64,
+    hashes: &mut Hashes,
+) -> io::Result<()> {
+    let mut next_data = 0;
+    for page in (0..PAGES).filter(|page| pages >> page & 1 == 1) {
+        let (offset, length) = locate(chunk, page, size);
+        if length > 0 && next_data <= offset {
+            next_data = seek(file, SeekFrom::Data(offset))?.unwrap_or(u64::MAX);
+        }
+        hashes[page] = match length > 0 && next_data < offset + length {
+            true => hash(&[&read(file, offset, length)?]),
+            false => HOLE,
+        };
+    }
+    Ok(())
+}

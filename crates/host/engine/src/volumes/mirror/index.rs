@@ -1,0 +1,251 @@
+//! The [listing](super::listing) and the hashes of a local mirror. Only what was written since the last index is read.
+
+use super::chunk::{self, CHUNK, PAGE, PAGES};
+use super::frame::put;
+use super::metadata::Metadata;
+use super::receive::open;
+use super::send::{Found, LARGE, seek, walk};
+use super::{Frame, Hash, Step, extents, hash, listing, stack};
+use rustix::fs::{Advice, OFlags, SeekFrom};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::Arc;
+
+/// The chunks whose changed pages are requested ahead of their turn, so that the disk reads several at once.
+const READ_AHEAD: usize = 32;
+
+/// Where a file may have changed.
+#[derive(Clone, Default)]
+struct Dirty {
+    /// Sets of pages by chunk.
+    pages: BTreeMap<u64, u64>,
+    /// This chunk and all later ones.
+    from: Option<u64>,
+}
+
+/// What was written to a mirror, by inode. By default, nothing is recorded.
+#[derive(Default)]
+pub(crate) struct Written(Option<BTreeMap<u64, Dirty>>);
+
+/// The digests and the trimmed hashes of the chunks that are not holes.
+type Chunks = Arc<[(u64, Hash, Arc<[Hash]>)]>;
+
+struct Indexed {
+    /// Its position in [`Index::names`].
+    name: usize,
+    inode: u64,
+    size: u64,
+    chunks: Chunks,
+}
+
+/// Describes one tree.
+pub(crate) struct Index {
+    root: File,
+    /// The directories and regular files, each with the position of its parent. The first is the root.
+    names: Vec<(usize, Vec<u8>)>,
+    /// The regular files by key.
+    files: BTreeMap<Hash, Indexed>,
+    pub(crate) listing: Vec<u8>,
+    /// The size of its files without their holes.
+    pub(crate) bytes: u64,
+}
+
+/// Where the hashes of unchanged pages come from.
+#[derive(Clone, Copy)]
+pub(crate) enum Basis<'a> {
+    None,
+    /// The previous index of this mirror, and all that was written since.
+    Earlier(&'a Index, &'a Written),
+    /// The current index of another mirror by reflinks.
+    Clone(&'a Index),
+}
+
+impl Dirty {
+    fn add(&mut self, range: Range<u64>) {
+        // A range of any length may be a hole, so its pages cannot be listed.
+        if range.end == u64::MAX {
+            self.from = Some(self.from.unwrap_or(u64::MAX).min(range.start / CHUNK));
+        } else if self.from.is_none_or(|from| range.start / CHUNK < from) {
+            for page in range.start / PAGE..range.end.div_ceil(PAGE) {
+                *self.pages.entry(page / PAGES as u64).or_default() |= 1 << (page % PAGES as u64);
+            }
+        }
+    }
+}
+
+impl Written {
+    /// A range that ends at `u64::MAX` is the rest of the file.
+    pub(super) fn add(&mut self, inode: u64, range: Range<u64>) {
+        if let Some(files) = &mut self.0 {
+            files.entry(inode).or_default().add(range);
+        }
+    }
+
+    /// Returns what was recorded, and records from now on.
+    pub(crate) fn restart(&mut self) -> Written {
+        Written(self.0.replace(BTreeMap::new()))
+    }
+}
+
+impl Index {
+    /// Nothing may write to the tree meanwhile.
+    pub(crate) fn new(
+        volume: &str,
+        root: &File,
+        basis: Basis<'_>,
+        step: Step<'_>,
+    ) -> io::Result<Index> {
+        let mut earlier = BTreeMap::new();
+        if let Basis::Earlier(index, _) = basis {
+            earlier.extend(index.files.values().map(|it| (it.inode, it)));
+        }
+        let (mut names, mut files, mut out) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let (mut parents, mut keys, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+        walk(root, &|| true, |found| {
+            step()?;
+            let Some(found) = found else {
+                parents.pop();
+                return Frame::Leave.write(&mut out);
+            };
+            let (name, stat) = (found.name.to_vec(), found.stat);
+            let (inode, size) = (stat.ino(), stat.len());
+            let (metadata, place) = (Metadata::of(found.file, stat)?, names.len());
+            if stat.is_dir() || stat.is_file() {
+                names.push((parents.last().copied().unwrap_or(0), name.clone()));
+            }
+            if stat.is_dir() {
+                parents.push(place);
+                return Frame::Enter { name, metadata }.write(&mut out);
+            }
+            if let Some(&key) = keys.get(&inode) {
+                return Frame::Link { name, key }.write(&mut out);
+            }
+            let key = hash(&[&found.path, volume.as_bytes()]);
+            keys.insert(inode, key);
+            Frame::File {
+                name,
+                key,
+                is_inode: false,
+                metadata,
+            }
+            .write(&mut out)?;
+            if !stat.is_file() {
+                return Ok(());
+            }
+            let mut dirty = Dirty::default();
+            let old = match basis {
+                Basis::Earlier(_, Written(Some(written))) => {
+                    dirty = written.get(&inode).cloned().unwrap_or_default();
+                    earlier.get(&inode).copied()
+                }
+                Basis::Clone(other) if size >= LARGE && other.files.contains_key(&key) => {
+                    let ours = stack::reopen(found.file, OFlags::RDONLY)?;
+                    let ranges = extents::differences(&ours, &other.open(&key)?, size)?;
+                    ranges.into_iter().for_each(|range| dirty.add(range));
+                    other.files.get(&key)
+                }
+                _ => None,
+            };
+            let chunks = refresh(&found, old, dirty, step)?;
+            put(&mut out, &[chunks.len() as u64], &[])?;
+            let mut pages = 0;
+            for (number, digest, hashes) in &*chunks {
+                put(&mut out, &[*number], &[digest])?;
+                pages += hashes.iter().filter(|it| **it != chunk::HOLE).count() as u64;
+            }
+            bytes += size.min(pages * PAGE);
+            files.insert(
+                key,
+                Indexed {
+                    name: place,
+                    inode,
+                    size,
+                    chunks,
+                },
+            );
+            listing::check_length(out.len() as u64)
+        })?;
+        Ok(Index {
+            root: root.try_clone()?,
+            names,
+            files,
+            listing: out,
+            bytes,
+        })
+    }
+
+    /// The size of a file, and the hashes of one of its chunks.
+    pub(crate) fn chunk(&self, key: &Hash, number: u64) -> Option<(u64, chunk::Hashes)> {
+        let file = self.files.get(key)?;
+        let position = file.chunks.binary_search_by_key(&number, |it| it.0).ok()?;
+        Some((file.size, chunk::pad(&file.chunks[position].2)))
+    }
+
+    /// Opens a regular file. If the mirror has changed since, it may be another one.
+    pub(crate) fn open(&self, key: &Hash) -> io::Result<File> {
+        let (mut place, mut path) = (self.files.get(key).map_or(0, |it| it.name), Vec::new());
+        while place != 0 {
+            path.push(&self.names[place].1);
+            place = self.names[place].0;
+        }
+        let file = path
+            .iter()
+            .try_rfold(self.root.try_clone()?, |at, name| open(&at, name))?;
+        match file.metadata()?.is_file() {
+            true => stack::reopen(&file, OFlags::RDONLY),
+            false => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+}
+
+/// The chunks of a file that equals `old` except where it is dirty.
+fn refresh(
+    found: &Found<'_>,
+    old: Option<&Indexed>,
+    mut dirty: Dirty,
+    step: Step<'_>,
+) -> io::Result<Chunks> {
+    let size = found.stat.len();
+    match old {
+        None => dirty.add(0..u64::MAX),
+        Some(old) if old.size != size => dirty.add(old.size.min(size)..u64::MAX),
+        Some(old) if dirty.pages.is_empty() && dirty.from.is_none() => {
+            return Ok(Arc::clone(&old.chunks));
+        }
+        Some(_) => {}
+    }
+    let file = stack::reopen(found.file, OFlags::RDONLY)?;
+    let mut next = dirty.from.unwrap_or(size.div_ceil(CHUNK));
+    let kept = old
+        .iter()
+        .flat_map(|it| &*it.chunks)
+        .filter(|it| it.0 < next);
+    let mut chunks = BTreeMap::from_iter(kept.map(|it| (it.0, it.clone())));
+    while let Some(data) = seek(&file, SeekFrom::Data(size.min(next * CHUNK)))? {
+        dirty.pages.insert(data / CHUNK, u64::MAX);
+        next = data / CHUNK + 1;
+    }
+    for batch in Vec::from_iter(dirty.pages).chunks(READ_AHEAD) {
+        for &(number, pages) in batch.iter().filter(|it| it.1 != u64::MAX) {
+            for page in (0..PAGES).filter(|page| pages >> page & 1 == 1) {
+                let (offset, _) = chunk::locate(number, page, size);
+                // This is only advice.
+                let _ = rustix::fs::fadvise(&file, offset, NonZeroU64::new(PAGE), Advice::WillNeed);
+            }
+        }
+        for &(number, pages) in batch {
+            step()?;
+            let mut hashes = chunk::pad(&chunks.remove(&number).unwrap_or_default().2);
+            chunk::rehash(&file, size, number, pages, &mut hashes)?;
+            let hashes = chunk::trim(&hashes);
+            if !hashes.is_empty() {
+                chunks.insert(number, (number, chunk::digest(hashes), hashes.into()));
+            }
+        }
+    }
+    Ok(chunks.into_values().collect())
+}

@@ -1,0 +1,221 @@
+//! A listing describes trees without their content. It has the frames of one pass for each tree, but a regular file
+//! continues with the number of its chunks, and the number and digest of each. A key is the hash of a file's first path.
+
+use super::chunk::CHUNK;
+use super::frame::{Fields, invalid};
+use super::metadata::Metadata;
+use super::receive::{advance, create, enter, inode_name, link, open};
+use super::stack::Stack;
+use super::{Frame, Hash, Step, hash};
+use rustix::fs::FileType;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+
+/// The most bytes of a listing: about 3 million files, or 16 TiB. It bounds the memory of both sides.
+const MAX_BYTES: u64 = 512 << 20;
+/// The most names of one file. ext4 allows 65,000, and a standby needs one for itself.
+const MAX_NAMES: u32 = 64_999;
+/// Times that differ only in these bits of their seconds, half a year, are tried as one.
+const SIMILAR_SECONDS: i64 = (1 << 24) - 1;
+
+/// A regular file.
+pub(crate) struct Listed {
+    pub(crate) key: Hash,
+    pub(crate) size: u64,
+    /// The numbers and digests of the chunks that are not holes, in order.
+    pub(crate) chunks: Vec<(u64, Hash)>,
+}
+
+impl Listed {
+    pub(crate) fn digest(&self, number: u64) -> Option<Hash> {
+        let position = self.chunks.binary_search_by_key(&number, |it| it.0).ok()?;
+        Some(self.chunks[position].1)
+    }
+}
+
+pub(crate) fn check_length(bytes: u64) -> io::Result<()> {
+    match bytes <= MAX_BYTES {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            "the volumes have too many files for a standby copy: use backups instead",
+        )),
+    }
+}
+
+fn next(listing: &mut &[u8]) -> io::Result<(Frame, Option<Listed>)> {
+    let frame = Frame::read(listing)?;
+    let (key, size) = match &frame {
+        Frame::File { key, metadata, .. } if metadata.kind() == FileType::RegularFile => {
+            (*key, metadata.size)
+        }
+        _ => return Ok((frame, None)),
+    };
+    i64::try_from(size).map_err(|_| invalid())?;
+    let (mut fields, mut chunks, mut lowest) = (Fields(listing), Vec::new(), 0);
+    for _ in 0..fields.number()? {
+        let number = fields.number()?;
+        if !(lowest..size.div_ceil(CHUNK)).contains(&number) {
+            return Err(invalid());
+        }
+        chunks.push((number, fields.hash()?));
+        lowest = number + 1;
+    }
+    Ok((frame, Some(Listed { key, size, chunks })))
+}
+
+/// The regular files of all trees.
+pub(crate) fn files(mut listing: &[u8]) -> io::Result<Vec<Listed>> {
+    let mut files = Vec::new();
+    while !listing.is_empty() {
+        files.extend(next(&mut listing)?.1);
+    }
+    Ok(files)
+}
+
+/// Fails unless [`build`] can make this many trees of it on the file system of `scratch`.
+pub(crate) fn check(
+    mut listing: &[u8],
+    trees: usize,
+    scratch: &File,
+    step: Step<'_>,
+) -> io::Result<()> {
+    // For each key, its tree and the number of its names.
+    let (mut keys, mut tried) = (BTreeMap::new(), BTreeSet::new());
+    for tree in 0..trees {
+        let Frame::Enter { metadata, .. } = next(&mut listing)?.0 else {
+            return Err(invalid());
+        };
+        try_metadata(metadata, true, scratch, &mut tried)?;
+        // The latest name in each open directory.
+        let mut levels = vec![Vec::new()];
+        while let Some(previous) = levels.pop() {
+            step()?;
+            let (name, metadata, is_directory) = match next(&mut listing)?.0 {
+                Frame::Leave => continue,
+                Frame::Enter { name, metadata } => (name, Some(metadata), true),
+                Frame::File {
+                    name,
+                    key,
+                    metadata,
+                    ..
+                } if keys.insert(key, (tree, 1)).is_none() => (name, Some(metadata), false),
+                Frame::Link { name, key } => {
+                    let (_, names) = keys
+                        .get_mut(&key)
+                        .filter(|it| it.0 == tree)
+                        .ok_or_else(invalid)?;
+                    *names += 1;
+                    if *names > MAX_NAMES {
+                        return Err(explain(&name, io::ErrorKind::TooManyLinks.into()));
+                    }
+                    (name, None, false)
+                }
+                _ => return Err(invalid()),
+            };
+            if name <= previous || name.contains(&0) {
+                return Err(invalid());
+            }
+            if let Some(metadata) = metadata {
+                let kept = try_metadata(metadata, is_directory, scratch, &mut tried);
+                kept.map_err(|error| explain(&name, error))?;
+            }
+            levels.push(name);
+            levels.extend(is_directory.then(Vec::new));
+        }
+    }
+    listing.is_empty().then_some(()).ok_or_else(invalid)
+}
+
+fn explain(name: &[u8], error: io::Error) -> io::Error {
+    io::Error::other(format!(
+        "the standby cannot store the file {}: {error}",
+        name.escape_ascii()
+    ))
+}
+
+/// Gives the metadata to an empty file, unless similar metadata was tried. File systems differ in what they can store.
+fn try_metadata(
+    mut metadata: Metadata,
+    is_directory: bool,
+    scratch: &File,
+    tried: &mut BTreeSet<Hash>,
+) -> io::Result<()> {
+    const NAME: &[u8] = b"trial";
+    if metadata.kind() == FileType::RegularFile {
+        metadata.size = 0;
+    }
+    let mut similar = metadata.clone();
+    for (seconds, nanoseconds) in [&mut similar.modified, &mut similar.accessed] {
+        // At the limits of its range, a file system drops the nanoseconds.
+        if (1..SIMILAR_SECONDS).contains(&(*seconds & SIMILAR_SECONDS))
+            && (1..1_000_000_000).contains(nanoseconds)
+        {
+            (*seconds, *nanoseconds) = (*seconds & !SIMILAR_SECONDS | 1, 1);
+        }
+    }
+    let mut bytes = vec![u8::from(is_directory)];
+    super::frame::put_metadata(&mut bytes, &similar)?;
+    if !tried.insert(hash(&[&bytes])) {
+        return Ok(());
+    }
+    let file = match is_directory {
+        true => enter(scratch, NAME)?,
+        false => create(scratch, NAME, &metadata).and_then(|()| open(scratch, NAME))?,
+    };
+    let kept = metadata.apply(&file, true);
+    kept.and(super::receive::remove(scratch, NAME))
+}
+
+/// Makes the next tree of a listing in the empty directory `root`, of hard links to files in `store`. `stored` has the
+/// names there of the regular files, by key. Files of other kinds are created in `scratch`.
+pub(crate) fn build(
+    listing: &mut &[u8],
+    root: File,
+    store: &File,
+    stored: &BTreeMap<Hash, Hash>,
+    scratch: &File,
+) -> io::Result<()> {
+    let Frame::Enter { metadata, .. } = next(listing)?.0 else {
+        return Err(invalid());
+    };
+    let place = |key| {
+        stored
+            .get(&key)
+            .map_or((scratch, key), |name| (store, *name))
+    };
+    let mut stack = Stack::new();
+    stack.push(b"", root, metadata)?;
+    while let Some(level) = stack.top() {
+        let (name, key, metadata) = match next(listing)?.0 {
+            Frame::Enter { name, metadata } => {
+                let directory = enter(advance(level, None)?, &name)?;
+                stack.push(&name, directory, metadata)?;
+                continue;
+            }
+            Frame::Leave => {
+                std::mem::take(&mut level.state).apply(advance(level, None)?, true)?;
+                stack.pop()?;
+                continue;
+            }
+            Frame::File {
+                name,
+                key,
+                metadata,
+                ..
+            } => (name, key, Some(metadata)),
+            Frame::Link { name, key } => (name, key, None),
+            _ => return Err(invalid()),
+        };
+        let (directory, key) = place(key);
+        let prepared = metadata.map_or(Ok(()), |metadata| {
+            if metadata.kind() != FileType::RegularFile {
+                create(directory, &inode_name(&key), &metadata)?;
+            }
+            metadata.apply(&open(directory, &inode_name(&key))?, true)
+        });
+        let linked = prepared.and_then(|()| link(directory, &key, advance(level, None)?, &name));
+        linked.map_err(|error| stack.explain(&name, error))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,252 @@
+//! Standby copies: one complete snapshot of a group of another host's volumes, which each round replaces.
+//!
+//! ```text
+//! <data root>/standbys/<id>/standby.json        the record; replacing it commits round <n>
+//!                           listing.<n>         the names, metadata and digests of that round's trees
+//!                           files/<name>        the content of a regular file
+//!                           files/<name>.sums   the hashes of its pages; they count only if they match the listing
+//!                           round.<n>/          new files, and changed pages at their offsets, under the same names
+//!                           round.<n>/journal   what of that belongs in `files`; deleted once it is there
+//!                           trees/<volume>/     while it is reserved: the volume, made of hard links to `files`
+//! ```
+//! Nothing in `files` changes before a round is verified, synced and committed. Applying the journal can be repeated, and
+//! precedes each use of the copy. The trees are made only for a promotion, so no round acts on a path that the peer chose.
+
+mod journal;
+mod promote;
+mod receive;
+mod record;
+mod source;
+mod staging;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use source::{RoundOptions, StandbySource};
+
+use super::Transfer;
+use crate::engine::Engine;
+use crate::paths::Paths;
+use isolation::lock;
+use record::Record;
+use staging::Progress;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// The most bytes of a copy's ID, which is a file name.
+const MAX_ID: usize = 128;
+
+/// A standby copy on this host.
+#[derive(Clone, Debug)]
+pub struct StandbyCopy {
+    /// Its ID.
+    pub id: String,
+    /// The names of its volumes, sorted.
+    pub volumes: Vec<String>,
+    /// `None` until the first round is committed.
+    pub snapshot: Option<StandbySnapshot>,
+    /// The mark whose sealed copy it is.
+    pub reserved_for: Option<String>,
+}
+
+/// What a standby copy holds.
+#[derive(Clone, Debug)]
+pub struct StandbySnapshot {
+    /// [`RoundOptions::term`] of its round.
+    pub term: String,
+    /// The time since it was taken, or slightly more. Only this host's clocks are compared.
+    pub age: Duration,
+    /// The size of its files without their holes.
+    pub bytes: u64,
+}
+
+/// The standby copies of this host.
+pub(super) struct Standbys {
+    paths: Paths,
+    /// Each is locked while its copy is changed, and before the index of volumes.
+    locks: Mutex<BTreeMap<String, Arc<Mutex<Option<Progress>>>>>,
+}
+
+fn is_id(id: &str) -> bool {
+    (1..=MAX_ID).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_alphanumeric())
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match rooted::remove_tree(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Removes the entries of a directory whose names are not wanted.
+fn retain(directory: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        if !is_wanted(&entry.file_name().to_string_lossy()) {
+            remove(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+impl Standbys {
+    pub(super) fn open(paths: &Paths) -> Standbys {
+        let standbys = Standbys {
+            paths: paths.clone(),
+            locks: Mutex::default(),
+        };
+        for (id, directory) in standbys.all().unwrap_or_default() {
+            if let Err(error) = standbys.tidy_installed(&directory) {
+                tracing::warn!(id, %error, "this standby copy cannot be read: it is left alone");
+            }
+        }
+        standbys
+    }
+
+    /// The IDs and directories.
+    fn all(&self) -> io::Result<BTreeMap<String, PathBuf>> {
+        let mut all = BTreeMap::new();
+        let entries = match std::fs::read_dir(self.paths.standbys()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(all),
+            entries => entries?,
+        };
+        for entry in entries {
+            let entry = entry?;
+            let id = entry.file_name().to_string_lossy().into_owned();
+            if is_id(&id) && entry.file_type()?.is_dir() {
+                all.insert(id, entry.path());
+            }
+        }
+        Ok(all)
+    }
+
+    /// Waits until nothing else changes a copy, and calls `work` with its directory.
+    fn change(
+        &self,
+        id: &str,
+        work: impl FnOnce(&Path, &mut Option<Progress>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        if !is_id(id) {
+            return Err(io::Error::other(format!(
+                "{id:?} is not a valid ID of a standby copy"
+            )));
+        }
+        let own = Arc::clone(lock(&self.locks).entry(id.into()).or_default());
+        let done = work(&self.paths.standbys().join(id), &mut lock(&own));
+        drop(own);
+        lock(&self.locks).retain(|_, it| Arc::strong_count(it) > 1 || lock(it).is_some());
+        done
+    }
+
+    fn discard(&self, directory: &Path) -> io::Result<()> {
+        if !directory.try_exists()? {
+            return Ok(());
+        }
+        // A full disk may have no room for another name in the trash.
+        if self.paths.discard_copy(directory).is_err() {
+            Record::remove(directory)?;
+            remove(directory)?;
+        }
+        disk::sync_parent(directory)
+    }
+}
+
+/// All of these block.
+impl Engine {
+    /// Pulls one round of exactly these volumes from [`StandbySource::serve`], after any earlier round of this copy.
+    ///
+    /// # Errors
+    /// When either side fails, or the copy is reserved. It then has the previous snapshot or the new one.
+    pub fn receive_round(
+        &self,
+        id: &str,
+        volumes: &[String],
+        socket: UnixStream,
+        transfer: Arc<Transfer>,
+    ) -> io::Result<()> {
+        let mut volumes = volumes.to_vec();
+        volumes.sort_unstable();
+        volumes.dedup();
+        for name in &volumes {
+            self.0.volumes.directory(name)?;
+        }
+        let step = || {
+            transfer.steps.fetch_add(1, Relaxed);
+            match transfer.is_canceled.load(SeqCst) {
+                true => Err(io::Error::other("the round was canceled")),
+                false => Ok(()),
+            }
+        };
+        socket.set_nonblocking(false)?;
+        self.0.volumes.standbys.change(id, |directory, progress| {
+            let (begun, before) = (Instant::now(), transfer.bytes.load(Relaxed));
+            disk::create_private_dir(&self.0.paths.standbys())?;
+            self.0
+                .paths
+                .check_beside_volumes(&self.0.paths.standbys())?;
+            let round = receive::Round {
+                directory,
+                volumes: &volumes,
+                socket: &socket,
+                transfer: &transfer,
+                step: &step,
+            };
+            round.run(progress).map_err(super::transfer::explain)?;
+            tracing::info!(
+                id,
+                volumes = volumes.join(","),
+                bytes = transfer.bytes.load(Relaxed) - before,
+                ms = begun.elapsed().as_millis(),
+                "received a standby round"
+            );
+            Ok(())
+        })
+    }
+
+    /// The copies whose records can be read. It waits for no round.
+    ///
+    /// # Errors
+    /// When their directory cannot be listed.
+    pub fn standby_copies(&self) -> io::Result<Vec<StandbyCopy>> {
+        let (mut copies, all) = (Vec::new(), self.0.volumes.standbys.all()?);
+        for (id, directory) in all {
+            // Each round of a damaged copy reports the error.
+            let Ok(Some(record)) = Record::read(&directory) else {
+                continue;
+            };
+            let now = record::Moment::now()?;
+            let snapshot = record.snapshot.map(|it| StandbySnapshot {
+                age: now.since(&it.taken_at),
+                term: it.term,
+                bytes: it.bytes,
+            });
+            let volumes = record.volumes.into_keys().collect();
+            copies.push(StandbyCopy {
+                id,
+                volumes,
+                snapshot,
+                reserved_for: record.reserved_for,
+            });
+        }
+        Ok(copies)
+    }
+
+    /// Deletes a copy, if it exists. Volumes that were installed from it stay.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn remove_standby(&self, id: &str) -> io::Result<()> {
+        let standbys = &self.0.volumes.standbys;
+        standbys.change(id, |directory, progress| {
+            *progress = None;
+            standbys.discard(directory)
+        })?;
+        self.0.trash.notify_one();
+        Ok(())
+    }
+}

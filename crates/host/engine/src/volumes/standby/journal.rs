@@ -1,0 +1,182 @@
+//! Moves a committed round into the copy's files. It can be interrupted anywhere, and is then repeated from its start.
+
+use super::record::{self, Contents, FILES, Record, SUMS, TREES, file_name, parse_name};
+use super::{remove, retain};
+use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, Hashes, PAGE, PAGES};
+use crate::volumes::mirror::{Hash, Step};
+use rustix::fs::{Advice, FallocateFlags};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+const JOURNAL: &str = "journal";
+/// The pages after which their writeback is started: 8 MiB. Gigabytes of dirty pages would delay every other sync on the
+/// disk, such as those of Raft.
+const PAGES_PER_WRITEBACK: u64 = 512;
+
+/// The changes of one file.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) name: Hash,
+    pub(super) size: u64,
+    /// By chunk. `None` if the staged file is complete, so that its data is written only once.
+    pub(super) patches: Option<Vec<(u64, Patch)>>,
+}
+
+/// Two sets of a chunk's pages.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Patch {
+    /// Those that are copied from the staged file, unless they become holes.
+    pub(super) data: u64,
+    pub(super) holes: u64,
+}
+
+/// Writes pages, and starts their writeback now and then.
+#[derive(Default)]
+pub(super) struct Writeback {
+    pages: u64,
+    start: u64,
+}
+
+impl Writeback {
+    pub(super) fn write(&mut self, file: &File, data: &[u8], offset: u64) -> io::Result<()> {
+        (self.pages, self.start) = (self.pages + 1, self.start.min(offset));
+        if self.pages.is_multiple_of(PAGES_PER_WRITEBACK) {
+            // The final sync reports the errors.
+            let _ = rustix::fs::fadvise(
+                file,
+                self.start,
+                NonZeroU64::new(offset - self.start),
+                Advice::DontNeed,
+            );
+            self.start = offset;
+        }
+        file.write_all_at(data, offset)
+    }
+}
+
+/// Opens a file for writing, and creates it if it is missing.
+pub(super) fn create(path: &Path) -> io::Result<File> {
+    File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(disk::PRIVATE)
+        .open(path)
+}
+
+/// Makes a hole in a file of `size` bytes.
+pub(super) fn punch(file: &File, range: Range<u64>, size: u64) -> io::Result<()> {
+    let (flags, end) = (
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+        range.end.min(size),
+    );
+    if range.start < end {
+        rustix::fs::fallocate(file, flags, range.start, end - range.start)?;
+    }
+    Ok(())
+}
+
+/// Hashing a smaller file again costs less than a second inode.
+pub(super) fn has_sums(size: u64) -> bool {
+    size > CHUNK
+}
+
+pub(super) fn read_sums(file: &File, chunk: u64) -> io::Result<Hashes> {
+    let mut hashes = [HOLE; PAGES];
+    file.read_exact_at(
+        hashes.as_flattened_mut(),
+        chunk * size_of::<Hashes>() as u64,
+    )?;
+    Ok(hashes)
+}
+
+pub(super) fn write_sums(file: &File, chunk: u64, hashes: &Hashes) -> io::Result<()> {
+    file.write_all_at(hashes.as_flattened(), chunk * size_of::<Hashes>() as u64)
+}
+
+pub(super) fn write(staged: &Path, entries: &[Entry]) -> io::Result<()> {
+    record::write_checked(&staged.join(JOURNAL), &[&serde_json::to_vec(entries)?])
+}
+
+/// Makes the files those of the committed `round`, and deletes what is left over. The copy is not reserved.
+pub(super) fn finish(directory: &Path, round: u64, step: Step<'_>) -> io::Result<()> {
+    step()?;
+    Record::sync(directory)?;
+    remove(&directory.join(TREES))?;
+    let (staged, files) = (record::staged(directory, round), directory.join(FILES));
+    let journal = staged.join(JOURNAL);
+    if journal.try_exists()? {
+        let disk = File::open(directory)?;
+        let entries: Vec<Entry> = serde_json::from_slice(&record::read_checked(&journal)?)?;
+        let names = BTreeSet::from_iter(Contents::read(directory, round)?.names);
+        retain(&files, |it| {
+            parse_name(it).is_some_and(|it| names.contains(&it))
+        })?;
+        remove(&record::listing_path(directory, round - 1))?;
+        for entry in entries {
+            step()?;
+            let name = file_name(&entry.name);
+            entry.apply(&staged.join(&name), &files.join(&name), step)?;
+        }
+        step()?;
+        rustix::fs::syncfs(disk)?;
+        step()?;
+        fs::remove_file(&journal)?;
+        disk::sync_parent(&journal)?;
+        step()?;
+    }
+    remove(&staged)
+}
+
+impl Entry {
+    fn apply(&self, from: &Path, to: &Path, step: Step<'_>) -> io::Result<()> {
+        let (sums_from, sums_to) = (from.with_extension(SUMS), to.with_extension(SUMS));
+        let has_sums = has_sums(self.size) && sums_from.try_exists()?;
+        let Some(patches) = &self.patches else {
+            if has_sums {
+                fs::rename(sums_from, sums_to)?;
+            }
+            return match fs::rename(from, to) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound && to.try_exists()? => Ok(()),
+                renamed => renamed,
+            };
+        };
+        let (from, to) = (File::open(from)?, File::options().write(true).open(to)?);
+        let sums = match has_sums {
+            true => Some((File::open(sums_from)?, create(&sums_to)?)),
+            false => None,
+        };
+        to.set_len(self.size)?;
+        let (mut buffer, mut writeback) = (vec![0; PAGE as usize], Writeback::default());
+        for &(number, patch) in patches {
+            step()?;
+            if patch.holes == u64::MAX {
+                punch(&to, number * CHUNK..(number + 1) * CHUNK, self.size)?;
+                continue;
+            }
+            for page in 0..PAGES {
+                let (offset, length) = chunk::locate(number, page, self.size);
+                if patch.holes >> page & 1 == 1 {
+                    punch(&to, offset..offset + PAGE, self.size)?;
+                } else if patch.data >> page & 1 == 1 {
+                    let data = &mut buffer[..length as usize];
+                    from.read_exact_at(data, offset)?;
+                    writeback.write(&to, data, offset)?;
+                }
+            }
+            // A chunk has none if it arrived while the file was smaller.
+            if let Some((from, to)) = &sums
+                && let Ok(hashes) = read_sums(from, number)
+            {
+                write_sums(to, number, &hashes)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,199 @@
+//! Turns a standby copy into volumes. A reservation makes their trees, and one rename installs each.
+
+use super::record::{Contents, FILES, Record, TREES};
+use super::{Standbys, journal, remove};
+use crate::engine::Engine;
+use crate::volumes::copies::RETIRED_LABEL;
+use crate::volumes::mirror::listing;
+use crate::volumes::{ANONYMOUS_LABEL, Volume};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// What a copy is reserved for while it is being retired. No mark has a space.
+const RETIRING: &str = "its retirement";
+/// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
+const SCRATCH: &str = ".scratch";
+
+fn tree(directory: &Path, name: &str) -> PathBuf {
+    directory.join(TREES).join(name)
+}
+
+/// Makes the trees of a copy that is not reserved, durably.
+pub(super) fn build(directory: &Path, record: &Record) -> io::Result<()> {
+    journal::finish(directory, record.round, &|| Ok(()))?;
+    let contents = Contents::read(directory, record.round)?;
+    let stored = BTreeMap::from_iter(contents.files.iter().map(|it| it.key).zip(contents.names));
+    let make = |path: PathBuf| disk::create_private_dir(&path).and_then(|()| File::open(path));
+    let (store, scratch) = (
+        File::open(directory.join(FILES))?,
+        make(tree(directory, SCRATCH))?,
+    );
+    let mut rest = &contents.listing[..];
+    for name in record.volumes.keys() {
+        let root = make(tree(directory, name).join("_data"))?;
+        listing::build(&mut rest, root, &store, &stored, &scratch)?;
+    }
+    remove(&tree(directory, SCRATCH))?;
+    Ok(rustix::fs::syncfs(store)?)
+}
+
+/// The volumes of a reserved copy that are not installed.
+fn remaining<'a>(directory: &Path, record: &'a Record) -> io::Result<Vec<&'a String>> {
+    // Without this directory, the copy is damaged rather than installed.
+    directory.join(TREES).metadata()?;
+    let mut names = Vec::new();
+    for name in record.volumes.keys() {
+        names.extend(tree(directory, name).try_exists()?.then_some(name));
+    }
+    Ok(names)
+}
+
+fn check_whole(directory: &Path, record: &Record) -> io::Result<()> {
+    match remaining(directory, record)?.len() == record.volumes.len() {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            "a part of the standby copy has become a volume, so its promotion must be completed",
+        )),
+    }
+}
+
+impl Standbys {
+    /// The IDs and marks of the reserved copies that have this volume. It waits for nothing.
+    pub(crate) fn reservations(&self, name: &str) -> io::Result<Vec<(String, String)>> {
+        let mut found = Vec::new();
+        for (id, directory) in self.all()? {
+            if tree(&directory, name).try_exists()? {
+                let mark = Record::read(&directory)?.and_then(|it| it.reserved_for);
+                found.extend(mark.map(|mark| (id, mark)));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Removes the additional hard links to installed files, and the copy after its last volume.
+    pub(super) fn tidy_installed(&self, directory: &Path) -> io::Result<()> {
+        let Some(record) = Record::read(directory)?.filter(|it| it.reserved_for.is_some()) else {
+            return Ok(());
+        };
+        let left = remaining(directory, &record)?.len();
+        if left < record.volumes.len() {
+            remove(&directory.join(FILES))?;
+        }
+        if left == 0 {
+            self.discard(directory)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The record of a volume that is still in the copy.
+fn volume(directory: &Path, record: &Record, name: &str) -> Option<Volume> {
+    record.volumes.get(name).map(|it| Volume {
+        name: name.into(),
+        labels: it.labels.clone(),
+        options: BTreeMap::new(),
+        created_at: it.created_at,
+        owner: None,
+        mountpoint: tree(directory, name).join("_data"),
+    })
+}
+
+/// All of these block, and wait for a round of the copy.
+impl Engine {
+    /// Durably makes a standby copy the sealed copy of `mark`, in place of an earlier reservation. It then takes no rounds.
+    ///
+    /// # Errors
+    /// When it has no complete snapshot, is partly installed with another mark, or [`Engine::make_vacant`] fails.
+    pub fn reserve_standby(&self, id: &str, mark: &str) -> io::Result<()> {
+        self.0.volumes.standbys.change(id, |directory, _| {
+            let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some()) else {
+                return Err(io::Error::other("the standby has no complete copy: wait for its first round, or choose another node"));
+            };
+            let is_repeated = record.reserved_for.as_deref() == Some(mark);
+            match record.reserved_for {
+                None => build(directory, &record)?,
+                Some(_) if is_repeated => {}
+                Some(_) => check_whole(directory, &record)?,
+            }
+            for name in remaining(directory, &record)? {
+                self.make_vacant(name)?;
+            }
+            record.reserved_for = Some(mark.into());
+            if is_repeated { Record::sync(directory) } else { record.write(directory) }
+        })
+    }
+
+    /// Lets a copy take rounds again, if it is reserved for this mark.
+    ///
+    /// # Errors
+    /// When it is partly installed, or on an I/O error.
+    pub fn release_standby(&self, id: &str, mark: &str) -> io::Result<()> {
+        self.0.volumes.standbys.change(id, |directory, _| {
+            let record = Record::read(directory)?;
+            let Some(mut record) = record.filter(|it| it.reserved_for.as_deref() == Some(mark))
+            else {
+                return Ok(());
+            };
+            check_whole(directory, &record)?;
+            record.reserved_for = None;
+            record.write(directory)?;
+            remove(&directory.join(TREES))
+        })
+    }
+
+    /// Installs a volume of the standby copy that is reserved for `mark`, if there is one.
+    pub(crate) fn install_standby(&self, mark: &str, name: &str) -> io::Result<()> {
+        let store = &self.0.volumes;
+        let reservations = store.standbys.reservations(name)?;
+        let Some((id, _)) = reservations.iter().find(|it| it.1 == mark) else {
+            return Ok(());
+        };
+        store.standbys.change(id, |directory, progress| {
+            // Another call may have come first.
+            if let Some(record) = Record::read(directory)?
+                && record.reserved_for.as_deref() == Some(mark)
+                && tree(directory, name).try_exists()?
+                && let Some(volume) = volume(directory, &record, name)
+            {
+                *progress = None;
+                store.install_tree(&tree(directory, name), &volume, Some(mark))?;
+            }
+            store.standbys.tidy_installed(directory)
+        })?;
+        self.0.trash.notify_one();
+        Ok(())
+    }
+
+    /// Turns each volume of a copy into a retired volume. A copy without a complete snapshot is deleted.
+    ///
+    /// # Errors
+    /// When the copy is damaged, a name is taken, or on an I/O error. It can be repeated.
+    pub fn retire_standby(&self, id: &str) -> io::Result<()> {
+        let store = &self.0.volumes;
+        store.standbys.change(id, |directory, progress| {
+            *progress = None;
+            let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some())
+            else {
+                return store.standbys.discard(directory);
+            };
+            if record.reserved_for.replace(RETIRING.into()).is_none() {
+                build(directory, &record)?;
+            }
+            record.write(directory)?;
+            let names = remaining(directory, &record)?.into_iter();
+            for mut volume in names.filter_map(|name| volume(directory, &record, name)) {
+                let retired = model::moves::retired_name(&volume.name, id);
+                let name = std::mem::replace(&mut volume.name, retired);
+                volume.labels.remove(ANONYMOUS_LABEL);
+                volume.labels.insert(RETIRED_LABEL.into(), name.clone());
+                store.install_tree(&tree(directory, &name), &volume, None)?;
+            }
+            store.standbys.tidy_installed(directory)
+        })?;
+        self.0.trash.notify_one();
+        Ok(())
+    }
+}

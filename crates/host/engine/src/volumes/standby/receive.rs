@@ -1,0 +1,228 @@
+//! The standby's half of a round: it compares the listing with its own, fetches the differences, and commits them.
+
+use super::record::{self, Committed, Contents, FILES, Moment, Record};
+use super::staging::{self, Progress, Staging};
+use super::wire::{self, Header};
+use super::{journal, remove};
+use crate::volumes::mirror::listing::{self, Listed};
+use crate::volumes::mirror::{Frame, Hash, Step, Transfer, digest, hash, invalid, put};
+use crate::volumes::transfer::BUFFER;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Read, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+
+pub(super) struct Round<'a> {
+    pub(super) directory: &'a Path,
+    /// Sorted.
+    pub(super) volumes: &'a [String],
+    pub(super) socket: &'a UnixStream,
+    pub(super) transfer: &'a Transfer,
+    pub(super) step: Step<'a>,
+}
+
+/// For each new file, the position of the old one that it is made from. Inodes differ between primaries, so a renamed
+/// file is recognized by its content.
+fn pair(old: &[Listed], new: &[Listed]) -> Vec<Option<usize>> {
+    let signs: [fn(&Listed) -> Option<Hash>; 5] = [
+        |it| Some(hash(&[&it.key, &digest(&it.chunks)])),
+        |it| it.chunks.first().map(|_| digest(&it.chunks)),
+        |it| Some(it.key),
+        |it| it.chunks.first().map(|chunk| chunk.1),
+        |it| it.chunks.last().map(|chunk| chunk.1),
+    ];
+    let (mut pairs, mut is_taken) = (vec![None; new.len()], vec![false; old.len()]);
+    for sign in signs {
+        let left = (0..old.len()).filter(|it| !is_taken[*it]);
+        let mut left = BTreeMap::from_iter(left.filter_map(|it| Some((sign(&old[it])?, it))));
+        for (file, pair) in new.iter().zip(&mut pairs).filter(|it| it.1.is_none()) {
+            *pair = sign(file)
+                .and_then(|sign| left.remove(&sign))
+                .inspect(|it| is_taken[*it] = true);
+        }
+    }
+    pairs
+}
+
+impl Round<'_> {
+    /// `progress` is what earlier attempts at this round have left.
+    pub(super) fn run(&self, progress: &mut Option<Progress>) -> io::Result<()> {
+        let (directory, step) = (self.directory, self.step);
+        let record = match Record::read(directory)? {
+            Some(record) => record,
+            None => {
+                *progress = None;
+                self.create()?
+            }
+        };
+        if record.reserved_for.is_some() {
+            return Err(io::Error::other(
+                "the standby copy is reserved for a promotion, so it takes no round",
+            ));
+        }
+        journal::finish(directory, record.round, step)?;
+        let mut input = BufReader::with_capacity(BUFFER, self.socket);
+        let next = self.stage(&record, &mut input, progress).or_else(|error| {
+            if matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+            ) {
+                // This host's own containers need the space.
+                *progress = None;
+                remove(&record::staged(directory, record.round + 1))?;
+            }
+            Err(error)
+        })?;
+        self.send(&0_u64.to_be_bytes());
+        let Frame::Leave = self.read(&mut input)? else {
+            return Err(invalid());
+        };
+        step()?;
+        *progress = None;
+        next.write(directory)?;
+        journal::finish(directory, next.round, step)?;
+        self.send(&wire::COMMITTED.to_be_bytes());
+        Ok(())
+    }
+
+    fn create(&self) -> io::Result<Record> {
+        disk::create_private_dir(&self.directory.join(FILES))?;
+        let volumes = self
+            .volumes
+            .iter()
+            .map(|name| (name.clone(), Default::default()));
+        let record = Record {
+            volumes: volumes.collect(),
+            ..Record::default()
+        };
+        record.write(self.directory).map(|()| record)
+    }
+
+    fn send(&self, bytes: &[u8]) {
+        // If the primary has given up, its reason can still be read.
+        let _ = { self.socket }.write_all(bytes);
+    }
+
+    pub(super) fn read(&self, input: &mut impl Read) -> io::Result<Frame> {
+        loop {
+            (self.step)()?;
+            match Frame::read(input)? {
+                Frame::Working => {}
+                frame => return Ok(frame),
+            }
+        }
+    }
+
+    /// Asks for a snapshot, and returns the record and the listing that describe it.
+    fn begin(&self, round: u64, input: &mut impl Read) -> io::Result<(Record, Vec<u8>)> {
+        let asked_at = Moment::now()?;
+        self.send(&wire::VERSION.to_be_bytes());
+        let Frame::Header(header) = self.read(input)? else {
+            return Err(invalid());
+        };
+        let header: Header = serde_json::from_slice(&header).map_err(|_| invalid())?;
+        let Header {
+            volumes,
+            term,
+            bytes,
+            ..
+        } = header;
+        if !volumes.keys().eq(self.volumes) {
+            return Err(io::Error::other(
+                "the source host sent other volumes than those of this standby copy",
+            ));
+        } else if term.len() > wire::MAX_TERM {
+            return Err(invalid());
+        }
+        // The time that the request was under way counts as age.
+        let now = Moment::now()?;
+        let age = (now.since_boot - asked_at.since_boot).saturating_sub(header.taken_after);
+        let snapshot = Some(Committed {
+            term,
+            bytes,
+            taken_at: now.minus(age.max(0)),
+        });
+        self.transfer.total.store(bytes, Relaxed);
+        listing::check_length(header.listing_bytes)?;
+        let (mut listing, length) = (Vec::new(), header.listing_bytes as usize);
+        for start in (0..length).step_by(BUFFER) {
+            (self.step)()?;
+            listing.resize(length.min(start + BUFFER), 0);
+            input.read_exact(&mut listing[start..])?;
+        }
+        Ok((
+            Record {
+                volumes,
+                round,
+                snapshot,
+                reserved_for: None,
+            },
+            listing,
+        ))
+    }
+
+    /// Makes all of the next round durable except its record, which is returned.
+    fn stage(
+        &self,
+        record: &Record,
+        input: &mut impl Read,
+        kept: &mut Option<Progress>,
+    ) -> io::Result<Record> {
+        let (directory, round) = (self.directory, record.round + 1);
+        let old = Contents::read(directory, record.round)?;
+        let (next, listing) = self.begin(round, input)?;
+        let staged = record::staged(directory, round);
+        disk::create_private_dir(&staged)?;
+        let scratch = File::open(&staged)?;
+        let bytes = |it: &Record| it.snapshot.as_ref().map_or(0, |it| it.bytes);
+        staging::check_growth(&scratch, bytes(&next).saturating_sub(bytes(record)))?;
+        listing::check(&listing, self.volumes.len(), &scratch, self.step)?;
+
+        let files = listing::files(&listing)?;
+        let (mut names, mut changed) = (Vec::new(), Vec::new());
+        for (new, pair) in files.iter().zip(pair(&old.files, &files)) {
+            // A new file has the same name in each attempt, and not that of any old one.
+            let name = pair.map_or_else(
+                || hash(&[&new.key, &round.to_be_bytes()]),
+                |it| old.names[it],
+            );
+            names.push(name);
+            let old = pair.map(|it| &old.files[it]);
+            if old.is_none_or(|old| old.size != new.size || old.chunks != new.chunks) {
+                changed.push(staging::Changed { name, old, new });
+            }
+        }
+        let progress = kept.get_or_insert_with(|| Progress::new(scratch));
+        let mut staging = Staging::new(self, &staged, progress);
+        for batch in staging.prepare(&changed)?.chunks(wire::MAX_REQUESTS) {
+            let (mut bytes, mut offers) = (Vec::new(), Vec::new());
+            put(&mut bytes, &[batch.len() as u64], &[])?;
+            for wanted in batch {
+                let offer = staging.offer(wanted)?;
+                offer.0.write(&mut bytes)?;
+                offers.push(offer);
+            }
+            self.send(&bytes);
+            for (wanted, offer) in batch.iter().zip(offers) {
+                staging.receive(wanted, offer, input)?;
+            }
+        }
+        staging.write_journal(&changed, listing.len() as u64)?;
+        (self.step)()?;
+        Contents {
+            listing,
+            files,
+            names,
+        }
+        .write(directory, round)?;
+        (self.step)()?;
+        if let Err(error) = rustix::fs::syncfs(&progress.disk) {
+            // The page cache may now have data that the disk has not.
+            *kept = None;
+            return remove(&staged).and(Err(error.into()));
+        }
+        Ok(next)
+    }
+}

@@ -1,0 +1,203 @@
+//! The files that describe a standby copy. Each has a checksum.
+
+use crate::clock;
+use crate::volumes::mirror::listing::{self, Listed};
+use crate::volumes::mirror::{Fields, Hash, hash, put};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The format version of a copy's directory. A copy with another version is left untouched.
+const FORMAT: u32 = 1;
+const RECORD: &str = "standby.json";
+pub(super) const FILES: &str = "files";
+pub(super) const TREES: &str = "trees";
+/// The extension of the file with the hashes of another file's pages.
+pub(super) const SUMS: &str = "sums";
+
+#[derive(Serialize, Deserialize)]
+struct Row {
+    format: u32,
+    /// CRC-32C of the record's text.
+    sum: u32,
+    standby: Box<RawValue>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) volumes: BTreeMap<String, Description>,
+    /// The number of committed rounds.
+    pub(super) round: u64,
+    pub(super) snapshot: Option<Committed>,
+    /// While this is set, each volume is either complete in [`TREES`] or installed.
+    pub(super) reserved_for: Option<String>,
+}
+
+/// What is copied of a volume's record. Options would let the sender mount any path of this host.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Description {
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) created_at: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Committed {
+    pub(super) term: String,
+    pub(super) bytes: u64,
+    pub(super) taken_at: Moment,
+}
+
+/// A time by both clocks of this host, in nanoseconds.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Moment {
+    pub(super) boot_id: String,
+    pub(super) since_boot: i64,
+    pub(super) since_1970: i64,
+}
+
+/// The trees of one round.
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) listing: Vec<u8>,
+    pub(super) files: Vec<Listed>,
+    /// For each of the files, its name in [`FILES`].
+    pub(super) names: Vec<Hash>,
+}
+
+pub(super) fn file_name(name: &Hash) -> String {
+    format!("{:x}", u128::from_be_bytes(*name))
+}
+
+/// The name of the file that an entry of a directory is, or has the hashes of.
+pub(super) fn parse_name(entry: &str) -> Option<Hash> {
+    u128::from_str_radix(entry.split('.').next()?, 16)
+        .ok()
+        .map(u128::to_be_bytes)
+}
+
+pub(super) fn staged(directory: &Path, round: u64) -> PathBuf {
+    directory.join(format!("round.{round}"))
+}
+
+pub(super) fn listing_path(directory: &Path, round: u64) -> PathBuf {
+    directory.join(format!("listing.{round}"))
+}
+
+fn damaged(path: &Path) -> io::Error {
+    io::Error::other(format!(
+        "{} is damaged or was written by a newer version: delete the directory of this standby copy, and the next round makes a new one",
+        path.display()
+    ))
+}
+
+pub(super) fn write_checked(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+    let written = disk::replace(path, disk::PRIVATE).write_with(|file| {
+        parts.iter().try_for_each(|part| file.write_all(part))?;
+        file.write_all(&hash(parts))
+    });
+    written.map(drop)
+}
+
+pub(super) fn read_checked(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = std::fs::read(path)?;
+    let sum = bytes.split_off(bytes.len().saturating_sub(size_of::<Hash>()));
+    (sum == hash(&[&bytes]))
+        .then_some(bytes)
+        .ok_or_else(|| damaged(path))
+}
+
+impl Record {
+    pub(super) fn read(directory: &Path) -> io::Result<Option<Record>> {
+        let path = directory.join(RECORD);
+        let parse = |text: String| {
+            let row: Row = serde_json::from_str(&text).ok()?;
+            let text = row.standby.get();
+            let is_valid = row.format == FORMAT && row.sum == crc32c::crc32c(text.as_bytes());
+            serde_json::from_str(text).ok().filter(|_| is_valid)
+        };
+        let text = disk::read_if_exists(&path)?;
+        text.map(|it| parse(it).ok_or_else(|| damaged(&path)))
+            .transpose()
+    }
+
+    pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
+        let standby = serde_json::value::to_raw_value(self)?;
+        let sum = crc32c::crc32c(standby.get().as_bytes());
+        let row = serde_json::to_vec(&Row {
+            format: FORMAT,
+            sum,
+            standby,
+        })?;
+        disk::replace(&directory.join(RECORD), disk::PRIVATE).write(row)
+    }
+
+    /// Makes the record durable, in case its writer failed or was killed after the rename.
+    pub(super) fn sync(directory: &Path) -> io::Result<()> {
+        disk::sync_parent(&directory.join(RECORD))
+    }
+
+    pub(super) fn remove(directory: &Path) -> io::Result<()> {
+        super::remove(&directory.join(RECORD))?;
+        Record::sync(directory)
+    }
+}
+
+impl Moment {
+    pub(super) fn now() -> io::Result<Moment> {
+        Ok(Moment {
+            boot_id: std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?
+                .trim()
+                .into(),
+            since_boot: sandbox::boot_time().as_nanos() as i64,
+            since_1970: clock::now().cast_signed(),
+        })
+    }
+
+    pub(super) fn minus(mut self, nanoseconds: i64) -> Moment {
+        self.since_boot = self.since_boot.saturating_sub(nanoseconds);
+        self.since_1970 = self.since_1970.saturating_sub(nanoseconds);
+        self
+    }
+
+    pub(super) fn since(&self, earlier: &Moment) -> Duration {
+        let nanoseconds = match self.boot_id == earlier.boot_id {
+            true => self.since_boot.saturating_sub(earlier.since_boot),
+            // The wall clock may have been set back.
+            false => self
+                .since_1970
+                .saturating_sub(earlier.since_1970)
+                .max(self.since_boot),
+        };
+        Duration::from_nanos(nanoseconds.max(0).cast_unsigned())
+    }
+}
+
+impl Contents {
+    pub(super) fn read(directory: &Path, round: u64) -> io::Result<Contents> {
+        if round == 0 {
+            return Ok(Contents::default());
+        }
+        let mut listing = read_checked(&listing_path(directory, round))?;
+        let mut rest = &listing[..];
+        let names = Fields(&mut rest)
+            .bytes(listing.len() as u64)?
+            .as_chunks()
+            .0
+            .to_vec();
+        listing.drain(..listing.len() - rest.len());
+        Ok(Contents {
+            files: listing::files(&listing)?,
+            listing,
+            names,
+        })
+    }
+
+    pub(super) fn write(&self, directory: &Path, round: u64) -> io::Result<()> {
+        let mut names = Vec::new();
+        put(&mut names, &[], &[self.names.as_flattened()])?;
+        write_checked(&listing_path(directory, round), &[&names, &self.listing])
+    }
+}

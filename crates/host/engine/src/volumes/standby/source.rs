@@ -1,0 +1,296 @@
+//! The primary's snapshots, and which of them a round gets.
+//!
+//! Usually there is one, which each round brings up to date. While a slow standby reads it, the others get a second one.
+//! If there is no room for that, the slow standby's round fails, and its next round continues the transfer.
+
+use super::record::Description;
+use super::wire::{self, Header};
+use crate::contents::FilesError;
+use crate::engine::Engine;
+use crate::volumes::mirror::{Frame, listing};
+use crate::volumes::snapshot::{KeptSnapshot, Version};
+use crate::volumes::transfer::BUFFER;
+use futures_util::future::BoxFuture;
+use model::volume_backup::SnapshotOptions;
+use sandbox::boot_time;
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, ErrorKind, Write};
+use std::net::Shutdown;
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::{Mutex, watch};
+
+/// The most snapshots of one source. Without reflinks, each is a full copy.
+const MAX_SNAPSHOTS: usize = 3;
+/// How long a round waits for another to end, which costs less than a further snapshot.
+const READER_PATIENCE: Duration = Duration::from_secs(2);
+/// The age at which a further snapshot that nobody reads is deleted. Until then, a standby that is often slow reuses it.
+const SPARE_LIFETIME: Duration = Duration::from_secs(600);
+/// The interval between signs of progress, and between looks at a snapshot's readers.
+const PERIOD: Duration = Duration::from_millis(100);
+
+/// How a round is served.
+#[derive(Clone, Debug)]
+pub struct RoundOptions {
+    /// The longest freeze of the writers.
+    pub max_pause: Duration,
+    /// The last snapshot is reused if it is of the same term, and was younger than this at the time of the call.
+    pub max_age: Duration,
+    /// At most 64 bytes, which are stored with the copy.
+    pub term: String,
+    /// The round fails unless all volumes are leaving, from before a new snapshot until the standby commits it.
+    pub is_last: bool,
+}
+
+/// Serves the standbys of a group of volumes. Dropping it ends its rounds and deletes its snapshots.
+pub struct StandbySource {
+    shared: Arc<Shared>,
+    _alive: watch::Sender<()>,
+}
+
+struct Shared {
+    engine: Engine,
+    volumes: Vec<String>,
+    work: Arc<AtomicU64>,
+    /// Each with its term, the newest last. Locked while one is taken.
+    snapshots: Mutex<Vec<(KeptSnapshot, String)>>,
+    alive: watch::Receiver<()>,
+}
+
+/// Ends the thread that uses the socket, when dropped.
+struct Closing(Arc<UnixStream>);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        // The peer may have closed it.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
+}
+
+fn ended() -> io::Error {
+    io::Error::other("this host no longer serves the standby copy")
+}
+
+impl Engine {
+    /// A source of rounds of these volumes. It does nothing until the first one.
+    pub fn standby_source(&self, mut volumes: Vec<String>) -> StandbySource {
+        volumes.sort_unstable();
+        volumes.dedup();
+        let (_alive, alive) = watch::channel(());
+        let shared = Arc::new(Shared {
+            engine: self.clone(),
+            volumes,
+            work: Arc::default(),
+            snapshots: Mutex::default(),
+            alive,
+        });
+        StandbySource { shared, _alive }
+    }
+}
+
+impl StandbySource {
+    /// Serves one [`Engine::receive_round`], and succeeds once the standby has committed it. Dropping the future ends the
+    /// round, but a snapshot that has begun is completed for the next one.
+    ///
+    /// # Errors
+    /// When the snapshot fails, which the standby is told too, or when the standby gives up.
+    pub fn serve(
+        &self,
+        socket: UnixStream,
+        options: RoundOptions,
+    ) -> BoxFuture<'static, io::Result<()>> {
+        let (shared, socket) = (Arc::clone(&self.shared), Arc::new(socket));
+        let oldest = boot_time().saturating_sub(options.max_age);
+        Box::pin(async move {
+            let (_closing, mut alive) = (Closing(Arc::clone(&socket)), shared.alive.clone());
+            let served = isolation::spawn_blocking(move || {
+                socket.set_nonblocking(false)?;
+                let mut out = BufWriter::with_capacity(BUFFER, &*socket);
+                shared
+                    .round(&socket, &mut out, options, oldest)
+                    .map_err(|error| {
+                        // This fails if the socket was the cause.
+                        let told = Frame::Failed(error.to_string()).write(&mut out);
+                        let _ = told.and_then(|()| out.flush());
+                        match error.kind() {
+                            ErrorKind::UnexpectedEof
+                            | ErrorKind::BrokenPipe
+                            | ErrorKind::ConnectionReset => io::Error::new(
+                                error.kind(),
+                                "the standby gave up, or the connection to it was lost",
+                            ),
+                            _ => error,
+                        }
+                    })
+            });
+            tokio::select! {
+                served = served => served.map_err(io::Error::other)?,
+                _ = alive.changed() => Err(ended()),
+            }
+        })
+    }
+}
+
+impl Shared {
+    /// This blocks.
+    fn round(
+        self: &Arc<Self>,
+        socket: &Arc<UnixStream>,
+        out: &mut impl Write,
+        options: RoundOptions,
+        mut oldest: Duration,
+    ) -> io::Result<()> {
+        let mut input = BufReader::with_capacity(BUFFER, &**socket);
+        wire::expect(&mut input, wire::VERSION)?;
+        let (asked_at, term) = (boot_time(), options.term.clone());
+        if term.len() > wire::MAX_TERM || self.volumes.is_empty() {
+            return Err(io::Error::other(
+                "the round has no volumes, or its term is too long",
+            ));
+        }
+        let in_use = |name| {
+            io::Error::other(format!(
+                "the volume {name} was open to containers during the last copy"
+            ))
+        };
+        // An open marker shows whether it was removed, even if there is a new one.
+        let mut markers = Vec::new();
+        for name in self.volumes.iter().filter(|_| options.is_last) {
+            match File::open(self.engine.0.volumes.leaving_marker(name)?) {
+                Err(error) if error.kind() == ErrorKind::NotFound => return Err(in_use(name)),
+                marker => markers.push((name, marker?)),
+            }
+            oldest = boot_time();
+        }
+        let version = self.await_version(options, oldest, Arc::downgrade(socket), out)?;
+        let volumes = version.volumes.iter().map(|(it, _)| {
+            let (labels, created_at) = (it.labels.clone(), it.created_at);
+            (it.name.clone(), Description { labels, created_at })
+        });
+        let indexes = &version.indexes;
+        let header = Header {
+            volumes: volumes.collect(),
+            term,
+            taken_after: version.taken_at.as_nanos() as i64 - asked_at.as_nanos() as i64,
+            bytes: indexes.iter().map(|it| it.bytes).sum(),
+            listing_bytes: indexes.iter().map(|it| it.listing.len() as u64).sum(),
+        };
+        listing::check_length(header.listing_bytes)?;
+        let confirm = || {
+            for (name, marker) in &markers {
+                if marker.metadata()?.nlink() == 0 {
+                    return Err(in_use(name));
+                }
+            }
+            version.check_volumes()
+        };
+        wire::send(
+            &header,
+            indexes,
+            &mut input,
+            out,
+            &|| version.check_files(),
+            &confirm,
+        )
+    }
+
+    /// Blocks until there is a snapshot, and tells the standby of the progress. Another task takes it, because the first
+    /// one may need longer than a connection lasts.
+    fn await_version(
+        self: &Arc<Self>,
+        options: RoundOptions,
+        oldest: Duration,
+        round: Weak<UnixStream>,
+        out: &mut impl Write,
+    ) -> io::Result<Arc<Version>> {
+        let (shared, mut alive) = (Arc::clone(self), self.alive.clone());
+        let (sender, result) = mpsc::channel();
+        isolation::spawn(async move {
+            tokio::select! {
+                taken = shared.version(options, oldest, round) => drop(sender.send(taken)),
+                _ = alive.changed() => {}
+            }
+        });
+        let mut told = self.work.load(Relaxed);
+        loop {
+            match result.recv_timeout(PERIOD) {
+                Ok(taken) => return taken.map_err(io::Error::other),
+                Err(RecvTimeoutError::Disconnected) => return Err(ended()),
+                Err(RecvTimeoutError::Timeout) if told == self.work.load(Relaxed) => {}
+                Err(RecvTimeoutError::Timeout) => {
+                    told = self.work.load(Relaxed);
+                    Frame::Working.write(out)?;
+                    out.flush()?;
+                }
+            }
+        }
+    }
+
+    /// A snapshot that was taken after `oldest`.
+    async fn version(
+        &self,
+        options: RoundOptions,
+        oldest: Duration,
+        round: Weak<UnixStream>,
+    ) -> Result<Arc<Version>, FilesError> {
+        let mut all = self.snapshots.lock().await;
+        if round.strong_count() == 0 {
+            return Err(ended().into());
+        }
+        all.retain(|it| it.0.is_usable());
+        if let Some((newest, term)) = all.last()
+            && let Some(version) = newest.latest()
+            && version.taken_at > oldest
+            && *term == options.term
+            && version.check_files().and(version.check_volumes()).is_ok()
+        {
+            return Ok(Arc::clone(version));
+        }
+        let mut kept = self.choose(&mut all, options.is_last).await?;
+        let other = all.last().and_then(|it| it.0.latest().cloned());
+        let taken = kept.take(options.max_pause, other).await;
+        let is_recent = |it: &Arc<Version>| boot_time() < it.taken_at + SPARE_LIFETIME;
+        all.retain(|(it, _)| !is_idle(it) || it.latest().is_some_and(is_recent));
+        all.extend(kept.is_usable().then_some((kept, options.term)));
+        taken
+    }
+
+    /// Takes out the snapshot that is brought up to date next, or makes one.
+    async fn choose(
+        &self,
+        all: &mut Vec<(KeptSnapshot, String)>,
+        is_last: bool,
+    ) -> Result<KeptSnapshot, FilesError> {
+        let begun = Instant::now();
+        while !all.is_empty() {
+            if let Some(idle) = all.iter().rposition(|it| is_idle(&it.0)) {
+                return Ok(all.remove(idle).0);
+            }
+            let has_waited = begun.elapsed() >= READER_PATIENCE;
+            // During the last round of a move, the service is down.
+            if is_last || has_waited && all.len() >= MAX_SNAPSHOTS {
+                return Ok(all.remove(all.len() - 1).0);
+            } else if has_waited {
+                break;
+            }
+            tokio::time::sleep(PERIOD).await;
+        }
+        let (volumes, work) = (self.volumes.clone(), Arc::clone(&self.work));
+        match self
+            .engine
+            .begin_snapshot(volumes, SnapshotOptions::default(), work)
+            .await
+        {
+            Ok(prepared) => Ok(KeptSnapshot::new(prepared)),
+            Err(error) => all.pop().map(|it| it.0).ok_or(error),
+        }
+    }
+}
+
+fn is_idle(kept: &KeptSnapshot) -> bool {
+    kept.latest().is_none_or(|it| Arc::strong_count(it) == 1)
+}

@@ -1,0 +1,272 @@
+//! Collects a round's new files and changed pages beside the committed snapshot.
+//!
+//! Nothing on disk says what has arrived. After a restart, the staged pages are hashed and offered to the primary like
+//! committed ones, so it does not matter which of them a crash has damaged, or of which snapshot they are.
+
+use super::journal::{self, Entry, Patch, Writeback};
+use super::receive::Round;
+use super::record::{FILES, SUMS, file_name, parse_name};
+use super::wire::Request;
+use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, PAGE, PAGES};
+use crate::volumes::mirror::listing::Listed;
+use crate::volumes::mirror::{Frame, Hash, hash, invalid, measure};
+use crate::volumes::snapshot::Space;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A round leaves this many of a snapshot's reserves free, so that this host can still take snapshots of its own volumes.
+const RESERVES: u64 = 2;
+
+/// What has arrived of a round. It saves the next attempt from reading that again.
+pub(super) struct Progress {
+    /// Opened before the writes, since `syncfs` reports only errors after that.
+    pub(super) disk: File,
+    /// By file and chunk: a verified digest, and what gives the committed chunk that digest.
+    verified: BTreeMap<(Hash, u64), (Hash, Patch)>,
+}
+
+/// A file whose content is not in the committed snapshot.
+pub(super) struct Changed<'a> {
+    pub(super) name: Hash,
+    pub(super) old: Option<&'a Listed>,
+    pub(super) new: &'a Listed,
+}
+
+/// A chunk that has not arrived.
+pub(super) struct Wanted<'a> {
+    file: &'a Changed<'a>,
+    number: u64,
+    digest: Hash,
+}
+
+pub(super) struct Staging<'a> {
+    round: &'a Round<'a>,
+    directory: &'a Path,
+    progress: &'a mut Progress,
+    writeback: Writeback,
+}
+
+impl Progress {
+    pub(super) fn new(disk: File) -> Progress {
+        Progress {
+            disk,
+            verified: BTreeMap::new(),
+        }
+    }
+}
+
+/// The bytes that must be freed before this many can be written.
+fn shortage(disk: &File, bytes: u64) -> io::Result<u64> {
+    let space = Space::of(disk)?;
+    if space.lacks_inodes {
+        return Err(ErrorKind::StorageFull.into());
+    }
+    Ok(bytes
+        .saturating_add(RESERVES * space.reserve)
+        .saturating_sub(space.free))
+}
+
+fn check_room(disk: &File, bytes: u64) -> io::Result<()> {
+    match shortage(disk, bytes)? {
+        0 => Ok(()),
+        _ => Err(ErrorKind::StorageFull.into()),
+    }
+}
+
+/// Refuses a round that cannot fit, before its data travels.
+pub(super) fn check_growth(staged: &File, bytes: u64) -> io::Result<()> {
+    check_room(staged, 0)?;
+    match shortage(staged, bytes.saturating_sub(measure(staged)?))? {
+        0 => Ok(()),
+        bytes => Err(io::Error::other(format!(
+            "the standby's disk has too little space: free another {} MB there, or choose another node",
+            bytes.div_ceil(1_000_000)
+        ))),
+    }
+}
+
+impl<'a> Staging<'a> {
+    pub(super) fn new(
+        round: &'a Round<'a>,
+        directory: &'a Path,
+        progress: &'a mut Progress,
+    ) -> Self {
+        Staging {
+            round,
+            directory,
+            progress,
+            writeback: Writeback::default(),
+        }
+    }
+
+    /// Gives each changed file a staged one of its size, and drops what earlier attempts have staged in vain.
+    pub(super) fn prepare<'b>(
+        &mut self,
+        changed: &'b [Changed<'b>],
+    ) -> io::Result<Vec<Wanted<'b>>> {
+        let earlier = std::mem::take(&mut self.progress.verified);
+        let names = BTreeSet::from_iter(changed.iter().map(|it| it.name));
+        super::retain(self.directory, |it| {
+            parse_name(it).is_some_and(|it| names.contains(&it))
+        })?;
+        let mut wanted = Vec::new();
+        for file in changed {
+            (self.round.step)()?;
+            check_room(&self.progress.disk, 0)?;
+            let staged = journal::create(&self.directory.join(file_name(&file.name)))?;
+            let (is_resumed, size) = (staged.metadata()?.len() > 0, file.new.size);
+            staged.set_len(size)?;
+            let clear = |range| {
+                if is_resumed {
+                    journal::punch(&staged, range, size)
+                } else {
+                    Ok(())
+                }
+            };
+            let mut reached = 0;
+            for &(number, digest) in &file.new.chunks {
+                if file.old.and_then(|old| old.digest(number)) == Some(digest) {
+                    continue;
+                }
+                clear(reached..number * CHUNK)?;
+                reached = (number + 1) * CHUNK;
+                match earlier.get(&(file.name, number)) {
+                    Some(known) if is_resumed && known.0 == digest => {
+                        self.progress.verified.insert((file.name, number), *known);
+                    }
+                    _ => wanted.push(Wanted {
+                        file,
+                        number,
+                        digest,
+                    }),
+                }
+            }
+            clear(reached..size)?;
+        }
+        Ok(wanted)
+    }
+
+    /// What this host has of a chunk, and which of that is staged.
+    pub(super) fn offer(&self, wanted: &Wanted<'_>) -> io::Result<(Request, Patch)> {
+        (self.round.step)()?;
+        let (Changed { name, old, new }, number) = (wanted.file, wanted.number);
+        let (mut hashes, mut staged, name) = ([HOLE; PAGES], [HOLE; PAGES], file_name(name));
+        if let Some(old) = old
+            && let Some(digest) = old.digest(number)
+        {
+            let path = self.round.directory.join(FILES).join(&name);
+            let sums = File::open(path.with_extension(SUMS));
+            match sums.and_then(|it| journal::read_sums(&it, number)) {
+                Ok(sums) if chunk::digest(&sums) == digest => hashes = sums,
+                _ => chunk::rehash(&File::open(path)?, old.size, number, u64::MAX, &mut hashes)?,
+            }
+        }
+        let file = File::open(self.directory.join(name))?;
+        chunk::rehash(&file, new.size, number, u64::MAX, &mut staged)?;
+        let mut patch = Patch::default();
+        for page in (0..PAGES).filter(|page| staged[*page] != HOLE) {
+            hashes[page] = staged[page];
+            patch.data |= 1 << page;
+        }
+        Ok((
+            Request {
+                key: new.key,
+                chunk: number,
+                hashes,
+            },
+            patch,
+        ))
+    }
+
+    /// Stages the answer to an offer, and verifies the chunk.
+    pub(super) fn receive(
+        &mut self,
+        wanted: &Wanted<'_>,
+        offer: (Request, Patch),
+        input: &mut impl Read,
+    ) -> io::Result<()> {
+        let (Request { mut hashes, .. }, mut patch) = offer;
+        let (name, size) = (wanted.file.name, wanted.file.new.size);
+        check_room(&self.progress.disk, size.min(CHUNK))?;
+        let path = self.directory.join(file_name(&name));
+        let (file, mut lowest) = (File::options().write(true).open(&path)?, 0);
+        loop {
+            let (page, data) = match self.round.read(input)? {
+                Frame::Block { number, data, .. } => (number, Some(data)),
+                Frame::Hole(number) => (number, None),
+                Frame::Leave => break,
+                _ => return Err(invalid()),
+            };
+            if !(lowest..PAGES as u64).contains(&page) {
+                return Err(invalid());
+            }
+            lowest = page + 1;
+            let (offset, length) = chunk::locate(wanted.number, page as usize, size);
+            hashes[page as usize] = match data {
+                Some(data) if length == 0 || data.len() as u64 != length => return Err(invalid()),
+                Some(data) => {
+                    self.writeback.write(&file, &data, offset)?;
+                    self.round.transfer.bytes.fetch_add(length, Relaxed);
+                    patch.data |= 1 << page;
+                    hash(&[&data])
+                }
+                None => {
+                    journal::punch(&file, offset..offset + PAGE, size)?;
+                    patch.holes |= 1 << page;
+                    HOLE
+                }
+            };
+        }
+        if chunk::digest(&hashes) != wanted.digest {
+            return Err(io::Error::other("the copy differs from the source"));
+        }
+        if journal::has_sums(size) {
+            journal::write_sums(
+                &journal::create(&path.with_extension(SUMS))?,
+                wanted.number,
+                &hashes,
+            )?;
+        }
+        self.progress
+            .verified
+            .insert((name, wanted.number), (wanted.digest, patch));
+        Ok(())
+    }
+
+    /// Fails unless the disk has room to apply the journal, and for `bytes` more.
+    pub(super) fn write_journal(self, changed: &[Changed<'_>], mut bytes: u64) -> io::Result<()> {
+        let mut entries = Vec::new();
+        for &Changed { name, old, new } in changed {
+            let patches = old.map(|old| {
+                let staged = self.progress.verified.range((name, 0)..=(name, u64::MAX));
+                let gone = old.chunks.iter().filter(|it| new.digest(it.0).is_none());
+                let gone = gone.map(|it| {
+                    (
+                        it.0,
+                        Patch {
+                            data: 0,
+                            holes: u64::MAX,
+                        },
+                    )
+                });
+                Vec::from_iter(staged.map(|(key, known)| (key.1, known.1)).chain(gone))
+            });
+            // Each page may fill a hole, and Btrfs never writes in place.
+            let pages = patches
+                .iter()
+                .flatten()
+                .map(|it| u64::from(it.1.data.count_ones()));
+            bytes += pages.sum::<u64>() * PAGE;
+            entries.push(Entry {
+                name,
+                size: new.size,
+                patches,
+            });
+        }
+        check_room(&self.progress.disk, bytes)?;
+        journal::write(self.directory, &entries)
+    }
+}
