@@ -95,7 +95,7 @@ install_test_tools() {
         run touch /etc/ssh/sshd_not_to_be_run
     fi
     need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
-        apparmor_parser curl iptables sshd sudo
+        apparmor_parser curl iptables mkfs.xfs sshd sudo
     need prometheus promtool
     need pebble restic
     install_web_tools

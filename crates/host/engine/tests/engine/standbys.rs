@@ -299,3 +299,33 @@ async fn a_slow_standby_holds_up_no_other() {
     );
     assert_fails(slow.await, "make room");
 }
+
+#[tokio::test]
+async fn a_dropped_round_or_a_missed_deadline_costs_no_new_mirror() {
+    let (from, to, source) = hosts().await;
+    let config = writer(&from, "writer", "data", "exec sleep 1000");
+    let id = from.engine().create(config).await.unwrap();
+    from.engine().start(&id).await.unwrap();
+    round(&source, &to, "one", fresh()).await.unwrap();
+    let mirrors = from.names_in("snapshots");
+
+    let (mut ours, theirs) = UnixStream::pair().unwrap();
+    assert!(futures_util::FutureExt::now_or_never(source.serve(theirs, fresh())).is_none());
+    ours.set_read_timeout(Some(test_support::DEADLINE)).unwrap();
+    assert_eq!(ours.read(&mut [0]).unwrap(), 0);
+
+    fs::write(file(&from, "data"), vec![1; 16 << 20]).unwrap();
+    let mut options = RoundOptions {
+        max_pause: Duration::from_millis(1),
+        ..fresh()
+    };
+    while let Err(error) = round(&source, &to, "one", options.clone()).await {
+        assert!(options.max_pause < test_support::DEADLINE, "{error}");
+        options.max_pause *= 3;
+    }
+    assert_eq!(from.names_in("snapshots"), mirrors);
+    assert_eq!(
+        copies(&to).remove(0).snapshot.unwrap().bytes,
+        (16 << 20) + 4
+    );
+}

@@ -81,10 +81,10 @@ impl KeptSnapshot {
     ) -> Result<Arc<Version>, FilesError> {
         let (prepared, earlier) = (&mut self.prepared, self.latest.clone());
         prepared.options.max_pause = max_pause;
-        prepared.engine.check_snapshot(&prepared.volumes, false)?;
         if let Some(earlier) = &earlier {
             earlier.is_overwritten.store(true, SeqCst);
         }
+        prepared.engine.check_snapshot(&prepared.volumes, false)?;
         prepared.on_thread(copier::first_passes).await?;
         let (_, pause) = prepared.take_frozen().await?;
         prepared.log(pause);

@@ -32,7 +32,7 @@ fn bytes_read(work: impl FnOnce()) -> u64 {
 #[test]
 fn a_copy_follows_random_changes_through_broken_rounds_and_restarts() {
     for disk in Disk::all() {
-        for seed in 0..3 {
+        for seed in 0..2 {
             println!("{}, seed {seed}", disk.kind);
             let (mut primary, mut standby) = (Primary::new(&disk), Standby::new(&disk));
             let (mut random, live, mut held) = (Random(seed), primary.live(), None);

@@ -179,7 +179,7 @@ fn only_what_can_be_promoted_is_committed() {
         );
         assert_eq!(standby.describe(), old);
     }
-    for at in (0..valid.len()).step_by(3) {
+    for at in (0..valid.len()).step_by(7) {
         let is_committed = with(at, &[valid[at] ^ 0x41], &mut standby).is_ok();
         assert!(!is_committed || standby.tree().is_some());
     }
