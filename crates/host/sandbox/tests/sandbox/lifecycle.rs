@@ -269,6 +269,7 @@ async fn the_supervisor_inherits_no_session_or_descriptors() {
     let known = [
         "anon_inode:[eventpoll]",
         "anon_inode:[signalfd]",
+        "anon_inode:[timerfd]",
         "/dev/null",
         // Restricts devices where the v1 controller does not.
         "anon_inode:bpf-prog",
