@@ -431,4 +431,10 @@ fn only_the_last_pass_clones_busy_files_and_only_those() {
         .unwrap();
     assert_eq!(text("idle").unwrap(), "first");
     assert_eq!(text("busy").unwrap(), "last");
+    // A write may have followed within the same tick, so the next snapshot does not trust that change time.
+    cloner.fill = |_, to| to.write_all_at(b"next", 0);
+    cloner
+        .pass(&open("source"), None, true, &|| Ok(()))
+        .unwrap();
+    assert_eq!(text("busy").unwrap(), "next");
 }

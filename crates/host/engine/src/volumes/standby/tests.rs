@@ -157,6 +157,20 @@ for line in sys.stdin:
 }
 
 #[test]
+fn a_new_clone_with_the_inode_of_an_old_one_is_hashed() {
+    let Some(disk) = Disk::new("xfs") else { return };
+    let (mut primary, mut standby) = (Primary::new(&disk), Standby::new(&disk));
+    for value in 0..4 {
+        primary.snapshot_around(|primary| {
+            // This makes XFS free the inodes of deleted files.
+            rustix::fs::statvfs(primary.live()).unwrap();
+            (0..8).for_each(|name| primary.write(&name.to_string(), 0, 100, value));
+        });
+        assert_eq!(standby.round(&primary), 800);
+    }
+}
+
+#[test]
 fn an_age_needs_the_wall_clock_only_after_a_reboot() {
     let moment = |boot_id: &str, since_boot, since_1970| Moment {
         boot_id: boot_id.into(),

@@ -36,6 +36,10 @@ fn a_kill_or_a_power_loss_at_any_step_leaves_one_snapshot() {
             if loses_power {
                 target.lose_power();
             }
+            // A round applies a committed journal too.
+            if !loses_power && steps % 2 == 0 {
+                standby.round(&primary);
+            }
             let held = standby.describe();
             assert!(
                 held == new || held == old && !is_done,
