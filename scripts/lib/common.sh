@@ -21,7 +21,8 @@ need() {
     if ! is_root || ! command -v apt-get >/dev/null; then
         die "missing:$missing; install as root:$(for command in $missing; do printf ' %s' "$(package_of "$command")"; done)"
     fi
-    run apt-get update -q </dev/null
+    [ -n "${has_package_lists:-}" ] || run apt-get update -q </dev/null
+    has_package_lists=1
     packages=$(for command in $missing; do package_of "$command"; done | tr '\n' ' ')
     say "installing $packages"
     # shellcheck disable=SC2086

@@ -30,7 +30,6 @@ run_tests() {
 # Debian and conda-forge have no Fluentd or Graylog, so the tests use the servers in those projects' libraries.
 install_log_receivers() {
     receivers=$target/log-receivers
-    need go go-gelf
     run env GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE="$receivers/cache" CGO_ENABLED=0 \
         go build -o "$receivers/gelf" cluster-tests/tests/engine/files/collectors/gelf.go
     if [ ! -d "$receivers/node_modules/@fluent-org/logger" ] && have npm; then
@@ -94,18 +93,16 @@ install_test_tools() {
         run mkdir -p /etc/ssh
         run touch /etc/ssh/sshd_not_to_be_run
     fi
-    need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
-        apparmor_parser curl iptables mkfs.xfs sshd sudo
-    need prometheus promtool
-    need pebble restic
-    install_web_tools
-    install_log_receivers
     # The package would create a database cluster, and start it at the next boot. Tests create their own.
     if ! have postgres && is_root && have apt-get; then
         run mkdir -p /etc/postgresql-common/createcluster.d
         echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/starling-tests.conf
     fi
-    need postgres mke2fs
+    # All in one call, since each runs the triggers of other packages again.
+    need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
+        apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres mke2fs mkfs.xfs go go-gelf
+    install_web_tools
+    install_log_receivers
     install_test_kernel
     # Unpacked, not installed: the package would enable its service, and bring another `docker` command.
     if [ -z "${STARLING_DOCKERD:-}" ] && [ ! -d "$target/dockerd" ] && is_root && have apt-get; then
