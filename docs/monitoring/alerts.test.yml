@@ -103,15 +103,11 @@ tests:
         exp_samples:
           - {labels: '{alertname="StarlingVolumeBackupFailed", volume="data"}', value: 1}
           - {labels: '{alertname="StarlingVolumeBackupOverdue", volume="data"}', value: 1}
-  - name: a volume has neither a backup nor a schedule
+  - name: a volume has neither a backup nor a standby
     interval: 4m
     input_series:
-      - {series: 'starling_volume_backup_last_success_timestamp_seconds{instance="m1", volume="bare"}', values: 0x370}
-      - {series: 'starling_volume_backup_interval_seconds{instance="m1", volume="bare"}', values: 0x370}
-      - {series: 'starling_volume_backup_last_success_timestamp_seconds{instance="m1", volume="manual"}', values: 60x370}
-      - {series: 'starling_volume_backup_interval_seconds{instance="m1", volume="manual"}', values: 0x370}
-      - {series: 'starling_volume_backup_last_success_timestamp_seconds{instance="m1", volume="new"}', values: 0x370}
-      - {series: 'starling_volume_backup_interval_seconds{instance="m1", volume="new"}', values: 3600x370}
+      - {series: 'starling_volume_unprotected{instance="m1", volume="bare"}', values: 1x370}
+      - {series: 'starling_volume_unprotected{instance="m1", volume="new"}', values: 1x10 0x360}
     promql_expr_test:
       - expr: *firing
         eval_time: 23h
@@ -119,7 +115,46 @@ tests:
       - expr: *firing
         eval_time: 1445m
         exp_samples:
-          - {labels: '{alertname="StarlingVolumeWithoutBackup", volume="bare"}', value: 1}
+          - {labels: '{alertname="StarlingVolumeUnprotected", volume="bare"}', value: 1}
+  - name: a standby may reboot, and its first copy may take a while
+    interval: 1m
+    input_series:
+      - {series: 'starling_volume_standbys_overdue{instance="m1", volume="new"}', values: 0 1 1 0x40}
+      - {series: 'starling_volume_standbys_wanted{instance="m1", volume="new"}', values: 1x40}
+      - {series: 'starling_volume_standbys_complete{instance="m1", volume="new"}', values: 0x20 1x20}
+      - {series: 'starling_volume_standbys_overdue{instance="m1", volume="data"}', values: 1x40}
+      - {series: 'starling_volume_standbys_wanted{instance="m1", volume="data"}', values: 2x40}
+      - {series: 'starling_volume_standbys_complete{instance="m1", volume="data"}', values: 1x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeStandbyOverdue", volume="data"}', value: 1}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeStandbyOverdue", volume="data"}', value: 1}
+          - {labels: '{alertname="StarlingVolumeStandbyMissing", volume="data"}', value: 1}
+  - name: a failover is blocked, and is reported for an hour once it has happened
+    interval: 1m
+    input_series:
+      - {series: 'starling_volume_failover_blocked{instance="m1", volume="data"}', values: 0 1x3 0x70}
+      - {series: 'starling_volume_last_failover_timestamp_seconds{instance="m1", volume="data"}', values: 0x4 300x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeFailoverBlocked", volume="data"}', value: 1}
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="StarlingVolumeFailedOver", volume="data"}', value: 1}
+      - expr: *firing
+        eval_time: 66m
+        exp_samples: []
   - name: nodes fail
     interval: 1m
     input_series:

@@ -172,12 +172,35 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last backup of volume {{ $labels.volume }} has failed. `starling swarm doctor` tells why."
-      - alert: StarlingVolumeWithoutBackup
-        expr: max without (instance) (starling_volume_backup_last_success_timestamp_seconds == 0 and starling_volume_backup_interval_seconds == 0)
+      - alert: StarlingVolumeUnprotected
+        expr: max without (instance) (starling_volume_unprotected) == 1
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "Volume {{ $labels.volume }} has no backup and no schedule, so it is lost with its host."
+          summary: "Volume {{ $labels.volume }} has no standby, no backup and no schedule, so it is lost with its host."
+      - alert: StarlingVolumeStandbyOverdue
+        expr: max without (instance) (starling_volume_standbys_overdue) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A standby of volume {{ $labels.volume }} is older than max-loss, down or failing. `starling swarm doctor` tells why."
+      - alert: StarlingVolumeStandbyMissing
+        expr: max without (instance) (starling_volume_standbys_wanted - starling_volume_standbys_complete) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has fewer complete standbys than its label asks for. See `starling volume ls`."
+      - alert: StarlingVolumeFailoverBlocked
+        expr: max without (instance) (starling_volume_failover_blocked) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The host of volume {{ $labels.volume }} is down, and no standby takes over. `starling swarm doctor` tells why."
+      - alert: StarlingVolumeFailedOver
+        expr: time() - max without (instance) (starling_volume_last_failover_timestamp_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has failed over. Its last writes may be only in the retired copy."
   - name: starling-certificates
     rules:
       - alert: StarlingCertificateNotRenewed

@@ -36,6 +36,8 @@ mod script;
 mod session;
 mod slow;
 #[cfg(test)]
+mod standbys;
+#[cfg(test)]
 mod tests;
 mod volumes;
 mod workload;

@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
 /// may have ten thousand small ones.
-const BOXED_CHANGES: [&str; 14] = [
+const BOXED_CHANGES: [&str; 15] = [
     "create_cluster",
     "update_cluster",
     "backup",
@@ -23,6 +23,7 @@ const BOXED_CHANGES: [&str; 14] = [
     "volume_move",
     "routing",
     "volume_backups",
+    "standbys",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -50,6 +51,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         // Otherwise every change and request is 2 KiB, which is copied at each move.
         .boxed(".starling.objects.ServiceSpec.task")
+        .boxed(".starling.objects.StandbyChange.change.set")
         .boxed(".starling.control.WriteRequest.write.routing")
         // Secrets are never printed. `src/redacted.rs` implements `Debug` for these.
         .skip_debug([
@@ -93,7 +95,7 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
@@ -103,6 +105,7 @@ const FILES: [&str; 9] = [
     "route_changes.proto",
     "backup_state.proto",
     "backup_changes.proto",
+    "standby_state.proto",
 ];
 /// The messages at which a search for new fields starts.
 const ROOTS: [(&str, &str); 7] = [

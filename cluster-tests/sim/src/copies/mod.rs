@@ -47,6 +47,30 @@ struct World {
     trace: Vec<String>,
 }
 
+/// A cluster with volume claims.
+pub(crate) fn cluster() -> Cluster {
+    Cluster {
+        id: "swarm".into(),
+        meta: Meta::default(),
+        spec: ClusterSpec {
+            volume_claims: true,
+            ..ClusterSpec::default()
+        },
+        ca: RootCa {
+            cert_pem: String::new(),
+            key_pem: String::new(),
+        },
+        trust: Default::default(),
+        users: Default::default(),
+        backups: Default::default(),
+        volume_backups: Default::default(),
+        routing: Default::default(),
+        worker_token: JoinSecret("worker".into()),
+        manager_token: JoinSecret("manager".into()),
+        tokens: Vec::new(),
+    }
+}
+
 impl World {
     fn new(seed: u64) -> World {
         let mut world = World {
@@ -63,28 +87,8 @@ impl World {
             counts: BTreeMap::new(),
             trace: vec![format!("seed {seed}")],
         };
-        let cluster = Cluster {
-            id: "swarm".into(),
-            meta: Meta::default(),
-            spec: ClusterSpec {
-                volume_claims: true,
-                ..ClusterSpec::default()
-            },
-            ca: RootCa {
-                cert_pem: String::new(),
-                key_pem: String::new(),
-            },
-            trust: Default::default(),
-            users: Default::default(),
-            backups: Default::default(),
-            volume_backups: Default::default(),
-            routing: Default::default(),
-            worker_token: JoinSecret("worker".into()),
-            manager_token: JoinSecret("manager".into()),
-            tokens: Vec::new(),
-        };
         let format = model::Feature::Copies.format();
-        let first = Change::CreateCluster(Box::new(cluster));
+        let first = Change::CreateCluster(Box::new(cluster()));
         world.write(vec![first, Change::RaiseFormat { format }]);
         world.step(Input::BecameLeader);
         (0..HOSTS).for_each(|host| world.join(host));

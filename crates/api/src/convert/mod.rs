@@ -18,6 +18,7 @@ mod secret_or_config;
 mod service_in;
 mod service_out;
 mod settings;
+mod standbys;
 mod tolerate;
 
 pub(crate) use additions::{history, rollback_warning, settle as settle_additions};
@@ -34,6 +35,7 @@ pub(crate) use routing::{address_spec, route};
 pub(crate) use secret_or_config::{config, secret, secret_or_config_spec};
 pub(crate) use service_in::{keep_default_mode, service_spec};
 pub(crate) use service_out::{service, service_spec as service_spec_out};
+pub(crate) use standbys::standbys;
 pub(crate) use tolerate::tolerate;
 
 use crate::ApiError;

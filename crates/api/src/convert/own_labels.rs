@@ -8,6 +8,7 @@ use model::image::SHARE_LABEL;
 use model::route::{ROUTE_LABEL, UNHEALTHY_LABEL, is_route_label};
 use model::service::STOP_DELAY_LABEL;
 use model::stack::SHARED_LABEL;
+use model::standby::STANDBY_LABEL;
 use model::volume_backup::{BACKUP_LABEL, Policy, is_backup_label};
 use model::{Labels, ServiceSpec};
 
@@ -31,9 +32,10 @@ const ON_SERVICE: &str =
 
 /// Each label, where it has an effect, and that in words.
 #[rustfmt::skip]
-const OWN: [(&str, &[Labelled], &str); 8] = [
+const OWN: [(&str, &[Labelled], &str); 9] = [
     (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
+    (STANDBY_LABEL, &[Labelled::Service], ON_SERVICE),
     (ROUTE_LABEL, &[Labelled::Service],
         "a label of the service: use --route of `service create`, or `deploy.labels` in a stack file"),
     (BACKUP_LABEL, &[Labelled::Service, Labelled::Container],
@@ -81,7 +83,7 @@ impl Labelled {
 fn is_kind(own: &str, key: &str) -> bool {
     key == own
         || (own == ROUTE_LABEL && is_route_label(key))
-        || (own == BACKUP_LABEL && is_backup_label(key))
+        || (own == BACKUP_LABEL && is_backup_label(key) && key != STANDBY_LABEL)
 }
 
 /// Checks the labels of an object that has the `stored` ones so far. Returns warnings.

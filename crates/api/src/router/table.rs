@@ -9,9 +9,9 @@ use crate::routes::volume_backups::{self, read, restore};
 use crate::routes::{addresses, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
-    disk_usage, doctor, events, exec, images, life, login, logs, missing, network_endpoints,
-    networks, node_engine, nodes, secrets_and_configs, service_actions, service_update, services,
-    swarm, swarm_images, system, tasks, volume_archives, volumes,
+    disk_usage, doctor, events, exec, failover, images, life, login, logs, missing,
+    network_endpoints, networks, node_engine, nodes, secrets_and_configs, service_actions,
+    service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
 use crate::{body, build};
 use http::StatusCode;
@@ -133,6 +133,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     DELETE "/volumes/{name}"      "volume.remove"        Write Volume Tunnel |call, name| volumes::remove(call, name).await;
     POST   "/swarm/claims/{name}/move" "volume.move"        Write Volume Client |call, name| moves::begin(call, name).await;
     DELETE "/swarm/claims/{name}/move" "volume.cancel_move" Write Volume Client |call, name| moves::cancel(call, name).await;
+    POST   "/swarm/claims/{name}/failover" "volume.failover" Write Volume Client |call, name| failover::begin(call, name).await;
     POST   "/swarm/claims/{name}" "volume.claim"         Write Volume Client |call, name| copies::claim(call, name).await;
     DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::release(call, name).await;
 

@@ -89,6 +89,9 @@ pub(super) async fn add_services(
 fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
     let now = model::Timestamp(api.host.now());
     let nodes = BTreeMap::from_iter(found.nodes.iter().map(|it| (&it.node.id, it.node.as_ref())));
+    let groups = found.standbys.iter();
+    let heard =
+        BTreeMap::from_iter(groups.flat_map(|it| it.volumes.iter().map(move |name| (name, it))));
     let shown = |claim: &Claim| {
         let node = nodes.get(&claim.node).copied();
         let status = node.map_or(REMOVED, status);
@@ -106,6 +109,8 @@ fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
             })),
             services: Vec::new(),
             backups: (claim.backups.as_deref()).map(|it| super::volume_backups::shown(it, now)),
+            standbys: (claim.standbys.as_deref())
+                .and_then(|it| crate::convert::standbys(it, heard.get(&claim.volume).copied())),
         }
     };
     found.claims.iter().map(|claim| shown(claim)).collect()
@@ -144,13 +149,18 @@ pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
             host,
             status,
             service,
+            standbys,
             ..
         } = claim;
         let problem = format!(
             "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
         );
+        let promote = match standbys.is_some_and(|it| !it.members.is_empty()) {
+            true => format!("promote a standby with 'starling volume failover {volume}', "),
+            false => String::new(),
+        };
         let remedy = format!(
-            "bring the host back, restore an archive with {}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
+            "bring the host back, {promote}restore an archive with {}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
             import_command(&volume)
         );
         finding(vec![host], problem, remedy)

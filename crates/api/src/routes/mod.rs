@@ -16,6 +16,7 @@ pub(crate) mod disk_usage;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
+pub(crate) mod failover;
 mod held_back;
 pub(crate) mod images;
 mod ingress;

@@ -4,6 +4,7 @@
 //! leader's refusals name a service only if `RequestContext::may_name` allows it.
 
 pub(crate) mod exec;
+mod standbys;
 mod swarm;
 mod volumes;
 

@@ -101,6 +101,7 @@ impl Swarm for Scoped {
                 failure.error = "ask an admin to run 'starling volume backup ls'".into();
             }
         }
+        super::standbys::confine(&mut found);
         let volumes = BTreeSet::from_iter(found.claims.iter().map(|it| &it.volume));
         for found in found
             .nodes

@@ -188,7 +188,15 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
     let tasks = fake.state().tasks.clone();
     for task in tasks.iter().map(|found| &found.task) {
         let volume = format!("{}_claimed", task.id);
-        let claim = model::Claim::new(volume, task, &node, model::claim::ClaimState::Marked);
+        let mut claim = model::Claim::new(volume, task, &node, model::claim::ClaimState::Marked);
+        let standbys = claim.standbys.get_or_insert_default();
+        standbys.policy.copies = 1;
+        standbys.volumes = vec!["bank_claimed".into(), "shop_claimed".into()];
+        fake.state().standbys = vec![model::standby::Status {
+            volumes: standbys.volumes.clone(),
+            shortage: "no node can run bank_x".into(),
+            ..Default::default()
+        }];
         fake.state().claims.push(Arc::new(claim));
     }
     let claims = fake.state().claims.clone();
@@ -205,4 +213,9 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
         list.contains("shop_claimed.retired") && !list.contains("bank"),
         "{list}"
     );
+    assert!(list.contains(r#""Shortage":"ask an admin"#), "{list}");
+    server
+        .post("/swarm/claims/shop_claimed/failover", json!({}))
+        .await
+        .expect(403);
 }

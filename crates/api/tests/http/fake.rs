@@ -50,6 +50,7 @@ pub(crate) struct FakeState {
     pub(crate) secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     pub(crate) networks: Vec<Arc<Network>>,
     pub(crate) claims: Vec<Arc<model::Claim>>,
+    pub(crate) standbys: Vec<model::standby::Status>,
     /// The body with which a node answers every request. Without it, the nodes are down.
     pub(crate) node_answer: Option<String>,
     pub(crate) writes: Vec<Write>,
@@ -134,7 +135,7 @@ fn meta(version: u64) -> Meta {
     }
 }
 
-fn node(id: &str, hostname: &str, role: Role) -> FoundNode {
+pub(crate) fn node(id: &str, hostname: &str, role: Role) -> FoundNode {
     let is_manager = role == Role::Manager;
     FoundNode {
         node: Arc::new(Node {
@@ -373,6 +374,9 @@ impl FakeState {
                 cluster.tokens.retain(|t| t.name != name);
                 Ok(Written::Done)
             }
+            Write::FailOver { target, force, .. } => {
+                crate::standbys::fail_over(self, &target, force)
+            }
             _ => Ok(Written::Done),
         }
     }
@@ -450,6 +454,7 @@ impl FakeState {
             Query::HeldBack => found.services.clone_from(&self.services),
             Query::Claims => {
                 found.claims.clone_from(&self.claims);
+                found.standbys.clone_from(&self.standbys);
                 found.nodes.clone_from(&self.nodes);
             }
             Query::Plan(..) => found.plan = Some(plan()),

@@ -258,6 +258,7 @@ go_json! {
         /// The names of the services that mount the volume; only with `services=1`.
         services: Vec<String> = "Services" omitempty,
         backups: Option<crate::volume_backup::State> = "Backups" omitempty,
+        standbys: Option<crate::standby::VolumeStandbys> = "Standbys" omitempty,
     }
 
     /// A volume on some node that has or once had a claim.
@@ -297,7 +298,7 @@ go_json! {
         pause: i64 = "Pause" omitempty,
     }
 
-    /// The copy that a move has left on its source, as a volume with another name.
+    /// The copy that a move or a failover has left on its source, as a volume with another name.
     pub struct RetiredCopy {
         host: String = "Host",
         volume: String = "Volume",

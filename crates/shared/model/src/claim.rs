@@ -5,8 +5,8 @@
 //! assignment to another node, and only a client's request releases the claim. A node may create the volume only until
 //! it has reported that a task was prepared with it.
 //!
-//! A claim changes its node only by a move, an operator's request, or at the end of a restore's wait. No task has
-//! started on an older copy by then, so the chain has not forked.
+//! A claim changes its node only by a move, a [failover](crate::standby), an operator's request, or at the end of a
+//! restore's wait. No task has started on an older copy by then, so the chain has not forked.
 //!
 //! The limits of new specs do not apply to the log. Applying it expands volume names with `Budget::for_claims`. The one
 //! difference from 0.3.0: a name that needs more than 1,000,000 steps, 64 MiB of values, 16 MiB of results or 100
@@ -49,6 +49,8 @@ pub struct Claim {
     pub discarded: Vec<Leftover>,
     /// Its backups; absent until it has a policy or a request. Written by the steps of backups, and not sent to nodes.
     pub backups: Option<Box<crate::volume_backup::ClaimBackups>>,
+    /// Its standbys; absent until it has a policy. Written by the changes of standbys, and not sent to nodes.
+    pub standbys: Option<Box<crate::standby::Standbys>>,
 }
 
 /// The known state of a claimed volume.
@@ -89,6 +91,7 @@ impl Claim {
             retired: Vec::new(),
             discarded: Vec::new(),
             backups: None,
+            standbys: None,
         }
     }
 }

@@ -193,6 +193,15 @@ pub enum Write {
     },
     /// Cancels the move of the volume with this name. Answers [`Written::Done`].
     CancelMove(String),
+    /// Begins to promote a standby of a claimed volume, with the rest of its group. Answers [`Written::Done`].
+    FailOver {
+        /// Its name.
+        volume: String,
+        /// The standby's node.
+        target: NodeId,
+        /// Whether the operator says that the primary has stopped.
+        force: bool,
+    },
     /// Changes the target of the backups of volumes, or requests or cancels one. Answers [`Written::Done`].
     VolumeBackups(crate::volume_backup::VolumeBackupChange),
     /// Changes floating addresses or certificates. Answers [`Written::Done`].
@@ -298,6 +307,8 @@ pub struct Found {
     pub networks: Vec<Arc<Network>>,
     /// Claims, by volume.
     pub claims: Vec<Arc<Claim>>,
+    /// With the claims: what the leader has heard about their standbys.
+    pub standbys: Vec<crate::standby::Status>,
     /// Images, with their holders.
     pub images: Vec<crate::image::HeldImage>,
     /// The result of a dry run.

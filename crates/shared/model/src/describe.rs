@@ -65,6 +65,7 @@ impl Write {
             Write::ReleaseClaim(volume) => ("volume", "release_claim", Name(volume), Some(Claims)),
             Write::ReleaseUnused { volume, .. } => ("volume", "release_claim", Name(volume), Some(Copies)),
             Write::MoveVolume { volume, .. } => ("volume", "move", Name(volume), Some(Moves)),
+            Write::FailOver { volume, .. } => ("volume", "failover", Name(volume), Some(Feature::Standbys)),
             Write::CancelMove(volume) => ("volume", "cancel_move", Name(volume), Some(Moves)),
             Write::CreateToken { name, .. } => ("swarm", "create_token", Name(name), None),
             Write::RemoveToken { name } => ("swarm", "remove_token", Name(name), None),

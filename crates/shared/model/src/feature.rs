@@ -114,6 +114,7 @@ features! {
     Addresses:        "floating addresses",                   V0_4, Managers | OwnNode;
     Unready:          "tasks that are unready",               V0_4, Managers | OwnNode;
     VolumeBackups:    "backups of volumes",                   V0_4, Managers | OwnNode;
+    Standbys:         "standby copies of volumes",            V0_4, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

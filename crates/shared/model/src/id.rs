@@ -119,10 +119,12 @@ ids! {
     SecretOrConfigId;
     /// A network.
     NetworkId;
-    /// A move of claimed volumes.
+    /// A move or a failover of claimed volumes.
     MoveId;
     /// A run that backs up volumes or images.
     BackupRunId;
+    /// A standby copy of claimed volumes.
+    StandbyId;
 }
 
 /// The empty ID, which names no run.

@@ -40,6 +40,7 @@ pub mod service;
 pub mod site_certificate;
 pub mod snapshot;
 pub mod stack;
+pub mod standby;
 pub mod task;
 pub mod time;
 pub mod trust;
@@ -55,7 +56,7 @@ pub use container::ContainerSpec;
 pub use feature::{Feature, Features};
 pub use id::{
     BackupRunId, ClusterId, IdSource, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
-    TaskId,
+    StandbyId, TaskId,
 };
 pub use network::{Network, NetworkSpec};
 pub use node::{Availability, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Role};

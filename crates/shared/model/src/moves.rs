@@ -160,8 +160,14 @@ impl Claim {
         self.moving().is_some_and(|it| it.phase >= Phase::Stopping)
     }
 
-    /// Why the claim can be neither released nor moved again, while it is being moved.
+    /// Why the claim can be neither released nor moved again, during a move or a failover.
     pub fn objection_of_move(&self) -> Option<String> {
+        if let Some(it) = self.failing_over() {
+            let (volume, to) = (&self.volume, &it.to.host);
+            return Some(format!(
+                "volume {volume} is failing over to {to}: wait until that has ended"
+            ));
+        }
         let (volume, to) = (&self.volume, &self.moving()?.to);
         Some(format!(
             "volume {volume} is being moved to {to}: wait for the move, or run 'starling volume move --cancel {volume}'"
@@ -174,6 +180,9 @@ impl Claim {
     pub fn restore(&mut self) {
         const WHY: &str = "the swarm was restored from a backup";
         self.discarded.clear();
+        if let Some(standbys) = &mut self.standbys {
+            standbys.restore(WHY);
+        }
         if let Some(backups) = &mut self.backups {
             let since = backups.run.as_ref().map(|it| it.since);
             backups.end_run(None, WHY, since.unwrap_or_default());
@@ -231,7 +240,7 @@ pub enum MoveChange {
 }
 
 /// The two copies of a move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Pass {
     /// While tasks may write.
     First,
@@ -257,6 +266,8 @@ pub struct Orders {
     pub index: u64,
     /// The orders. For each volume, those about earlier moves come first.
     pub orders: Vec<Order>,
+    /// Changes when the node should ask for its [orders about standbys](crate::standby::Orders); 0 if it has none.
+    pub standbys: u64,
 }
 
 /// An order, which may be repeated any number of times.

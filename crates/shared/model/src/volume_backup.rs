@@ -7,6 +7,7 @@ mod policy;
 mod state;
 
 pub use policy::{MAX_PAUSE, is_backup_label};
+pub(crate) use policy::{duration, options};
 pub use state::MAX_ERROR_CHARS;
 
 use crate::backup::S3Access;

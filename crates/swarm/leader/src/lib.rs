@@ -38,6 +38,7 @@ mod reports;
 mod requests;
 mod rotation;
 pub mod routing;
+pub mod standbys;
 #[cfg(test)]
 mod tests;
 

@@ -40,6 +40,7 @@ mod membership;
 mod roles;
 mod server;
 mod standalone_containers;
+mod standbys;
 pub mod tunnel;
 mod volume_backups;
 mod volume_moves;

@@ -75,6 +75,7 @@ struct Running {
     images: JoinHandle<()>,
     moves: JoinHandle<()>,
     backups: JoinHandle<()>,
+    standbys: JoinHandle<()>,
     certificates: JoinHandle<()>,
 }
 
@@ -150,6 +151,7 @@ impl Manager {
                 raft: raft.clone(),
                 driver: handle,
                 doctor: Arc::new(doctor),
+                standbys: Arc::default(),
                 images,
             };
             let inner = Inner {
@@ -184,6 +186,7 @@ impl Manager {
             let images = isolation::plain::spawn(Arc::clone(&here.images).run());
             let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
             let backups = isolation::plain::spawn(backups.run(here.clone(), node.clone()));
+            let standbys = isolation::plain::spawn(crate::standbys::run(here.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
@@ -193,10 +196,16 @@ impl Manager {
                 images,
                 moves,
                 backups,
+                standbys,
                 certificates,
             });
             Ok(manager)
         })
+    }
+
+    /// What this manager has heard about standby copies; nothing unless it leads.
+    pub fn standbys(&self) -> Vec<model::standby::Status> {
+        self.inner.here.standby_status()
     }
 
     fn routes(
@@ -489,6 +498,7 @@ impl Manager {
             roles,
             moves,
             backups,
+            standbys,
             images,
             certificates,
         }) = running
@@ -499,6 +509,7 @@ impl Manager {
         images.abort();
         moves.abort();
         backups.abort();
+        standbys.abort();
         certificates.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();

@@ -28,6 +28,7 @@ mod problems;
 mod routing;
 mod sockets;
 mod standalone_containers;
+mod standbys;
 pub mod swarm;
 mod swarm_backend;
 mod table;

@@ -271,6 +271,9 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
     let engine = tasks.engine();
     engine.images().set_pinned(Default::default());
     presence::close(engine).await;
+    if let Err(error) = crate::standbys::leave(engine, &host.settings().data_root).await {
+        tracing::warn!(%error, "some leases or standby copies are left");
+    }
     let dir = host.settings().exec_root.join("networks");
     if let Err(error) = networks::clear(&dir, host, engine).await {
         tracing::warn!(
@@ -296,7 +299,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let facts_view = networks.facts_view();
     let networks_closed = AbortOnDropHandle::new(isolation::plain::spawn(networks.closed()));
     let presence_port = presence::open(&parts.engine, &membership).await;
-    let transfers = Transfers::start(parts, &membership.connector);
+    let transfers = Transfers::start(parts, &membership.node, &membership.connector);
     let copies = Copies::new(
         parts.engine.images().clone(),
         membership.connector.clone(),
@@ -337,6 +340,8 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         parts.host.disk_space().clone().follow(),
     ));
     let moves = transfers.moves(parts, copies.clone());
+    let standbys = crate::standbys::follow(moves.clone(), Arc::clone(&transfers.standbys));
+    watchers.push(isolation::plain::spawn(standbys));
     watchers.push(isolation::plain::spawn(
         moves.follow(agent.status(), transfers.port()),
     ));

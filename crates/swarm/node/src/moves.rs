@@ -4,13 +4,14 @@ mod inventory;
 mod receive;
 mod send;
 
-pub(crate) use send::Grants;
+pub(crate) use receive::copied;
+pub(crate) use send::{Grants, ORDER_WAIT, socket_pair};
 
 use crate::copies::{Copies, back_off};
 use crate::orders::{self, CALL_AGAIN, Call, REPORT_LIMIT};
 use agent::AgentStatus;
 use engine::Engine;
-use futures_util::stream::{StreamExt, try_unfold};
+use futures_util::stream::{StreamExt, TryStreamExt, try_unfold};
 use manager::Connector;
 use model::MoveId;
 use model::moves::{News, Order, Orders, Report};
@@ -32,13 +33,15 @@ type Key = (MoveId, String);
 /// Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Moves {
-    engine: Engine,
-    managers: Connector,
-    peers: Peers,
-    copies: Copies,
+    pub(crate) engine: Engine,
+    pub(crate) managers: Connector,
+    pub(crate) peers: Peers,
+    pub(crate) copies: Copies,
     grants: Arc<Grants>,
     /// The leader that has sent the orders. It is set again for each call, because a leader forgets reports with its term.
-    leader: watch::Sender<Option<String>>,
+    pub(crate) leader: watch::Sender<Option<String>>,
+    /// The last [`Orders::standbys`].
+    pub(crate) standby_version: watch::Sender<u64>,
 }
 
 /// What runs for an order, until the order is gone.
@@ -50,7 +53,7 @@ enum Job {
     },
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     engine: &Engine,
     work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -84,6 +87,7 @@ impl Moves {
             copies,
             grants,
             leader: watch::Sender::default(),
+            standby_version: watch::Sender::default(),
         }
     }
 
@@ -106,7 +110,11 @@ impl Moves {
             let lists = try_unfold(incoming, |mut incoming| async move {
                 Ok(incoming.next().await?.map(|next| (next, incoming)))
             });
-            Ok(lists.boxed())
+            let version = self.standby_version.clone();
+            let note = move |it: &Orders| {
+                version.send_if_modified(|old| std::mem::replace(old, it.standbys) != it.standbys);
+            };
+            Ok(lists.inspect_ok(note).boxed())
         })
     }
 
@@ -222,7 +230,7 @@ impl Moves {
     }
 
     /// Reports to this leader and to each later one. Never returns.
-    async fn repeat(&self, key: &Key, news: News) {
+    pub(crate) async fn repeat(&self, key: &Key, news: News) {
         let mut leaders = self.leader.subscribe();
         loop {
             let deliver = async {

@@ -4,6 +4,7 @@ use crate::Swarm;
 use crate::copies::Copies;
 use crate::membership::Parts;
 use crate::moves::{Grants, Moves};
+use crate::standbys::StandbyState;
 use agent::{AgentStatus, ProgressFn};
 use async_trait::async_trait;
 use executor::{NotSent, OtherNodes};
@@ -67,6 +68,7 @@ pub(crate) struct Transfers {
     peers: Peers,
     directory: Arc<LeadersDirectory>,
     grants: Arc<Grants>,
+    pub(crate) standbys: Arc<StandbyState>,
     swarm: Swarm,
     /// The port and its server, unless the port could not be bound.
     server: Option<(u16, AbortOnDropHandle<()>)>,
@@ -74,7 +76,7 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     /// Starts serving. A node that cannot bind its port reports a problem, and can still fetch.
-    pub(crate) fn start(parts: &Parts, managers: &Connector) -> Transfers {
+    pub(crate) fn start(parts: &Parts, node: &NodeId, managers: &Connector) -> Transfers {
         let directory = Arc::new(LeadersDirectory {
             managers: managers.clone(),
             agent: OnceLock::new(),
@@ -82,7 +84,16 @@ impl Transfers {
         let (images, credentials) = (parts.engine.images().clone(), managers.credentials());
         let peers = Peers::new(images, credentials, directory.clone(), Limits::default());
         let grants = Arc::new(Grants::new(parts.engine.clone()));
-        let peers = peers.with_volumes(grants.clone());
+        let data_root = &parts.host.settings().data_root;
+        let standbys = Arc::new(StandbyState::open(
+            parts.engine.clone(),
+            node.clone(),
+            grants.clone(),
+            data_root,
+        ));
+        let peers = peers
+            .with_volumes(grants.clone())
+            .with_standbys(standbys.clone());
         let addr = parts.host.settings().peer_addr;
         let server = peers::channel::listen(addr).and_then(|listener| {
             let port = listener.local_addr()?.port();
@@ -103,6 +114,7 @@ impl Transfers {
             peers,
             directory,
             grants,
+            standbys,
             swarm: parts.swarm.clone(),
             server: server.ok(),
         }
@@ -136,5 +148,6 @@ impl Transfers {
             serving.abort();
             drop(serving.await);
         }
+        self.standbys.close();
     }
 }

@@ -1,5 +1,5 @@
 //! Bulk transfers between the nodes of a swarm: the [`channel`], serving and fetching images, and the streams of
-//! volumes that move.
+//! volumes that move or have standbys.
 //!
 //! The leader knows who has an image and who may get it ([`Directory`]). A node serves an image to two others at a
 //! time, and lets them wait while it is still fetching that image itself. Nodes that need an image together therefore
@@ -15,7 +15,7 @@
 //! that it has verified.
 //!
 //! A volume is served only to the node that the leader's order names, on one connection, and only while that order
-//! stands (`node::moves`).
+//! stands (`node::moves`, `node::standbys`).
 //!
 //! A receiver that waits holds no upload that another image needs. Two nodes never wait for each other; a longer cycle
 //! ends with the time limit of a wait.
@@ -25,9 +25,11 @@ pub mod channel;
 mod fetch;
 mod flights;
 mod serve;
+mod standbys;
 mod volumes;
 
 pub use fetch::FetchError;
+pub use standbys::StandbyHost;
 pub use volumes::{VolumeConnection, VolumeSource};
 
 use async_trait::async_trait;
@@ -82,6 +84,7 @@ pub struct Peers {
     flights: Arc<flights::Flights>,
     uploads: Arc<serve::Uploads>,
     volumes: Option<Arc<dyn VolumeSource>>,
+    standbys: Option<Arc<dyn StandbyHost>>,
 }
 
 impl Peers {
@@ -100,6 +103,7 @@ impl Peers {
             flights: Arc::default(),
             uploads: Arc::default(),
             volumes: None,
+            standbys: None,
         }
     }
 

@@ -107,6 +107,8 @@ impl Peers {
     async fn answer(&self, mut connection: Connection) -> io::Result<()> {
         let id = match connection.receive::<Request>().await?.kind {
             Some(Asked::Image(id)) => id,
+            Some(Asked::Round(request)) => return self.serve_round(connection, request).await,
+            Some(Asked::Lease(copy)) => return self.serve_lease(connection, copy.into()).await,
             Some(Asked::Volume(request)) => return self.serve_volume(connection, request).await,
             _ => return reply(&mut connection, refused("it expects an image's ID")).await,
         };

@@ -47,17 +47,36 @@ impl Peers {
         id: &str,
         volume: &str,
     ) -> io::Result<VolumeConnection> {
-        let stall = self.limits.stall;
-        let mut connection =
-            Connection::open(&self.credentials, node.as_str(), addr, stall).await?;
-        let kind = Some(Asked::Volume(VolumeRequest {
+        let asked = Asked::Volume(VolumeRequest {
             move_id: id.into(),
             name: volume.into(),
-        }));
-        connection.send(&Request { kind }).await?;
-        let why = match connection.receive::<Reply>().await?.kind {
+        });
+        self.open_stream(node, addr, asked).await
+    }
+
+    pub(crate) async fn request(
+        &self,
+        node: &NodeId,
+        addr: &str,
+        asked: Asked,
+    ) -> io::Result<(Connection, Option<Answer>)> {
+        let mut connection =
+            Connection::open(&self.credentials, node.as_str(), addr, self.limits.stall).await?;
+        connection.send(&Request { kind: Some(asked) }).await?;
+        let answer = connection.receive::<Reply>().await?.kind;
+        Ok((connection, answer))
+    }
+
+    pub(crate) async fn open_stream(
+        &self,
+        node: &NodeId,
+        addr: &str,
+        asked: Asked,
+    ) -> io::Result<VolumeConnection> {
+        let (mut connection, answer) = self.request(node, addr, asked).await?;
+        let why = match answer {
             Some(Answer::Volume(_)) => {
-                connection.set_stall(stall * STALLS_PER_SILENCE);
+                connection.set_stall(self.limits.stall * STALLS_PER_SILENCE);
                 return Ok(VolumeConnection(connection));
             }
             Some(Answer::Refused(why)) => why.replace(char::is_control, " "),
@@ -68,7 +87,7 @@ impl Peers {
 
     pub(crate) async fn serve_volume(
         &self,
-        mut connection: Connection,
+        connection: Connection,
         request: VolumeRequest,
     ) -> io::Result<()> {
         let node = connection.peer().clone();
@@ -76,6 +95,14 @@ impl Peers {
             Some(source) => source.open(&node, &request.move_id, &request.name).await,
             None => Err("it serves no volumes".into()),
         };
+        self.serve_stream(connection, opened).await
+    }
+
+    pub(crate) async fn serve_stream(
+        &self,
+        mut connection: Connection,
+        opened: Result<UnixStream, String>,
+    ) -> io::Result<()> {
         let answer = match &opened {
             Ok(_) => Answer::Volume(Signal {}),
             Err(why) => Answer::Refused(why.clone()),

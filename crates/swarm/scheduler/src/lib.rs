@@ -29,7 +29,8 @@ mod standing;
 mod tree;
 
 pub use moves::{
-    Mounter, all_mounters, choose_target, incoming_volumes, misfit, mounters, tied_volumes,
+    Mounter, all_mounters, choose_target, incoming_volumes, misfit, misfit_of, mounters,
+    tied_volumes,
 };
 pub use place::next_chance;
 pub use rebalance::rebalance;

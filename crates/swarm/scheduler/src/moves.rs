@@ -148,8 +148,14 @@ fn try_node<'m, E>(
 
 /// Why `node` could not run the tasks that mount `volumes`, if it could not.
 pub fn misfit(view: &Store, volumes: &BTreeSet<String>, node: &Node) -> Option<String> {
-    let mounters = mounters(view, volumes);
-    let explained = try_node(view, mounters.iter(), node, |mounter, filter, seen| {
+    misfit_of(view, &Vec::from_iter(&mounters(view, volumes)), node)
+}
+
+/// Why `node` could not run these slots, if it could not.
+pub fn misfit_of(view: &Store, mounters: &[&Mounter<'_>], node: &Node) -> Option<String> {
+    let mut mounters = mounters.to_vec();
+    mounters.sort_by_key(|it| it.is_placed);
+    let explained = try_node(view, mounters.into_iter(), node, |mounter, filter, seen| {
         let (service, host) = (&mounter.spec.name, node.hostname());
         let why = refusal(filter, &mounter.demand, seen);
         format!("service {service} cannot run on {host}: {why}")

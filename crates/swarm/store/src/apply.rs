@@ -9,6 +9,7 @@ mod node;
 mod routing;
 mod secret_or_config;
 mod service;
+mod standbys;
 mod task;
 mod volume_backups;
 
@@ -216,6 +217,7 @@ impl Run<'_> {
                 self.change_claim(change)
             }
             Change::Routing(change) => self.change_routing(change),
+            Change::Standbys(change) => self.change_standbys(change),
             Change::Move(change) => self.change_move(change),
             Change::VolumeBackups(change) => self.change_volume_backups(change),
             Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),

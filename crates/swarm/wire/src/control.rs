@@ -67,6 +67,7 @@ oneof! {
         ClaimVolume = ClaimVolume(pb::ClaimVolume) { volume, node, mark, replace }
         ReleaseUnused = ReleaseUnused(pb::ReleaseUnused) { volume, node, force }
         MoveVolume = MoveVolume(pb::MoveVolume) { volume, target, avoid }
+        FailOver = FailOver(pb::FailOver) { volume, target, force }
     }
     values {
         CreateService.0 = CreateService,

@@ -19,6 +19,7 @@ pub mod logs;
 mod moves;
 mod redacted;
 pub mod routing;
+pub mod standbys;
 mod template;
 mod volume_backups;
 

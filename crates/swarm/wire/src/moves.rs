@@ -16,7 +16,7 @@ messages! {
     Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error }
     Progress = objects::MoveProgress { bytes = received, total, checked }
     Leftover = objects::MoveLeftover { id, node, host, mark }
-    Orders = pb::Orders { index, orders }
+    Orders = pb::Orders { index, orders, standbys }
     Image = pb::Image { reference, id, registry_auth }
 }
 

@@ -11,6 +11,7 @@ use super::backup::{s3_access, s3_shown};
 use super::claims;
 use crate::backend::{LocalState, VolumeBackups};
 use crate::body::{self, Body, json, read_json};
+use crate::convert::own_labels::{self, Labelled};
 use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::starling::VolumeClaim;
@@ -19,7 +20,7 @@ use api_types::volume_backup as types;
 use http::{Response, StatusCode};
 use model::control::{Query, Write};
 use model::validate::is_volume_name;
-use model::volume_backup::{self, ClaimBackups, Location, Policy, VolumeBackupChange};
+use model::volume_backup::{self, ClaimBackups, Location, VolumeBackupChange};
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,8 +108,9 @@ pub(crate) async fn change(
 /// - Body (`StringMap`)
 /// - Response 204
 pub(crate) async fn check_labels(call: Call) -> Result<Response<Body>, ApiError> {
-    let labels: Labels = read_json(&call.headers, call.body).await?;
-    Policy::of_labels(&labels).map_err(ApiError::bad_request)?;
+    let mut labels: Labels = read_json(&call.headers, call.body).await?;
+    labels.retain(|key, _| volume_backup::is_backup_label(key));
+    own_labels::check(Labelled::Container, &labels, None)?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 

@@ -16,6 +16,7 @@ mod routes;
 mod service_updates;
 mod services;
 mod slots;
+mod standbys;
 mod volume_backups;
 mod waits;
 

@@ -1,7 +1,7 @@
 //! Volume claims and copies, as `volume` and `node` show them.
 
-use super::backup;
 use super::moves::summary;
+use super::{backup, standbys};
 use api_types::Timestamp;
 use api_types::starling::{StarlingVolumeList, VolumeClaim, VolumeCopy};
 use api_types::swarm::Node;
@@ -28,12 +28,18 @@ const CLAIMS: Layout = Layout {
         ("Move", "MOVE"),
         ("Retired", "RETIRED"),
         ("Backup", "BACKUP"),
+        ("Standby", "STANDBY"),
     ],
     table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}",
 };
 
 const CLAIMS_WITH_BACKUPS: Layout = Layout {
     table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}\t{{.Backup}}",
+    ..CLAIMS
+};
+
+const CLAIMS_WITH_STANDBYS: Layout = Layout {
+    table: r"{{.Name}}\t{{.Host}}\t{{.Status}}\t{{.Service}}\t{{.Retired}}\t{{.Move}}\t{{.Backup}}\t{{.Standby}}",
     ..CLAIMS
 };
 
@@ -45,6 +51,7 @@ const BOTH: Layout = Layout {
         ("Size", "SIZE"),
         ("Age", "AGE"),
         ("Backup", "BACKUP"),
+        ("Standby", "STANDBY"),
     ],
     table: r"{{.Driver}}\t{{.Name}}\t{{.Claim}}\t{{.Size}}\t{{.Age}}",
 };
@@ -54,12 +61,23 @@ const BOTH_WITH_BACKUPS: Layout = Layout {
     ..BOTH
 };
 
+const BOTH_WITH_STANDBYS: Layout = Layout {
+    table: r"{{.Driver}}\t{{.Name}}\t{{.Claim}}\t{{.Size}}\t{{.Age}}\t{{.Backup}}\t{{.Standby}}",
+    ..BOTH
+};
+
+/// Whether the default tables have a column for standbys, and with it one for backups.
+pub(super) fn has_standbys(ours: &StarlingVolumeList) -> bool {
+    ours.claims.iter().any(|it| it.standbys.is_some())
+}
+
 /// `volume ls --cluster`. With `backups_at`, it has the age of each last backup at that time.
 pub(crate) fn list(
     session: &mut Session,
     format: &Format,
     answer: VolumeList,
     backups_at: Option<Timestamp>,
+    with_standbys: bool,
 ) -> Result<()> {
     let Some(ours) = answer.starling else {
         return Err(Error::Failed(
@@ -76,6 +94,7 @@ pub(crate) fn list(
             .map(|it| format!("{}:{}", it.host, it.volume));
         let phase = claim.moved.as_ref().map(|it| it.phase.clone());
         let last = backups_at.map(|now| backup::summary(claim.backups.as_ref(), now));
+        let standby = with_standbys.then(|| standbys::summary(&claim));
         let mut row = row([
             ("Phase", phase.unwrap_or_default().into()),
             ("Move", summary(&claim).unwrap_or_default().into()),
@@ -87,9 +106,14 @@ pub(crate) fn list(
             ("NodeID", claim.node_id.into()),
         ]);
         row.extend(last.map(|it| ("Backup".into(), it.into())));
+        row.extend(standby.map(|it| ("Standby".into(), it.into())));
         row
     };
-    let layout = backups_at.map_or(&CLAIMS, |_| &CLAIMS_WITH_BACKUPS);
+    let layout = match backups_at {
+        Some(_) if with_standbys => &CLAIMS_WITH_STANDBYS,
+        Some(_) => &CLAIMS_WITH_BACKUPS,
+        None => &CLAIMS,
+    };
     format.write(session, layout, claims.into_iter().map(line).collect())
 }
 
@@ -104,8 +128,14 @@ fn size(copy: &VolumeCopy) -> Option<String> {
     (copy.size >= 0).then(|| human_size(copy.size, SIZE_DIGITS))
 }
 
-/// A row's driver, name, claim, copy and last backup. Only claimed volumes have backups.
-type Line<'a> = (&'a str, &'a str, String, Option<&'a VolumeCopy>, String);
+/// A row's driver, name, text about the claim and copy, and the claim if it is the claimed copy.
+type Line<'a> = (
+    &'a str,
+    &'a str,
+    String,
+    Option<&'a VolumeCopy>,
+    Option<&'a VolumeClaim>,
+);
 
 /// The default table of `volume ls`: this host's volumes, and the claimed ones of all hosts with their other copies.
 pub(crate) fn table(
@@ -129,8 +159,7 @@ pub(crate) fn table(
         }
         let moving = summary(claim).map(|it| format!(", {it}"));
         let text = on(&claim.service, &claim.host, &claim.status) + &moving.unwrap_or_default();
-        let last = backup::summary(claim.backups.as_ref(), now);
-        lines.push(("local", &claim.volume, text, copy, last));
+        lines.push(("local", &claim.volume, text, copy, Some(claim)));
         // Nodes of 0.3.0 report no copies.
         for old in &claim.retired {
             let mut named = ours.copies.iter().filter(|it| it.name == old.volume);
@@ -141,7 +170,7 @@ pub(crate) fn table(
                     &old.volume,
                     on("retired", &old.host, "ready"),
                     None,
-                    String::new(),
+                    None,
                 ));
             }
         }
@@ -151,7 +180,7 @@ pub(crate) fn table(
             local.remove(&copy.name);
         }
         let text = on(&copy.state, &copy.host, &copy.status);
-        lines.push(("local", &copy.name, text, Some(copy), String::new()));
+        lines.push(("local", &copy.name, text, Some(copy), None));
     }
     let plain = local.into_values();
     let plain = plain.map(|it| {
@@ -160,24 +189,29 @@ pub(crate) fn table(
             it.name.as_str(),
             String::new(),
             None,
-            String::new(),
+            None,
         )
     });
     let mut lines = Vec::from_iter(plain.chain(lines));
     lines.sort_by(|a, b| natural_order(a.1, b.1));
-    let line = |(driver, name, claim, copy, last): Line<'_>| -> Row {
+    let line = |(driver, name, text, copy, claim): Line<'_>| -> Row {
+        let last = claim.map(|it| backup::summary(it.backups.as_ref(), now));
+        let standby = claim.map(standbys::summary);
         let written_at = copy.and_then(|it| it.written_at);
         let age = written_at.map(|at| human_duration(now.since(at)));
         row([
             ("Driver", driver.into()),
             ("Name", name.into()),
-            ("Claim", claim.into()),
+            ("Claim", text.into()),
             ("Size", copy.and_then(size).unwrap_or_default().into()),
             ("Age", age.unwrap_or_default().into()),
-            ("Backup", last.into()),
+            ("Backup", last.unwrap_or_default().into()),
+            ("Standby", standby.unwrap_or_default().into()),
         ])
     };
-    let layout = if with_backups {
+    let layout = if has_standbys(ours) {
+        &BOTH_WITH_STANDBYS
+    } else if with_backups {
         &BOTH_WITH_BACKUPS
     } else {
         &BOTH
@@ -202,7 +236,8 @@ pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<St
         let host = &node.description.hostname;
         let claims = ours.claims.iter().filter(|it| it.node_id == node.id);
         let claims = claims.map(|it| {
-            format!("volume {} of service {} is on {host}: its tasks wait until you import or release it", it.volume, it.service)
+            let or = if standbys::has_member(it) { "a standby is promoted, or " } else { "" };
+            format!("volume {} of service {} is on {host}: its tasks wait until {or}you import or release it", it.volume, it.service)
         });
         let copies = ours
             .copies

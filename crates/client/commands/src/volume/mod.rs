@@ -5,6 +5,7 @@ pub mod backup;
 mod claim;
 pub(crate) mod claims;
 pub mod moves;
+mod standbys;
 
 use crate::parse::lists::{key_value, label, map};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
@@ -82,6 +83,11 @@ pub enum VolumeCommand {
         after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
     )]
     Move(MoveArgs),
+    /// Promote a standby copy of a claimed volume; the writes since that copy are lost
+    #[command(
+        after_help = "Run this on a manager, when the volume's host is down. While it is up, use\n'volume move', which loses nothing. The old copy is kept as a retired volume.\n\nExamples:\n  starling volume failover data\n  starling volume failover --force data w2"
+    )]
+    Failover(standbys::FailoverArgs),
     /// Give a volume's claim to its copy on a node, even if another copy is newer
     #[command(
         after_help = "Run this on a manager. 'volume ls' lists the copies. The others are kept.\n\nExample:\n  starling volume claim data w1"
@@ -124,7 +130,7 @@ pub struct ListArgs {
     #[arg(short, long)]
     pub quiet: bool,
     /// Display only the swarm's volume claims, with the fields Name, Host, Status, Service, NodeID, Phase, Move,
-    /// Retired and Backup
+    /// Retired, Backup and Standby
     #[arg(long)]
     pub cluster: bool,
 }
@@ -207,6 +213,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
             }
             VolumeCommand::Prune(args) => prune(session, args).await,
             VolumeCommand::Move(args) => moves::run(session, args).await,
+            VolumeCommand::Failover(args) => standbys::fail_over(session, args).await,
             VolumeCommand::Claim(args) => claim::claim(session, args).await,
             VolumeCommand::Release(args) => claim::release(session, args).await,
         }
@@ -249,9 +256,22 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         quiet: false,
     };
     let now = api_types::Timestamp::now();
+    let shown = answer.starling.as_ref().filter(|_| is_default);
+    if let Some(note) = shown.and_then(|it| standbys::unprotected(&it.claims)) {
+        session.console.line_err(note);
+    }
     if args.cluster {
-        let with_backups = names_backup || (is_default && answer.backups.is_some());
-        return claims::list(session, &format, answer, with_backups.then_some(now));
+        let with_standbys = shown.is_some_and(claims::has_standbys)
+            || (args.format.as_ref()).is_some_and(|it| it.contains(".Standby"));
+        let with_backups =
+            with_standbys || names_backup || (is_default && answer.backups.is_some());
+        return claims::list(
+            session,
+            &format,
+            answer,
+            with_backups.then_some(now),
+            with_standbys,
+        );
     }
     let mut volumes = answer.volumes.unwrap_or_default();
     if let Some(ours) = answer

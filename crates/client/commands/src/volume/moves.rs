@@ -134,7 +134,7 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
     )))
 }
 
-async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
+pub(super) async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
     let answer: VolumeList = session.client.get("/volumes", &[WITH_CLAIMS]).await?;
     let unavailable = || Error::Api {
         status: 503,

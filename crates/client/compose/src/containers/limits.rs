@@ -1,6 +1,7 @@
 //! Limits, devices and restart policies, combined from `deploy` and the older keys.
 
 use api_types::container::{self as api, DeviceMapping, HostConfig, ThrottleDevice};
+use api_types::standby::STANDBY_LABEL;
 use api_types::volume_backup::is_backup_label;
 
 use super::{NOT_BUILT, ONLY_STACKS, given, list, signed};
@@ -27,8 +28,14 @@ pub(super) fn apply(
     } = &service.deploy;
     let why = match crate::routes::of(labels).next() {
         Some(_) => "routes need a stack: run `stack deploy` in a swarm, or publish a port",
-        None if labels.keys().any(|key| is_backup_label(key)) => {
+        None if labels
+            .keys()
+            .any(|key| is_backup_label(key) && key != STANDBY_LABEL) =>
+        {
             "no backups are made: without a stack, their labels belong in `labels`, outside of `deploy`"
+        }
+        None if labels.contains_key(STANDBY_LABEL) => {
+            "no standby copies are made: they need `stack deploy` in a swarm"
         }
         None => ONLY_STACKS,
     };

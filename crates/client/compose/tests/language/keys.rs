@@ -142,25 +142,24 @@ fn the_reference_tables_match_the_behavior() {
             "configs: {one: {@}}",
         ),
     ] {
-        let section = section(title);
-        wrong.extend(
-            keys.iter()
-                .filter(|key| !section.contains(&format!("\n| `{key}:")))
-                .map(|key| format!("no row for {key}")),
-        );
-        for row in section.lines().filter(|it| it.starts_with("| `")) {
+        let mut missing = keys.to_vec();
+        for row in section(title).lines().filter(|it| it.starts_with("| `")) {
             let cells: Vec<&str> = row
                 .split('|')
                 .map(|it| it.trim_matches([' ', '`']))
                 .collect();
-            let actual = [false, true]
-                .map(|is_stack| support_level(&frame.replace('@', cells[1]), is_stack));
-            if actual != cells[2..4] || (actual != ["yes"; 2] && cells[4].is_empty()) {
-                wrong.push(format!(
-                    "{row} is {actual:?}, and needs a reason unless both are yes"
-                ));
+            for example in cells[1].split("`, `") {
+                missing.retain(|key| !example.starts_with(&format!("{key}:")));
+                let actual = [false, true]
+                    .map(|is_stack| support_level(&frame.replace('@', example), is_stack));
+                if actual != cells[2..4] || (actual != ["yes"; 2] && cells[4].is_empty()) {
+                    wrong.push(format!(
+                        "{example} is {actual:?}, and needs a reason unless both are yes"
+                    ));
+                }
             }
         }
+        wrong.extend(missing.iter().map(|key| format!("no example for {key}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

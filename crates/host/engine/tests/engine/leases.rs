@@ -218,7 +218,7 @@ async fn a_probe_is_repeated_after_an_expiry() {
 }
 
 #[tokio::test]
-async fn frozen_time_is_no_part_of_the_start_period() {
+async fn the_start_period_excludes_frozen_time() {
     let (period, begun) = (SHORT * 4, boot_time());
     let check = HealthConfig {
         test: vec!["CMD".into(), "false".into()],

@@ -44,7 +44,10 @@ pub fn backup_labels(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), 
     }
     match stored.iter().any(|it| of(it).eq(of(spec))) {
         true => Ok(()),
-        false => Policy::of_labels(&spec.labels).map(drop).or_else(invalid),
+        false => Policy::of_labels(&spec.labels)
+            .and_then(|_| crate::standby::Policy::of_labels(&spec.labels))
+            .map(drop)
+            .or_else(invalid),
     }
 }
 

@@ -6,13 +6,12 @@ use super::{
 };
 use crate::Labels;
 use crate::audit::object_name;
+use crate::standby::STANDBY_LABEL;
 use notation::units::{format_duration, parse_duration};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Reserved for standby copies. Ignoring it would let an operator believe that a volume has one.
-const STANDBY_LABEL: &str = "starling.standby";
 /// The values of `every`. Each backup pauses the writers and takes several log entries; a year guards against typos.
 const EVERY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(366 * 86_400);
 /// The values of `max-pause`. Beyond some minutes, clients have given up, and `mode=stop` does less harm.
@@ -24,7 +23,7 @@ const MAX_OPTIONS_BYTES: usize = 512;
 /// The maximum bytes of the command, which each claim stores. A longer one belongs in a script.
 const MAX_COMMAND_BYTES: usize = 4096;
 
-/// Whether [`Policy::of_labels`] reads or refuses the label with this key.
+/// Whether the label with this key is about backups, snapshots or standbys.
 pub fn is_backup_label(key: &str) -> bool {
     let rests = [BACKUP_LABEL, SNAPSHOT_LABEL, STANDBY_LABEL].map(|it| key.strip_prefix(it));
     (rests.iter().flatten()).any(|rest| rest.is_empty() || rest.starts_with('.'))
@@ -55,7 +54,10 @@ impl Policy {
     /// Fails if such a label is invalid, with a message that says what to write.
     pub fn of_labels(labels: &Labels) -> Result<Option<Policy>, String> {
         let mut policy: Option<Policy> = None;
-        for (key, value) in labels.iter().filter(|(key, _)| is_backup_label(key)) {
+        for (key, value) in labels
+            .iter()
+            .filter(|(key, _)| is_backup_label(key) && *key != STANDBY_LABEL)
+        {
             let read = policy.get_or_insert_default().read(key, value);
             read.map_err(|why| format!("label {}: {why}", object_name(key)))?;
         }
@@ -71,11 +73,9 @@ impl Policy {
                 .into_iter()
                 .try_for_each(|(name, value)| self.snapshot.read_option(name, value)),
             BEFORE_LABEL => command(value).map(|it| self.snapshot.before = it),
-            _ if key.starts_with(STANDBY_LABEL) => Err(format!(
-                "this version has no standby copies: remove the label, and use {BACKUP_LABEL} for backups"
-            )),
+
             _ => Err(format!(
-                "there is no such label: write {BACKUP_LABEL}, {SNAPSHOT_LABEL} or {BEFORE_LABEL}, with options in the value"
+                "there is no such label: write {BACKUP_LABEL}, {STANDBY_LABEL}, {SNAPSHOT_LABEL} or {BEFORE_LABEL}, with options in the value"
             )),
         }
     }
@@ -118,7 +118,10 @@ impl SnapshotOptions {
 }
 
 /// Splits `NAME=VALUE,NAME=VALUE`.
-fn options<'a>(text: &'a str, example: &str) -> Result<BTreeMap<&'a str, &'a str>, String> {
+pub(crate) fn options<'a>(
+    text: &'a str,
+    example: &str,
+) -> Result<BTreeMap<&'a str, &'a str>, String> {
     if text.len() > MAX_OPTIONS_BYTES {
         return Err(format!(
             "it has over {MAX_OPTIONS_BYTES} bytes: write options such as {example}"
@@ -139,7 +142,11 @@ fn options<'a>(text: &'a str, example: &str) -> Result<BTreeMap<&'a str, &'a str
     Ok(options)
 }
 
-fn duration(name: &str, text: &str, range: RangeInclusive<Duration>) -> Result<Duration, String> {
+pub(crate) fn duration(
+    name: &str,
+    text: &str,
+    range: RangeInclusive<Duration>,
+) -> Result<Duration, String> {
     let nanos = parse_duration(text).ok();
     let parsed = nanos.and_then(|it| u64::try_from(it).ok().map(Duration::from_nanos));
     parsed.filter(|it| range.contains(it)).ok_or_else(|| {
@@ -232,7 +239,7 @@ mod tests {
             (BEFORE_LABEL, &long, "shell command"),
             ("starling.backup.every", "1h", "no such label"),
             ("starling.snapshot.after", "ls", "no such label"),
-            (STANDBY_LABEL, "copies=1", "no standby copies"),
+            ("starling.standby.copies", "1", "no such label"),
         ] {
             let why = policy(&[(key, value)]).unwrap_err();
             assert!(why.starts_with(&format!("label {key}: ")), "{why}");

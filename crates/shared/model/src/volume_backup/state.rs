@@ -133,11 +133,12 @@ impl Claim {
         }
     }
 
-    /// The claim as its tasks get it. Backups do not change that, and their command and errors stay with the managers.
-    pub fn without_backups(self: &Arc<Claim>) -> Arc<Claim> {
+    /// The claim as its tasks get it. Backups and standbys do not change that, and stay with the managers.
+    pub fn for_tasks(self: &Arc<Claim>) -> Arc<Claim> {
         let mut claim = Arc::clone(self);
-        if claim.backups.is_some() {
-            Arc::make_mut(&mut claim).backups = None;
+        if claim.backups.is_some() || claim.standbys.is_some() {
+            let own = Arc::make_mut(&mut claim);
+            (own.backups, own.standbys) = (None, None);
         }
         claim
     }

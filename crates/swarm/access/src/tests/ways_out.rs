@@ -541,6 +541,11 @@ fn removal_of_foreign_objects_and_writes_to_the_swarm() {
             avoid: Vec::new(),
         },
         Write::CancelMove("shop_data".into()),
+        Write::FailOver {
+            volume: "shop_data".into(),
+            target: "n1".into(),
+            force: false,
+        },
         Write::RemoveNode {
             id: "n1".into(),
             force: true,

@@ -139,6 +139,7 @@ async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving
         retired: Vec::new(),
         discarded: Vec::new(),
         backups: None,
+        standbys: None,
     }));
     let none = SecretsAndConfigs::new();
     let error = prepare_with(host.tasks(), &task, &none).await.unwrap_err();

@@ -299,7 +299,7 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
         claims: (view.claims_held_by(task).into_iter())
-            .map(model::Claim::without_backups)
+            .map(model::Claim::for_tasks)
             .collect(),
         default_log_driver: view
             .cluster()

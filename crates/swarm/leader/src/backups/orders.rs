@@ -36,6 +36,7 @@ pub fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             retired: Vec::new(),
             discarded: Vec::new(),
             backups: None,
+            standbys: None,
             ..claim.clone()
         };
         let volumes = (group.iter()).map(|(it, _)| (Arc::new(plain(it)), policy(it).retention));

@@ -121,7 +121,7 @@ impl Directory {
             .map(String::as_str)
     }
 
-    /// The images that a node's tasks, incoming volumes and orders entitle it to, each with its ID if that is known.
+    /// The images that a node's tasks, incoming volumes, standbys and orders entitle it to, each with its ID if that is known.
     fn needs<'a>(
         &'a self,
         view: &'a Store,
@@ -131,7 +131,9 @@ impl Directory {
         let tasks = view.tasks_on_node(node);
         let tasks = tasks.filter(|task| task.holds_resources());
         let mut specs: Vec<_> = tasks.map(|task| (&task.service, &task.spec)).collect();
-        let incoming = scheduler::incoming_volumes(view, node);
+        let mut incoming = scheduler::incoming_volumes(view, node);
+        let standbys = view.claims().filter(|it| it.standby_on(node).is_some());
+        incoming.extend(standbys.map(|it| it.volume.clone()));
         if !incoming.is_empty() {
             let mounters = scheduler::mounters(view, &incoming).into_iter();
             specs.extend(mounters.map(|it| (&it.service.id, &it.spec.task)));

@@ -5,7 +5,7 @@
 
 mod orders;
 
-pub(crate) use orders::reason;
+pub(crate) use orders::{images, reason};
 pub use orders::{orders, report};
 
 use model::container::MountKind;

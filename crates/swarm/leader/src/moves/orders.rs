@@ -25,7 +25,14 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
     };
     let epoch = view.recovery().map_or(0, |it| it.epoch);
     for claim in view.claims() {
-        let Some(it) = &claim.moved else { continue };
+        if claim.moved.is_none()
+            && claim
+                .standbys
+                .as_ref()
+                .is_none_or(|it| it.failover.is_none())
+        {
+            continue;
+        }
         let volume = || claim.volume.clone();
         for copy in &claim.retired {
             let retire = Order::Retire {
@@ -54,7 +61,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
                 },
             );
         }
-        let Some(pass) = it.phase.pass() else {
+        let Some((it, pass)) = claim.moving().and_then(|it| Some((it, it.phase.pass()?))) else {
             continue;
         };
         let send = Order::Send {
@@ -66,12 +73,17 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
                 retired: Vec::new(),
                 discarded: Vec::new(),
                 backups: None,
+                standbys: None,
                 ..Claim::clone(claim)
             }),
             target: it.target.clone(),
             pass,
         };
         add(&claim.node, send);
+        // A standby gets the passes as rounds.
+        if claim.standby_on(&it.target).is_some() {
+            continue;
+        }
         let address = view
             .node(&claim.node)
             .and_then(|node| node.status.addr.parse().ok());
@@ -86,7 +98,11 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
             },
             pass,
             images: match pass {
-                Pass::First => images(&mounters, &claim.volume),
+                Pass::First => images(
+                    mounters
+                        .iter()
+                        .filter(|it| it.volumes.contains(&claim.volume)),
+                ),
                 Pass::Last => Vec::new(),
             },
         };
@@ -95,9 +111,9 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
     all
 }
 
-fn images(mounters: &[Mounter<'_>], volume: &str) -> Vec<Image> {
+pub(crate) fn images<'a>(mounters: impl Iterator<Item = &'a Mounter<'a>>) -> Vec<Image> {
     let mut images = Vec::new();
-    for mounter in mounters.iter().filter(|it| it.volumes.contains(volume)) {
+    for mounter in mounters {
         let spec = mounter.spec;
         let image = Image {
             reference: spec.task.container.image.clone(),

@@ -169,7 +169,7 @@ impl Subject {
             | Write::ReleaseClaim(_)
             | Write::ReleaseUnused { .. }
             | Write::MoveVolume { .. }
-            | Write::CancelMove(_)
+            | Write::CancelMove(_) | Write::FailOver { .. }
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)
             | Write::RemoveNode { .. }

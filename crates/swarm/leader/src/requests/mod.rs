@@ -3,6 +3,7 @@
 mod audit;
 mod claims;
 pub(crate) mod cluster;
+mod failover;
 mod moves;
 mod networks;
 mod nodes;
@@ -286,6 +287,7 @@ fn names_no_version(write: &Write) -> bool {
             | Write::ClaimVolume { .. }
             | Write::MoveVolume { .. }
             | Write::CancelMove(_)
+            | Write::FailOver { .. }
             | Write::VolumeBackups(_)
             | Write::Rebalance(_)
     )
@@ -359,6 +361,11 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             target,
             avoid,
         } => moves::begin(context, &volume, target.as_ref(), &avoid),
+        Write::FailOver {
+            volume,
+            target,
+            force,
+        } => failover::begin(context, &volume, &target, force),
         Write::CancelMove(volume) => moves::cancel(context, &volume),
         Write::Routing(write) => routing::write(context, *write),
         Write::VolumeBackups(change) => volume_backups::write(context, change),

@@ -27,7 +27,7 @@ pub(super) fn known_claim<'a>(
     view.claim(volume).map(AsRef::as_ref).ok_or_else(missing)
 }
 
-fn refuse_if(why: Option<String>) -> Result<(), Rejected> {
+pub(super) fn refuse_if(why: Option<String>) -> Result<(), Rejected> {
     why.map_or(Ok(()), precondition)
 }
 
@@ -47,6 +47,16 @@ pub(super) fn begin(
     let source = view.node(&claim.node);
     let Some(source) = source.filter(|it| it.status.state != NodeState::Down) else {
         let state = source.map_or("was removed", |_| "is down");
+        if claim
+            .standbys
+            .as_ref()
+            .is_some_and(|it| !it.members.is_empty())
+        {
+            return precondition(format!(
+                "node {} {state}: bring it back, or promote a standby with 'starling volume failover {volume}'",
+                claim.host
+            ));
+        }
         return precondition(format!(
             "node {} {state}, and it has the volume: bring it back, or restore an archive with {}",
             claim.host,
@@ -85,8 +95,14 @@ pub(super) fn begin(
         None => {
             let is_other = |node: &&Node| node.id != source.id && !avoid.contains(&node.id);
             let nodes = view.nodes().map(AsRef::as_ref).filter(is_other);
-            let nodes = nodes.filter(|node| unsuited(node).is_none());
-            match scheduler::choose_target(view, &volumes, nodes) {
+            let nodes = Vec::from_iter(nodes.filter(|node| unsuited(node).is_none()));
+            // A standby needs only the latest changes.
+            let standbys = nodes
+                .iter()
+                .copied()
+                .filter(|it| claim.standby_on(&it.id).is_some());
+            let chosen = scheduler::choose_target(view, &volumes, standbys);
+            match chosen.or_else(|_| scheduler::choose_target(view, &volumes, nodes.into_iter())) {
                 Ok(node) => node.id.clone(),
                 Err(why) => return precondition(why),
             }

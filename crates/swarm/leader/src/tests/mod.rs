@@ -29,6 +29,7 @@ mod routes;
 mod routing;
 mod schedule;
 mod slow;
+mod standbys;
 mod successors;
 mod users;
 

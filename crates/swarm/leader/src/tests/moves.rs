@@ -12,7 +12,7 @@ use model::service::{UpdateConfig, UpdateOrder, UpdateState};
 use model::task::{ResourceRequirements, RestartCondition, RestartPolicy};
 use model::{Availability, Claim};
 
-fn copied(pass: Pass) -> News {
+pub(super) fn copied(pass: Pass) -> News {
     let progress = Progress::default();
     News::Copied { pass, progress }
 }
@@ -39,13 +39,13 @@ impl Harness {
         report(&self.store, &node.into(), Report { id, volume, news })
     }
 
-    fn tell(&mut self, node: &str, volume: &str, news: News) {
+    pub(super) fn tell(&mut self, node: &str, volume: &str, news: News) {
         let change = self.change_for(node, volume, news).unwrap();
         self.write(vec![change]);
         self.settle();
     }
 
-    fn is_refused(&self, change: Change) -> bool {
+    pub(super) fn is_refused(&self, change: Change) -> bool {
         let proposal = Proposal {
             request: None,
             at: self.now,
@@ -66,7 +66,7 @@ impl Harness {
         assert_eq!(self.moved("data").phase, phase);
     }
 
-    fn orders_of(&self, node: &str) -> Vec<Order> {
+    pub(super) fn orders_of(&self, node: &str) -> Vec<Order> {
         let mut all = orders(&self.store, &BTreeMap::from([("a".into(), 2378)]));
         all.remove(node).unwrap_or_default()
     }

@@ -39,6 +39,7 @@ pub(crate) struct LocalControl {
     pub(crate) doctor: Arc<Doctor>,
     pub(crate) images: Arc<ImageDirectory>,
     pub(crate) kept_logs: Arc<KeptLogs>,
+    pub(crate) standbys: Arc<crate::standbys::StandbyBoard>,
 }
 
 impl LocalControl {
@@ -131,8 +132,10 @@ impl LocalControl {
         if let Query::Diagnosis = query {
             let diagnosis = self.doctor.examine().await;
             let ended = || ControlError::Unavailable("this manager is shutting down".into());
+            let (mut diagnosis, standbys) = (diagnosis.ok_or_else(ended)?, self.standby_status());
+            crate::doctor::standbys::diagnose(&self.machine.view(), &standbys, &mut diagnosis);
             return Ok(Found {
-                diagnosis: Some(diagnosis.ok_or_else(ended)?),
+                diagnosis: Some(diagnosis),
                 ..Found::default()
             });
         }
@@ -150,8 +153,13 @@ impl LocalControl {
                 .map(|(id, _)| id)
                 .collect(),
         };
+        let standbys = match query {
+            Query::Claims => self.standby_status(),
+            _ => Vec::new(),
+        };
         let view = self.machine.view();
         let answer = query::answer(&view, &managers, wall(), query);
+        let answer = answer.map(|found| Found { standbys, ..found });
         // Clients look up the task of each log line.
         if let Query::Tasks(TaskSelector::Reference(id)) = query
             && let Err(ControlError::NotFound(_)) = answer

@@ -4,6 +4,7 @@ mod findings;
 mod paths;
 mod questions;
 mod routes;
+pub(crate) mod standbys;
 #[cfg(test)]
 mod tests;
 mod volume_backups;

@@ -3,6 +3,7 @@
 use super::routes::{finding, limited};
 use leader::backups::{images, obstacle};
 use model::doctor::{Diagnosis, Finding};
+use model::standby::STANDBY_LABEL;
 use model::volume_backup::{BACKUP_LABEL, Failure, Policy, VolumeBackups};
 use model::{Claim, ClaimState, Feature, Timestamp};
 use store::Store;
@@ -38,28 +39,31 @@ pub(super) fn diagnose(view: &Store, now: Timestamp, diagnosis: &mut Diagnosis) 
     let is_bare = |claim: &&&Claim| {
         (claim.backups.as_ref())
             .is_none_or(|it| it.last_good.is_none() && it.policy.every.is_none())
+            && (claim.standbys.as_ref()).is_none_or(|it| it.members.is_empty())
     };
     let bare = Vec::from_iter(claims.iter().filter(is_bare).map(|it| it.volume.as_str()));
     if !bare.is_empty() {
         let problem = format!(
-            "volumes without a backup ({}) are lost with their hosts",
+            "volumes with neither a backup nor a standby ({}) are lost with their hosts",
             names(&bare)
         );
         let first = match state.target {
             Some(_) => String::new(),
             None => format!("{SET_TARGET}, and "),
         };
-        let remedy = format!("{first}label their services {BACKUP_LABEL}=every=1h,keep-last=24");
+        let remedy = format!(
+            "{first}label their services {BACKUP_LABEL}=every=1h,keep-last=24; for a standby, label them {STANDBY_LABEL}=copies=1"
+        );
         diagnosis.notes.push(warning(problem, &remedy));
     }
 }
 
-/// No service is broken by a missing backup, so nothing here is severe.
-fn warning(problem: impl Into<String>, remedy: &str) -> Finding {
+/// No service is broken by a missing backup or standby, so this is not severe.
+pub(super) fn warning(problem: impl Into<String>, remedy: &str) -> Finding {
     finding(false, CHECK, problem, remedy)
 }
 
-fn names(all: &[&str]) -> String {
+pub(super) fn names(all: &[&str]) -> String {
     match all.split_at_checked(MAX_NAMES) {
         Some((first, rest)) if !rest.is_empty() => {
             format!("{} and {} more", first.join(", "), rest.len())
@@ -137,7 +141,7 @@ fn of_images(view: &Store, state: &VolumeBackups) -> Option<Finding> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use model::cluster::{JoinSecret, RootCa};
     use model::volume_backup::{Phase, Target, VolumeBackupChange};
@@ -146,7 +150,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn apply(store: &mut Store, changes: Vec<Change>) {
+    pub(crate) fn apply(store: &mut Store, changes: Vec<Change>) {
         let (request, at) = (None, Timestamp(0));
         let applied = store.apply(
             store.index() + 1,
@@ -164,7 +168,7 @@ mod tests {
     }
 
     /// A swarm with the claimed volume `data`.
-    fn swarm() -> Store {
+    pub(crate) fn swarm() -> Store {
         let cluster = Cluster {
             id: "c".into(),
             meta: Default::default(),
@@ -219,7 +223,7 @@ mod tests {
     #[test]
     fn failed_and_overdue_backups_are_findings_and_missing_ones_are_notes() {
         let mut store = swarm();
-        let bare = "volumes without a backup (data) are lost with their hosts";
+        let bare = "volumes with neither a backup nor a standby (data) are lost with their hosts";
         assert_eq!(said(&store, HOUR), ["", bare]);
 
         let spec = ServiceSpec {

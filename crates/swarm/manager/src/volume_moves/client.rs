@@ -3,7 +3,7 @@
 use crate::Connector;
 use model::copies::Copies;
 use model::moves::{Orders, Report};
-use model::volume_backup;
+use model::{standby, volume_backup};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use wire::pb::objects::VolumeCopies;
@@ -89,6 +89,21 @@ impl Connector {
         let mut moves = self.moves(leader).await?;
         let report = backups_pb::Report::from(report);
         moves.report_backup(report).await.map(drop)
+    }
+
+    /// Returns the leader's orders about standbys, which may grant leases.
+    ///
+    /// # Errors
+    /// `Unavailable` if `leader` is unreachable or has no quorum, and `Unimplemented` if it is too old.
+    pub async fn report_standbys(
+        &self,
+        leader: &str,
+        report: &standby::Report,
+    ) -> Result<standby::Orders, Status> {
+        let mut moves = self.moves(leader).await?;
+        let orders = moves.tell_standbys(pb::StandbyReport::from(report)).await?;
+        standby::Orders::try_from(orders.into_inner())
+            .map_err(|error| Status::internal(error.to_string()))
     }
 
     /// Returns once the leader has recorded this node's copies of volumes.

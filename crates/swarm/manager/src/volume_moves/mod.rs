@@ -1,5 +1,6 @@
 //! Sends the orders for moves of volumes to the nodes, and commits their reports of moves and copies. [`leader::moves`]
-//! and [`leader::copies`] make the decisions. The same service has the calls of [`crate::volume_backups`].
+//! and [`leader::copies`] make the decisions. The same service has the calls of [`crate::volume_backups`] and
+//! [`crate::standbys`].
 
 mod client;
 
@@ -57,17 +58,24 @@ impl OrderBoard {
             }
             events = events.resubscribe();
             let began = Instant::now();
-            let (index, all) = {
-                let view = machine.view();
+            let (index, all, versions) = {
+                let (view, ports) = (machine.view(), ports.borrow_and_update());
                 (
                     view.index(),
-                    leader::moves::orders(&view, &ports.borrow_and_update()),
+                    leader::moves::orders(&view, &ports),
+                    leader::standbys::versions(&view, &ports),
                 )
             };
             self.orders.deliver(|node, last| {
                 let orders = all.get(node).cloned().unwrap_or_default();
-                let is_new = last.is_none_or(|last| last.orders != orders);
-                is_new.then_some(Orders { index, orders })
+                let standbys = versions.get(node).copied().unwrap_or(0);
+                let is_new =
+                    last.is_none_or(|last| last.orders != orders || last.standbys != standbys);
+                is_new.then_some(Orders {
+                    index,
+                    orders,
+                    standbys,
+                })
             });
             mailboxes::rest(began, ORDERS_PAUSE).await;
         }
@@ -187,6 +195,20 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
         let report = report.map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.backups.report(&self.here, &node, report).await?;
         Ok(Response::new(pb::Told {}))
+    }
+
+    async fn tell_standbys(
+        &self,
+        request: Request<pb::StandbyReport>,
+    ) -> Result<Response<pb::StandbyOrders>, Status> {
+        let node = self.caller(&request)?;
+        let report = model::standby::Report::try_from(request.into_inner());
+        let report = report.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let orders = self
+            .here
+            .exchange_standbys(&self.board.ports, &node, report)
+            .await?;
+        Ok(Response::new((&orders).into()))
     }
 
     async fn tell_copies(

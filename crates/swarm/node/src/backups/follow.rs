@@ -207,6 +207,7 @@ mod tests {
             retired: Vec::new(),
             discarded: Vec::new(),
             backups: None,
+            standbys: None,
         };
         let volumes = volumes.iter().map(claim);
         Order::Volumes {

@@ -55,7 +55,7 @@ fn progress(transfer: &Transfer) -> Progress {
     }
 }
 
-fn copied(pass: Pass, transfer: &Transfer) -> News {
+pub(crate) fn copied(pass: Pass, transfer: &Transfer) -> News {
     let mut progress = progress(transfer);
     progress.total = progress.bytes;
     News::Copied { pass, progress }
@@ -184,7 +184,7 @@ impl Moves {
     }
 
     /// Runs `work` on a blocking thread, and reports its progress.
-    async fn with_progress<T: Send + 'static>(
+    pub(crate) async fn with_progress<T: Send + 'static>(
         &self,
         key: &Key,
         pass: Pass,

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 /// How long a request waits for its order, which may reach the target first. It is below the target's stall limit.
-const ORDER_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const ORDER_WAIT: Duration = Duration::from_secs(5);
 
 struct Grant {
     target: NodeId,
@@ -34,7 +34,7 @@ pub(crate) struct Grants {
 }
 
 /// A connected pair of sockets, for a blocking thread and for a relay.
-pub(super) fn socket_pair() -> io::Result<(UnixStream, tokio::net::UnixStream)> {
+pub(crate) fn socket_pair() -> io::Result<(UnixStream, tokio::net::UnixStream)> {
     let (blocking, relayed) = UnixStream::pair()?;
     relayed.set_nonblocking(true)?;
     Ok((blocking, tokio::net::UnixStream::from_std(relayed)?))
@@ -52,6 +52,15 @@ impl Grants {
         let keys: Vec<Key> = sends.filter_map(key).collect();
         self.granted
             .send_modify(|all| all.retain(|key, _| keys.contains(key)));
+    }
+
+    /// Waits until `node` may have the first or the last pass. Returns `None` if the move ends meanwhile.
+    pub(crate) async fn await_pass(&self, node: &NodeId, key: &Key, is_last: bool) -> Option<()> {
+        let (mut pass, _turn) = admit(self.granted.subscribe(), node, key).await?;
+        pass.wait_for(|it| !is_last || *it == Pass::Last)
+            .await
+            .ok()
+            .map(drop)
     }
 
     /// Checks the volume, and then lets `target` ask for passes up to `pass`.

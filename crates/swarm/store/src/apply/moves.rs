@@ -70,7 +70,7 @@ impl Run<'_> {
             let mut claim = self.known_claim(volume)?;
             let source = self.tables.known_node(&claim.node)?;
             ensure(
-                claim.moving().is_none(),
+                claim.objection_of_move().is_none(),
                 "the volume is already being moved",
             )?;
             ensure(
@@ -112,32 +112,16 @@ impl Run<'_> {
             _ => false,
         };
         ensure(is_next, "the move cannot enter that phase")?;
-        let leftover = |node: &NodeId, host: &str| Leftover {
-            id: it.id.clone(),
-            node: node.clone(),
-            host: host.into(),
-            mark: claim.task.to_string(),
-        };
         match phase {
             // A move may wait for a backup. After that, the source must not be writing to the repository at the switch.
             Phase::Copying => claim.fail_backup("a move of the volume has begun", self.at),
             Phase::Stopping => it.stopped_at = is_in_use.then_some(self.at),
             Phase::Finishing => (it.progress, it.copied) = (Progress::default(), false),
             Phase::Starting => {
-                self.tables.known_node(&it.target)?;
-                let retired = leftover(&claim.node, &it.from);
-                let former = VolumeCopy::of(&claim);
-                claim.retired.push(retired);
-                (claim.node, claim.host) = (it.target.clone(), it.to.clone());
-                (claim.task, claim.state) = (it.id.as_str().into(), ClaimState::Marked);
-                if Feature::Copies.is_in(self.format) {
-                    claim.follows = former.marks().cloned().collect();
-                    self.complete_chain(&mut claim);
-                }
-                self.write_spec(&mut claim.meta);
+                self.switch_claim(&mut claim, &it.id, &it.from, (&it.target, &it.to))?
             }
             Phase::Failed if it.phase != Phase::Waiting => {
-                let discarded = leftover(&it.target, &it.to);
+                let discarded = leftover(&claim, &it.id, &it.target, &it.to);
                 claim.discarded.insert(0, discarded);
                 claim.discarded.truncate(MAX_DISCARDED);
             }
@@ -147,5 +131,41 @@ impl Run<'_> {
         claim.moved = Some(it);
         self.put(claim);
         Ok(())
+    }
+
+    /// Gives a claim to another node, with the mark `id`. The copy on the host `from` is to be retired.
+    pub(super) fn switch_claim(
+        &mut self,
+        claim: &mut Claim,
+        id: &MoveId,
+        from: &str,
+        (node, host): (&NodeId, &str),
+    ) -> Result<(), Refusal> {
+        self.tables.known_node(node)?;
+        let former = VolumeCopy::of(claim);
+        claim.retired.push(leftover(claim, id, &claim.node, from));
+        (claim.node, claim.host) = (node.clone(), host.into());
+        (claim.task, claim.state) = (id.as_str().into(), ClaimState::Marked);
+        if Feature::Copies.is_in(self.format) {
+            claim.follows = former.marks().cloned().collect();
+            self.complete_chain(claim);
+        }
+        if let Some(standbys) = &mut claim.standbys {
+            // One move may have several groups, and each needs a term of its own.
+            let first = standbys.members.first().map_or("", |it| it.id.as_str());
+            standbys.term = format!("{id}{first}");
+            standbys.members.retain(|it| it.node != *node);
+        }
+        self.write_spec(&mut claim.meta);
+        Ok(())
+    }
+}
+
+fn leftover(claim: &Claim, id: &MoveId, node: &NodeId, host: &str) -> Leftover {
+    Leftover {
+        id: id.clone(),
+        node: node.clone(),
+        host: host.into(),
+        mark: claim.task.to_string(),
     }
 }

@@ -288,7 +288,7 @@ fn backups_change_no_version_and_nothing_that_nodes_are_sent() {
         f.must_apply(change);
         assert_eq!(f.dirty().claims, wakes_loops);
         assert_eq!(f.store.cluster().unwrap().meta.version, version);
-        assert_eq!(f.store.claim("data").unwrap().without_backups(), before);
+        assert_eq!(f.store.claim("data").unwrap().for_tasks(), before);
     }
     assert!(f.store.size() > size);
 }

@@ -8,7 +8,7 @@ use model::copies::{Copies, Usage, VolumeCopy};
 messages! {
     Claim = pb::Claim {
         volume, meta: Required("the metadata of a claim"), node, host, service, task, follows, state, moved, retired,
-        discarded, backups,
+        discarded, backups, standbys,
     }
     Copies = pb::VolumeCopies { is_reported, list }
     VolumeCopy = pb::VolumeCopy { name, volume, mark, follows, usage, is_settled }

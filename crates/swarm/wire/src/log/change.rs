@@ -88,6 +88,7 @@ oneof! {
         RemoveClaim.volume = RemoveClaim,
         Move.0 = VolumeMove: Boxed,
         VolumeBackups.0 = VolumeBackups: Boxed,
+        Standbys.0 = Standbys: Boxed,
         Routing.0 = Routing: Boxed,
     }
 }

@@ -46,6 +46,7 @@ fn evidence(feature: Feature) -> &'static str {
         Addresses => "objects.FloatingAddress.",
         Unready => "TaskStatus.unready ",
         VolumeBackups => "Change.volume_backups ",
+        Standbys => "Change.standbys ",
     }
 }
 
@@ -68,7 +69,7 @@ fn each_feature_begins_with_the_format_that_its_row_names() {
 #[test]
 fn each_release_announces_its_features_in_the_fields_that_it_has() {
     let later = 1 << 63;
-    let of_0_4 = 1 << 22 | 1 << 26 | 1 << 27 | 1 << 28 | 1 << 29;
+    let of_0_4 = 1 << 22 | 1 << 26 | 1 << 27 | 1 << 28 | 1 << 29 | 1 << 30;
     let current = Release::CURRENT.features();
     for (features, flags, bits) in [
         (Release::V0_1.features(), [false; 4], 0),
@@ -138,6 +139,14 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (Feature::Fluentd, logging("fluentd")),
         (Feature::Gelf, logging("gelf")),
         (Feature::Claims, claim(false)),
+        (
+            Feature::Standbys,
+            Write::FailOver {
+                volume: "shop_data".into(),
+                target: "n1".into(),
+                force: false,
+            },
+        ),
         (Feature::Moves, Write::CancelMove("data".into())),
         (Feature::CaRotation, rotate),
         (Feature::Audit, record),

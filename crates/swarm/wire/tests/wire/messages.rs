@@ -64,6 +64,7 @@ fn change() -> BoxedStrategy<Change> {
         (text(), vec((id(), text()), 0..3))
             .prop_map(|(volume, copies)| Change::SettleCopies { volume, copies }),
         move_change().prop_map(Change::Move),
+        standbys::change().prop_map(Change::Standbys),
         volume_backups::change().prop_map(Change::VolumeBackups),
         (id(), of(time())).prop_map(|(id, at)| Change::SetStopDelayed { id, at }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
@@ -311,6 +312,11 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             avoid
         }),
         text().prop_map(Write::CancelMove),
+        (text(), id(), any::<bool>()).prop_map(|(volume, target, force)| Write::FailOver {
+            volume,
+            target,
+            force
+        }),
         volume_backups::change().prop_map(Write::VolumeBackups),
         routes::write().prop_map(|it| Write::Routing(it.into())),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
@@ -514,6 +520,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     routes: plan.4,
                     replicas: plan.3.into_iter().collect(),
                     diagnosis: None,
+                    standbys: Vec::new(),
                 }
             },
         )

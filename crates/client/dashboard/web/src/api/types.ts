@@ -114,12 +114,30 @@ export interface Secret extends Stored {
 }
 
 export interface VolumeBackups {
+  Every?: number;
   Requested?: string;
   Run?: { ID: string };
   LastGood?: { Run: string; Time: string };
   /** If `LastGood` has the same run, only pruning failed. */
   Failure?: { Run: string; Error: string };
   Overdue?: boolean;
+}
+
+export interface StandbyMember {
+  NodeID: string;
+  Host: string;
+  Reachable: boolean;
+  /** Nanoseconds; absent without a complete copy. */
+  Age?: number;
+  Overdue: boolean;
+  Error?: string;
+}
+
+export interface VolumeStandbys {
+  Members: StandbyMember[];
+  Shortage?: string;
+  Obstacle?: string;
+  Failover?: { To: string; Phase: string; Error?: string };
 }
 
 export interface Claim {
@@ -131,6 +149,7 @@ export interface Claim {
   Local: boolean;
   Move?: { To: string; Phase: string; Error?: string };
   Backups?: VolumeBackups;
+  Standbys?: VolumeStandbys;
 }
 
 export interface VolumeList {

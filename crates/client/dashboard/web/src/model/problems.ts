@@ -6,6 +6,7 @@ import { capital, count, some } from "./format.ts";
 import { isJob } from "./health.ts";
 import { nodeStatus, quorumOf } from "./nodes.ts";
 import { href } from "./route.ts";
+import { standbyTroubles } from "./standbys.ts";
 import type { Tone } from "./tasks.ts";
 
 export interface Problem {
@@ -79,8 +80,21 @@ function ofClaim({ Volume, NodeID, Host, Backups }: Claim): Problem[] {
 /** Without a target no backup is made, so nothing would ever clear an old failure. */
 const ofBackups = (list?: VolumeList) => (list?.StarlingBackups && list.Starling?.Claims.flatMap(ofClaim)) ?? [];
 
+const ofStandbys = (claim: Claim): Problem[] =>
+  standbyTroubles(claim).map(({ label, tone, reason }, at) => ({
+    key: `${claim.Volume} standby ${at}`,
+    tone,
+    title: `Standbys of volume ${claim.Volume}: ${label.toLowerCase()}`,
+    reason: capital(reason),
+    link: href(["volumes"], { q: claim.Volume }),
+  }));
+
 /** The most severe first; among equals, causes come before their effects. */
 export const problemsOf = ({ hosts, services }: Cluster, volumes?: VolumeList) =>
-  [...ofQuorum(hosts), ...hosts.flatMap(ofHost), ...services.flatMap(ofService), ...ofBackups(volumes)].sort(
-    (a, b) => SEVERITY[a.tone] - SEVERITY[b.tone],
-  );
+  [
+    ...ofQuorum(hosts),
+    ...hosts.flatMap(ofHost),
+    ...(volumes?.Starling?.Claims.flatMap(ofStandbys) ?? []),
+    ...services.flatMap(ofService),
+    ...ofBackups(volumes),
+  ].sort((a, b) => SEVERITY[a.tone] - SEVERITY[b.tone]);

@@ -9,6 +9,7 @@ import { type Cluster, type ShownService, groupBy, stackOf } from "../model/clus
 import { byName, capital } from "../model/format.ts";
 import { href } from "../model/route.ts";
 import { pairs } from "../model/search.ts";
+import { copiedAgo, isUnprotected, standbyTroubles } from "../model/standbys.ts";
 import type { Status } from "../model/tasks.ts";
 import { useGet, useList, useMinutes } from "../state/hooks.ts";
 import { generations } from "../state/cluster.ts";
@@ -76,6 +77,7 @@ export function Networks({ cluster }: { cluster: Cluster }) {
 function claimStatus(claim: Claim | undefined): Status {
   if (!claim) return { label: "Not claimed", tone: "idle" };
   if (claim.Move && !["done", "failed"].includes(claim.Move.Phase)) return { label: `Moving to ${claim.Move.To}`, tone: "busy" };
+  if (claim.Standbys?.Failover?.Phase === "waiting") return { label: `Failing over to ${claim.Standbys.Failover.To}`, tone: "busy" };
   if (claim.Status === "ready") return { label: "Claimed", tone: "good" };
   const state = { drain: "drained", pause: "paused" }[claim.Status];
   return { label: `Host ${state ?? claim.Status}`, tone: state ? "warn" : "bad" };
@@ -90,6 +92,28 @@ const LastBackup = ({ claim: { Backups } }: { claim: Claim }) => (
       ))}
     </span>
     {Backups?.Failure && <div class="reason">{Backups.Failure.Error}</div>}
+  </>
+);
+
+const standbyStates = (claim: Claim): Status[] =>
+  isUnprotected(claim) ? [{ label: "Unprotected", tone: "idle" }, ...standbyTroubles(claim)] : standbyTroubles(claim);
+
+const Standbys = ({ claim }: { claim: Claim }) => (
+  <>
+    {claim.Standbys?.Members.map((it) => (
+      <div>
+        <a href={href(["nodes", it.NodeID])}>{it.Host}</a>, {copiedAgo(it)}
+      </div>
+    ))}
+    <span class="tags">
+      {!claim.Standbys?.Members.length && <span class="muted">none</span>}
+      {standbyStates(claim).map((status) => (
+        <Badge status={status} />
+      ))}
+    </span>
+    {standbyTroubles(claim).map(({ reason }) => (
+      <div class="reason">{reason}</div>
+    ))}
   </>
 );
 
@@ -127,6 +151,7 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
               it.claim?.Host,
               claimStatus(it.claim).label,
               backupStates(it.claim?.Backups).map(({ label }) => label),
+              it.claim && standbyStates(it.claim).map(({ label }) => label),
               usersOf(it),
             ]}
             empty={
@@ -157,6 +182,7 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
                 sort: ({ claim }) => -Date.parse(claim?.Backups?.LastGood?.Time ?? "") || 0,
                 cell: ({ claim }) => (claim ? <LastBackup claim={claim} /> : <Dash />),
               },
+              { title: "Standby", cell: ({ claim }) => (claim ? <Standbys claim={claim} /> : <Dash />) },
               { title: "Services", class: "wide", cell: (it) => <ServiceLinks names={usersOf(it)} /> },
             ]}
           />

@@ -77,6 +77,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
             retired: Vec::new(),
             discarded: Vec::new(),
             backups: None,
+            standbys: None,
             volume,
         }));
     }

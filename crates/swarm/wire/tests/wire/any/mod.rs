@@ -9,6 +9,7 @@ mod networks;
 pub mod routes;
 mod schedules;
 mod settings;
+pub mod standbys;
 mod trust;
 mod users;
 pub mod volume_backups;
@@ -628,6 +629,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         moves::leftovers(),
         texts(),
         of(volume_backups::of_claim()),
+        of(standbys::of_claim()),
     );
     (text(), meta(), id(), text(), text(), id(), state, moves).prop_map(|c| Claim {
         volume: c.0,
@@ -642,6 +644,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         discarded: c.7.2,
         follows: c.7.3,
         backups: c.7.4,
+        standbys: c.7.5,
     })
 }
 

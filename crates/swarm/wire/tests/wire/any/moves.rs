@@ -135,7 +135,11 @@ pub fn move_orders() -> BoxedStrategy<Orders> {
         }),
     ];
     (any::<u64>(), vec(order, 0..3))
-        .prop_map(|(index, orders)| Orders { index, orders })
+        .prop_map(|(index, orders)| Orders {
+            index,
+            orders,
+            standbys: !index,
+        })
         .boxed()
 }
 

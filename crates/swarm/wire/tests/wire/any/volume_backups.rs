@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-fn nanos() -> impl Strategy<Value = Duration> {
+pub fn nanos() -> impl Strategy<Value = Duration> {
     prop_oneof![Just(0), any::<u64>()].prop_map(Duration::from_nanos)
 }
 

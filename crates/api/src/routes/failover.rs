@@ -1,0 +1,87 @@
+//! Begins the failover of a claimed volume to one of its standbys.
+
+use super::copies::claim_of;
+use super::nodes;
+use crate::ApiError;
+use crate::body::{self, Body};
+use crate::router::Call;
+use api_types::IdResponse;
+use http::{Response, StatusCode};
+use model::control::{ControlError, Found, Query, Write};
+use model::standby::{Member, STANDBY_LABEL};
+use model::{Claim, NodeId};
+use notation::units::human_duration;
+use std::time::Duration;
+
+/// Route `volume.failover`: Starts to promote a standby, which loses the writes since its copy. Follow it in the claim's
+/// `Standbys.Failover` in `GET /volumes?claims=1`.
+/// - Query `node` (`String`): The standby. Without it, the reachable one with the youngest copy.
+/// - Query `force` (`bool`): Says that the claim's node, which is down, has stopped.
+/// - Response 202 (`IdResponse`): The failover's ID.
+pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let node = match call.query.get("node") {
+        "" => None,
+        node => Some(nodes::find(&call.api, node).await?.node.id.clone()),
+    };
+    let unclaimed = || {
+        ApiError::not_found(format!(
+            "volume {volume} has no claim: see 'starling volume ls'"
+        ))
+    };
+    let found = call.api.swarm.query(Query::Claims).await?;
+    let claim = claim_of(&found, volume).ok_or_else(unclaimed)?;
+    let (standby, age) =
+        choose(&found, claim, node.as_ref()).map_err(ControlError::FailedPrecondition)?;
+    let force = call.query.flag("force");
+    let write = Write::FailOver {
+        volume: volume.into(),
+        target: standby.node.clone(),
+        force,
+    };
+    // The operator needs the age to decide about `force`.
+    let with_age = |error: ControlError| match (error, age) {
+        (ControlError::FailedPrecondition(why), Some(age)) if !force => {
+            let (host, age) = (&standby.host, human_duration(age).to_lowercase());
+            ControlError::FailedPrecondition(format!("{why} (the copy on {host} is {age} old)"))
+        }
+        (error, _) => error,
+    };
+    call.api.write(write).await.map_err(with_age)?;
+    let after = call.api.swarm.query(Query::Claims).await?;
+    let begun = claim_of(&after, volume).and_then(|it| it.standbys.as_ref()?.failover.as_ref());
+    let id = begun.ok_or_else(unclaimed)?.id.to_string();
+    Ok(body::json_with(StatusCode::ACCEPTED, &IdResponse { id }))
+}
+
+/// The standby to promote, and the age of its copy unless it is being promoted already.
+fn choose<'a>(
+    found: &'a Found,
+    claim: &'a Claim,
+    node: Option<&NodeId>,
+) -> Result<(&'a Member, Option<Duration>), String> {
+    let is_wanted = |it: &Member| node.is_none_or(|node| it.node == *node);
+    if let Some(it) = claim.failing_over().filter(|it| is_wanted(&it.to)) {
+        return Ok((&it.to, None));
+    }
+    let volume = &claim.volume;
+    let Some(standbys) = claim.standbys.as_ref().filter(|it| !it.members.is_empty()) else {
+        return Err(format!(
+            "volume {volume} has no standby: it needs the label {STANDBY_LABEL} on its service, and a second node that can run it"
+        ));
+    };
+    if !standbys.members.iter().any(is_wanted) {
+        let hosts = Vec::from_iter(standbys.members.iter().map(|it| it.host.as_str())).join(" or ");
+        return Err(format!(
+            "that node has no standby of volume {volume}: name {hosts}"
+        ));
+    }
+    let copies = found.standbys.iter().flat_map(|it| &it.copies);
+    let youngest = copies
+        .filter(|it| standbys.members.iter().any(|own| own.id == it.member.id))
+        .filter(|it| is_wanted(&it.member) && it.is_reachable && it.age.is_some())
+        .min_by_key(|it| it.age);
+    youngest.map(|it| (&it.member, it.age)).ok_or_else(|| {
+        let place = node.map_or("", |_| " on that node");
+        format!("no reachable standby{place} has reported a complete copy of volume {volume}: see 'starling volume ls', and try again")
+    })
+}

@@ -1,0 +1,154 @@
+//! `volume failover`, and the standbys in `volume ls`.
+
+use super::moves::claims;
+use api_types::IdResponse;
+use api_types::standby::{StandbyMember, VolumeFailover};
+use api_types::starling::VolumeClaim;
+use clap::Args;
+use client::{Error, Result};
+use console::progress_lines::ProgressLines;
+use console::session::{Session, object};
+use console::wait::poll;
+use notation::reason::Code;
+use notation::reason::released::without_rpc_prefix;
+use notation::units::format_duration;
+
+/// Ages are shown in steps of this many nanoseconds, because standbys report only every few seconds.
+const AGE_STEP: i64 = 1_000_000_000;
+/// The names in one note. A swarm may have thousands of volumes.
+const MAX_NAMES: usize = 10;
+
+/// Flags of `volume failover`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct FailoverArgs {
+    /// Name of a claimed volume
+    #[arg(value_name = "VOLUME")]
+    pub name: String,
+    /// Name or ID of a standby's node (default: the reachable one with the youngest copy)
+    #[arg(value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub node: Option<String>,
+    /// Confirm that the volume's host has stopped; if it is only cut off, both hosts accept writes
+    #[arg(short, long)]
+    pub force: bool,
+}
+
+pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Result<()> {
+    let volume = &args.name;
+    let failed = |why: &str| Error::Failed(format!("cannot fail over {volume}: {why}"));
+    let path = object("/swarm/claims", volume, "/failover")?;
+    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
+    query.extend(args.force.then_some(("force", "1")));
+    let begun: IdResponse = match session.client.post_json(&path, &query, None::<&()>).await {
+        Err(Error::Api {
+            code: Some(Code::FailedPrecondition),
+            message,
+            ..
+        }) => {
+            return Err(failed(without_rpc_prefix(&message)));
+        }
+        begun => begun?,
+    };
+    let (mut lines, mut aside) = (ProgressLines::default(), session.console.aside(false));
+    let end = poll(session, async |session: &mut Session| {
+        let mut group = claims(session).await?;
+        group.retain(|claim| failover(claim).is_some_and(|it| it.id == begun.id));
+        let Some(it) = group.first().and_then(failover) else {
+            return Err(Error::Failed(format!(
+                "volume {volume} has been released or has failed over again: see 'starling volume ls'"
+            )));
+        };
+        match it.phase.as_str() {
+            "done" => Ok(Some(outcome(&group, it))),
+            "failed" => Err(failed(&it.error)),
+            _ => {
+                let text = format!(
+                    "waiting for {}, and for any lease of {} to expire",
+                    it.to, it.from
+                );
+                lines.set(&mut aside, volume, &text)?;
+                Ok(None)
+            }
+        }
+    });
+    let Some(text) = end.await? else {
+        session.console.line_err("The failover continues in the background.\nUse `starling volume ls` to check progress.");
+        return Err(Error::Detached);
+    };
+    session.console.line(text)
+}
+
+fn failover(claim: &VolumeClaim) -> Option<&VolumeFailover> {
+    claim.standbys.as_ref()?.failover.as_ref()
+}
+
+/// The last lines about a failover that is done.
+fn outcome(group: &[VolumeClaim], it: &VolumeFailover) -> String {
+    let volumes = Vec::from_iter(group.iter().map(|it| it.volume.as_str())).join(", ");
+    let (from, to, age) = (&it.from, &it.to, age(it.age.unwrap_or_default()));
+    format!(
+        "failed over {volumes} from {from} to {to}; the copy was {age} old\n\
+         the old copy, with any later writes, is kept on {from} as a retired volume: see 'starling volume ls'"
+    )
+}
+
+/// Rounds up, so that no copy looks younger than it is.
+fn age(nanos: i64) -> String {
+    format_duration(nanos.saturating_add(AGE_STEP - 1) / AGE_STEP * AGE_STEP)
+}
+
+fn member(it: &StandbyMember) -> String {
+    let copy = it.age.map_or("no copy yet".into(), age);
+    let trouble = match () {
+        () if !it.reachable => " (unreachable)",
+        () if it.overdue => " (overdue)",
+        () if !it.error.is_empty() => " (failing)",
+        () => "",
+    };
+    format!("{copy} on {}{trouble}", it.host)
+}
+
+/// A claim's standbys for a table.
+pub(super) fn summary(claim: &VolumeClaim) -> String {
+    let mut parts = Vec::new();
+    if let Some(it) = &claim.standbys {
+        parts.extend(it.members.iter().map(member));
+        let missing = (it.copies as usize).saturating_sub(it.members.len());
+        parts.extend((missing > 0).then(|| format!("{missing} missing")));
+    }
+    match failover(claim) {
+        Some(it) if it.phase == "waiting" => parts.push(format!("failing over to {}", it.to)),
+        // A failure no longer matters once the primary is back.
+        Some(it) if it.phase == "failed" && claim.status != "ready" => {
+            parts.push(format!("failover to {} failed: {}", it.to, it.error));
+        }
+        _ => {}
+    }
+    match parts.is_empty() {
+        true => "none".into(),
+        false => parts.join(", "),
+    }
+}
+
+/// Whether a node keeps a standby copy of the volume.
+pub(super) fn has_member(claim: &VolumeClaim) -> bool {
+    claim
+        .standbys
+        .as_ref()
+        .is_some_and(|it| !it.members.is_empty())
+}
+
+/// The note about the volumes that have no standby, no backup and no schedule for one.
+pub(super) fn unprotected(claims: &[VolumeClaim]) -> Option<String> {
+    let is_bare = |claim: &&VolumeClaim| {
+        let backups = claim.backups.as_ref();
+        !has_member(claim) && backups.is_none_or(|it| it.last_good.is_none() && it.every == 0)
+    };
+    let mut bare = claims.iter().filter(is_bare).map(|it| it.volume.as_str());
+    let names = Vec::from_iter(bare.by_ref().take(MAX_NAMES)).join(", ");
+    let more = match bare.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!names.is_empty())
+        .then(|| format!("Note: volumes with neither a backup nor a standby: {names}{more}"))
+}

@@ -1,0 +1,185 @@
+//! Standby copies of claimed volumes, and failovers to them: the replicated state.
+//!
+//! The volumes that must have one point in time form a *group*, and each of their claims has the same [`Standbys`]. The
+//! claims' node is the *primary*. A standby fetches a snapshot of the group in each *round*. Its age is reported to the
+//! leader, and is not in the log.
+//!
+//! A failover *reserves* one standby, which ends its rounds and its grants of [leases](lease). One change then gives it
+//! the claims, with the failover's ID as their mark. The former primary keeps its copy as a retired one.
+
+pub mod lease;
+mod orders;
+mod policy;
+
+pub use orders::{CopyReport, Job, Orders, Peer, Primary, Report, Snapshot, Standby, Volume};
+pub use policy::{Policy, STANDBY_LABEL};
+
+use crate::{Claim, MoveId, NodeId, StandbyId, TaskId, Timestamp};
+use std::time::Duration;
+
+/// The prefix of a term from a backup.
+const RESTORED: char = '_';
+
+/// The standbys of a group of volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standbys {
+    /// The group, sorted.
+    pub volumes: Vec<String>,
+    /// What the labels ask for.
+    pub policy: Policy,
+    /// Changes with the primary and with [`Policy::is_automatic`]. The primary stores it in each snapshot, which so
+    /// shows what the primary knew. A restore changes it too.
+    pub term: String,
+    /// The standbys.
+    pub members: Vec<Member>,
+    /// The former members whose copies may be deleted, newest first.
+    pub dropped: Vec<StandbyId>,
+    /// The current or last failover.
+    pub failover: Option<Failover>,
+}
+
+/// A node that keeps a standby copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The copy's ID. A node that becomes a member again gets another.
+    pub id: StandbyId,
+    /// The node.
+    pub node: NodeId,
+    /// Its host name.
+    pub host: String,
+}
+
+/// The promotion of a standby.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failover {
+    /// Its ID.
+    pub id: MoveId,
+    /// The host name of the primary.
+    pub from: String,
+    /// The standby.
+    pub to: Member,
+    /// Whether an operator has said that the primary has stopped.
+    pub is_forced: bool,
+    /// When it began or ended.
+    pub since: Timestamp,
+    /// The age of the copy when it was promoted; absent unless it was.
+    pub age: Option<Duration>,
+    /// Why it has failed, if it has.
+    pub error: String,
+}
+
+impl Failover {
+    /// Whether it has neither succeeded nor failed.
+    pub fn is_under_way(&self) -> bool {
+        self.age.is_none() && self.error.is_empty()
+    }
+}
+
+impl Standbys {
+    /// Whether the primary runs only with a lease. Without members, nothing could take its place.
+    pub fn needs_lease(&self) -> bool {
+        self.policy.is_automatic && !self.members.is_empty()
+    }
+
+    /// Whether the primary was enforcing leases when it sent this snapshot, and still is.
+    pub fn is_fenced_by(&self, snapshot: &Snapshot) -> bool {
+        self.needs_lease() && !self.is_restored() && snapshot.term == self.term
+    }
+
+    /// Whether the term is from a backup, so that the leader must replace it.
+    pub fn is_restored(&self) -> bool {
+        self.term.starts_with(RESTORED)
+    }
+
+    /// Prepares the state from a backup, since which the members and the policy may have changed.
+    pub(crate) fn restore(&mut self, why: &str) {
+        if !self.is_restored() {
+            self.term.insert(0, RESTORED);
+        }
+        self.dropped.clear();
+        if let Some(it) = self.failover.as_mut().filter(|it| it.is_under_way()) {
+            it.error = why.into();
+        }
+    }
+}
+
+impl Claim {
+    /// Its failover, until that has succeeded or failed.
+    pub fn failing_over(&self) -> Option<&Failover> {
+        let last = self.standbys.as_ref()?.failover.as_ref();
+        last.filter(|it| it.is_under_way())
+    }
+
+    /// Its standby on `node`.
+    pub fn standby_on(&self, node: &NodeId) -> Option<&Member> {
+        let mut members = self.standbys.as_ref()?.members.iter();
+        members.find(|it| it.node == *node)
+    }
+}
+
+/// A change of standbys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StandbyChange {
+    /// Replaces all but the last failover. Refused during a move or a failover.
+    Set {
+        /// The claim's volume.
+        volume: String,
+        /// The mark that the claim must have.
+        mark: TaskId,
+        /// The new state.
+        standbys: Box<Standbys>,
+    },
+    /// Begins a failover.
+    Begin {
+        /// Its ID.
+        id: MoveId,
+        /// The member to promote.
+        standby: StandbyId,
+        /// See [`Failover::is_forced`].
+        is_forced: bool,
+    },
+    /// Gives the claims to the standby. Refused if the primary is up and a task uses one of the volumes.
+    Promote {
+        /// The failover.
+        id: MoveId,
+        /// See [`Failover::age`].
+        age: Duration,
+    },
+    /// Ends a failover, and leaves the claims where they are.
+    Fail {
+        /// The failover.
+        id: MoveId,
+        /// The reason.
+        error: String,
+    },
+}
+
+/// What the leader has heard about the standbys of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// The group.
+    pub volumes: Vec<String>,
+    /// One for each member.
+    pub copies: Vec<CopyStatus>,
+    /// Why there are fewer members than the policy asks for, if so.
+    pub shortage: String,
+    /// Why no automatic failover begins although the primary is down, if so.
+    pub obstacle: String,
+}
+
+/// What the leader has heard about one standby.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyStatus {
+    /// The standby.
+    pub member: Member,
+    /// Whether its node is up and has just reported.
+    pub is_reachable: bool,
+    /// The age of its snapshot; absent until it has reported a complete one to this leader.
+    pub age: Option<Duration>,
+    /// The size of that snapshot.
+    pub bytes: u64,
+    /// Whether it needs attention: its snapshot is too old, its first round has failed, or its node is silent.
+    pub is_overdue: bool,
+    /// Why its last round has failed, if it has.
+    pub error: String,
+}

@@ -1,0 +1,54 @@
+//! An operator's request to promote a standby.
+
+use super::moves::{known_claim, refuse_if};
+use super::{Planned, RequestContext, precondition};
+use crate::standbys::unsuited;
+use model::control::Written;
+use model::standby::{STANDBY_LABEL, StandbyChange};
+use model::{Change, MoveId, NodeId, NodeState};
+
+pub(super) fn begin(
+    context: &mut RequestContext<'_>,
+    volume: &str,
+    target: &NodeId,
+    force: bool,
+) -> Planned {
+    let view = context.view;
+    let claim = known_claim(view, volume, "failed over")?;
+    if claim.failing_over().is_some_and(|it| it.to.node == *target) {
+        return Ok((Vec::new(), Written::Done));
+    }
+    let (Some(state), Some(member), Some(node)) =
+        (&claim.standbys, claim.standby_on(target), view.node(target))
+    else {
+        return precondition(format!(
+            "volume {volume} has no standby on that node: 'starling volume ls' lists those that the label {STANDBY_LABEL} has made"
+        ));
+    };
+    refuse_if(claim.objection_of_move().or_else(|| unsuited(node)))?;
+    let mounters = scheduler::mounters(view, &state.volumes.iter().cloned().collect());
+    let writers = mounters
+        .iter()
+        .filter(|it| state.volumes.iter().any(|name| it.written.contains(name)));
+    refuse_if(scheduler::misfit_of(view, &Vec::from_iter(writers), node))?;
+    let (from, to) = (&claim.host, &member.host);
+    let is_up = view
+        .node(&claim.node)
+        .is_some_and(|it| it.status.state != NodeState::Down);
+    if is_up && (!force || view.tasks_using(claim).next().is_some()) {
+        return precondition(format!(
+            "{from} is not down: 'starling volume move {volume} {to}' loses no writes. If its copy is damaged, stop the service and use --force"
+        ));
+    }
+    if !force && !state.needs_lease() {
+        return precondition(format!(
+            "{from} may only be cut off, and still be writing to volume {volume}: make sure that it is off, and use --force"
+        ));
+    }
+    let begin = StandbyChange::Begin {
+        id: MoveId::generate(context.ids),
+        standby: member.id.clone(),
+        is_forced: force,
+    };
+    Ok((vec![Change::Standbys(begin)], Written::Done))
+}

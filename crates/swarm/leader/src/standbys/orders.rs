@@ -1,0 +1,176 @@
+//! Answers a node's report with its orders, and grants leases.
+
+use super::groups::{self, Group};
+use super::{Coordinator, is_down, is_recovering};
+use crate::moves::reason;
+use model::standby::{CopyReport, Job, Member, Orders, Peer, Primary, Report, Standby, Volume};
+use model::{Claim, ClaimState, NodeId, StandbyId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
+use std::time::Duration;
+use store::Store;
+
+/// The port on which each node serves volumes.
+type Ports = BTreeMap<NodeId, u16>;
+
+fn peer(view: &Store, ports: &Ports, copy: &StandbyId, node: &NodeId) -> Peer {
+    let address = view.node(node).and_then(|it| it.status.addr.parse().ok());
+    let addr = address
+        .zip(ports.get(node))
+        .map(|(ip, port)| SocketAddr::new(ip, *port));
+    Peer {
+        copy: copy.clone(),
+        node: node.clone(),
+        addr,
+    }
+}
+
+fn primary(view: &Store, ports: &Ports, group: &Group<'_>) -> Primary {
+    let volume = |claim: &&Claim| Volume {
+        name: claim.volume.clone(),
+        mark: (claim.state == ClaimState::Marked).then(|| claim.task.to_string()),
+    };
+    let state = group.state;
+    Primary {
+        term: state.term.clone(),
+        volumes: group.claims.iter().map(volume).collect(),
+        standbys: Vec::from_iter(
+            state
+                .members
+                .iter()
+                .map(|it| peer(view, ports, &it.id, &it.node)),
+        ),
+        every: state.policy.every,
+        max_pause: state.policy.max_pause,
+        needs_lease: state.needs_lease(),
+        is_granted: state.needs_lease() && group.failing_over().is_none(),
+    }
+}
+
+fn job(group: &Group<'_>, member: &Member) -> Job {
+    if let Some(it) = group.failing_over().filter(|it| it.to.id == member.id) {
+        return Job::Reserve(it.id.clone());
+    }
+    let moving = group
+        .claims
+        .iter()
+        .find_map(|it| it.moving())
+        .filter(|it| it.target == member.node);
+    match moving.and_then(|it| Some((it.id.clone(), it.phase.pass()?))) {
+        Some((id, pass)) => Job::Move { id, pass },
+        None => Job::Follow,
+    }
+}
+
+/// For each node that has orders, a number that changes with them.
+pub fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
+    let mut all = BTreeMap::<&NodeId, DefaultHasher>::new();
+    for group in groups::recorded(view) {
+        primary(view, ports, &group).hash(all.entry(group.node()).or_default());
+        for member in &group.state.members {
+            let order = (
+                peer(view, ports, &member.id, group.node()),
+                job(&group, member),
+                &group.state.term,
+            );
+            order.hash(all.entry(&member.node).or_default());
+        }
+    }
+    BTreeMap::from_iter(
+        all.into_iter()
+            .map(|(node, it)| (node.clone(), it.finish())),
+    )
+}
+
+impl Coordinator {
+    /// Takes the report of `node`. Since it arrived, a quorum must have confirmed this leader. Returns `None` while a
+    /// restored swarm waits for its nodes.
+    pub fn exchange(
+        &mut self,
+        view: &Store,
+        ports: &Ports,
+        node: &NodeId,
+        report: Report,
+        now: Duration,
+    ) -> Option<Orders> {
+        if is_recovering(view) {
+            return None;
+        }
+        let (mut orders, intact) = (Orders::default(), BTreeSet::from_iter(report.intact));
+        let mut copies =
+            BTreeMap::from_iter(report.copies.into_iter().map(|it| (it.id.clone(), it)));
+        for group in groups::recorded(view) {
+            let state = group.state;
+            if group.node() == node {
+                let (order, notes) = (primary(view, ports, &group), self.notes(&group));
+                notes.intact = intact.contains(&state.term).then_some(now);
+                if order.is_granted {
+                    notes.granted = now;
+                }
+                orders.primaries.push(order);
+            }
+            if let Some(member) = group.claims[0].standby_on(node) {
+                if let Some(copy) = copies.remove(&member.id) {
+                    self.copies.insert(member.id.clone(), (now, bounded(copy)));
+                }
+                orders.standbys.push(Standby {
+                    primary: peer(view, ports, &member.id, group.node()),
+                    term: state.term.clone(),
+                    volumes: state.volumes.clone(),
+                    every: state.policy.every,
+                    job: job(&group, member),
+                    images: self.notes(&group).images.clone(),
+                });
+            }
+        }
+        for volume in report.leased {
+            match view.claim(&volume).filter(|it| it.node == *node) {
+                Some(claim) if claim.standbys.as_ref().is_some_and(|it| it.needs_lease()) => {}
+                None if view.claims_are_on() => orders.revoke.push(volume),
+                _ => orders.release.push(volume),
+            }
+        }
+        if !copies.is_empty() {
+            dispose(view, copies, &mut orders);
+        }
+        Some(orders)
+    }
+}
+
+/// Limits the texts that the leader keeps of a node.
+fn bounded(mut copy: CopyReport) -> CopyReport {
+    copy.error = reason(&copy.error);
+    copy.reserved_for = copy.reserved_for.map(|it| reason(it.as_str()).into());
+    if let Some(snapshot) = &mut copy.snapshot {
+        snapshot.term = reason(&snapshot.term);
+    }
+    copy
+}
+
+/// Decides about the copies of a node that is not their member.
+fn dispose(view: &Store, copies: BTreeMap<StandbyId, CopyReport>, orders: &mut Orders) {
+    let marks = BTreeSet::from_iter(view.claims().map(|it| it.task.as_str()));
+    // One volume of a copy may have left its group before the others.
+    let (mut dropped, mut needed) = (BTreeSet::new(), BTreeSet::new());
+    for claim in view.claims() {
+        let list = if is_down(view, &claim.node) {
+            &mut needed
+        } else {
+            &mut dropped
+        };
+        list.extend(claim.standbys.iter().flat_map(|it| &it.dropped));
+    }
+    for (id, copy) in copies {
+        if copy
+            .reserved_for
+            .is_some_and(|it| marks.contains(it.as_str()))
+        {
+            // It was promoted, and is about to be installed.
+        } else if dropped.contains(&id) && !needed.contains(&id) {
+            orders.delete.push(id);
+        } else {
+            orders.retire.push(id);
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! This node's part in standby copies: it reports to the leader, follows its orders, and keeps its leases alive.
+//! [`model::standby::lease`] has the rules.
+
+mod copy;
+mod host;
+mod stored;
+
+pub(crate) use host::StandbyState;
+
+use crate::moves::{Moves, blocking};
+use crate::orders::CALL_AGAIN;
+use copy::Keeping;
+use engine::{Engine, Lease, boot_time};
+use futures_util::future::{BoxFuture, join_all};
+use model::StandbyId;
+use model::standby::lease::RENEWAL;
+use model::standby::{CopyReport, Orders, Primary, Report, Snapshot};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// The time limit of a call to the leader or to a standby. Two attempts fit into what is left of a lease.
+const CALL_LIMIT: Duration = Duration::from_secs(4);
+
+struct Standbys {
+    moves: Moves,
+    state: Arc<StandbyState>,
+}
+
+/// Never returns.
+pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let standbys = Standbys { moves, state };
+        let (fresh, orders) = watch::channel(Orders::default());
+        tokio::join!(
+            standbys.keep_asking(&fresh),
+            standbys.keep_renewing(),
+            standbys.keep_disposing(orders)
+        );
+    })
+}
+
+/// Ends the leases of a host that has left its swarm and removed its tasks, and makes its copies ordinary volumes.
+pub(crate) async fn leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
+    for volume in blocking(engine, Engine::leased_volumes).await? {
+        engine.set_lease(&volume, Lease::Unlimited).await?;
+    }
+    let file = data_root.join(stored::NAME);
+    blocking(engine, move |engine| {
+        stored::remove(&file)?;
+        engine
+            .standby_copies()?
+            .iter()
+            .try_for_each(|it| engine.retire_standby(&it.id))
+    })
+    .await
+}
+
+impl Standbys {
+    /// Calls the leader in each period, unless this node has nothing to do with standbys.
+    async fn keep_asking(&self, fresh: &watch::Sender<Orders>) {
+        let (mut leaders, mut versions) = (
+            self.moves.leader.subscribe(),
+            self.moves.standby_version.subscribe(),
+        );
+        let (mut copies, mut pause) = (BTreeMap::new(), CALL_AGAIN);
+        self.keep_copies(&mut copies);
+        loop {
+            let (leader, version) = (
+                leaders.borrow_and_update().clone(),
+                *versions.borrow_and_update(),
+            );
+            let (report, is_whole) = self.report(&copies).await;
+            let is_idle = is_whole
+                && version == 0
+                && report == Report::default()
+                && *self.state.leases.borrow().orders() == Orders::default();
+            if let Some(leader) = leader.filter(|_| !is_idle) {
+                let asked = boot_time();
+                let answer = tokio::select! {
+                    answer = timeout(CALL_LIMIT, self.moves.managers.report_standbys(&leader, &report)) => answer,
+                    _ = leaders.changed() => continue,
+                };
+                pause = RENEWAL.min(pause * 2);
+                if let Ok(Ok(orders)) = answer {
+                    match self.state.follow(orders.clone(), asked).await {
+                        Ok(()) => drop(fresh.send_replace(orders)),
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot store the orders about standbys")
+                        }
+                    }
+                    self.keep_copies(&mut copies);
+                    pause = RENEWAL;
+                }
+            }
+            tokio::select! {
+                _ = leaders.changed() => pause = CALL_AGAIN,
+                _ = versions.changed() => {}
+                () = self.state.news.notified() => {}
+                () = sleep(pause), if !is_idle && self.moves.leader.borrow().is_some() => {}
+            }
+        }
+    }
+
+    fn keep_copies(&self, copies: &mut BTreeMap<StandbyId, Keeping>) {
+        let (orders, mut old) = (
+            self.state.leases.borrow().orders().standbys.clone(),
+            std::mem::take(copies),
+        );
+        for order in orders {
+            let id = order.primary.copy.clone();
+            let keeping = old
+                .remove(&id)
+                .unwrap_or_else(|| Keeping::start(&self.moves, &self.state, order.clone()));
+            keeping.update(order);
+            copies.insert(id, keeping);
+        }
+    }
+
+    /// Also returns whether all could be read. The leader draws no conclusion from what is left out.
+    async fn report(&self, kept: &BTreeMap<StandbyId, Keeping>) -> (Report, bool) {
+        let mut groups = self.state.leases.borrow().orders().primaries.clone();
+        let read = blocking(&self.moves.engine, move |engine| {
+            groups.retain(|it| host::check_volumes(engine, it).is_ok());
+            Ok((groups, engine.leased_volumes(), engine.standby_copies()))
+        });
+        let Ok((groups, leased, stored)) = read.await else {
+            return (Report::default(), false);
+        };
+        let error = leased.as_ref().err().or(stored.as_ref().err());
+        let is_whole = error
+            .inspect(|error| tracing::warn!(%error, "cannot list leases and standby copies"))
+            .is_none();
+        let mut all = BTreeMap::from_iter(kept.keys().map(|id| (id.clone(), (None, None))));
+        for copy in stored.unwrap_or_default() {
+            let snapshot = copy.snapshot.map(|it| Snapshot {
+                term: it.term,
+                age: it.age,
+                bytes: it.bytes,
+            });
+            all.insert(
+                copy.id.into(),
+                (snapshot, copy.reserved_for.map(Into::into)),
+            );
+        }
+        let copies = all
+            .into_iter()
+            .map(|(id, (snapshot, reserved_for))| CopyReport {
+                since_grant: self
+                    .state
+                    .change(|it| it.since_grant(&id, snapshot.as_ref(), boot_time())),
+                error: kept.get(&id).map(Keeping::error).unwrap_or_default(),
+                id,
+                snapshot,
+                reserved_for,
+            });
+        let report = Report {
+            intact: groups.into_iter().map(|it| it.term).collect(),
+            leased: leased.unwrap_or_default(),
+            copies: copies.collect(),
+        };
+        (report, is_whole)
+    }
+
+    /// Asks the standbys for the leases that the leader does not renew.
+    async fn keep_renewing(&self) {
+        let mut leases = self.state.leases.subscribe();
+        while leases
+            .wait_for(|it| it.orders().primaries.iter().any(|it| it.needs_lease))
+            .await
+            .is_ok()
+        {
+            let due = Vec::from_iter(leases.borrow().unrenewed(boot_time()).cloned());
+            tokio::join!(
+                join_all(due.iter().map(|it| self.renew(it))),
+                sleep(RENEWAL / 2)
+            );
+        }
+    }
+
+    async fn renew(&self, group: &Primary) {
+        let asked = boot_time();
+        let answers = join_all(group.standbys.iter().map(|it| async move {
+            let answer = timeout(CALL_LIMIT, self.moves.peers.ask_lease(it)).await;
+            matches!(answer, Ok(Ok(true))).then(|| it.copy.clone())
+        }));
+        let granted = Vec::from_iter(answers.await.into_iter().flatten());
+        self.state
+            .change(|it| it.renew(&group.term, &granted, asked));
+        self.state.enforce_or_warn(&group.term).await;
+    }
+
+    /// This may wait for a round, which no lease can. The next orders repeat whatever fails.
+    async fn keep_disposing(&self, mut orders: watch::Receiver<Orders>) {
+        while orders.changed().await.is_ok() {
+            let Orders { delete, retire, .. } = orders.borrow_and_update().clone();
+            for copy in delete.iter().chain(&retire) {
+                let (id, is_dropped) = (copy.clone(), delete.contains(copy));
+                let disposed = blocking(&self.moves.engine, move |engine| match is_dropped {
+                    true => engine.remove_standby(id.as_str()),
+                    false => engine.retire_standby(id.as_str()),
+                });
+                if let Err(error) = disposed.await {
+                    tracing::warn!(%copy, %error, "cannot give up a standby copy");
+                }
+            }
+        }
+    }
+}

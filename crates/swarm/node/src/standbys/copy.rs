@@ -1,0 +1,273 @@
+//! Keeps one standby copy: fetches its rounds, and reserves it for a move or a failover.
+
+use super::StandbyState;
+use crate::moves::{Moves, blocking, copied, socket_pair};
+use engine::{Engine, StandbyCopy, Transfer};
+use futures_util::future::join_all;
+use model::MoveId;
+use model::moves::{News, Pass};
+use model::standby::{Job, Standby};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use wire::pb::peers::RoundRequest;
+
+/// The pause after the first failure. It doubles up to the interval, since each attempt may pause the writers.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+/// The longest such pause, so that a long interval does not delay the recovery from an outage.
+const LONGEST_RETRY: Duration = Duration::from_secs(300);
+/// The time between checks that this host has the services' images.
+const CHECK_IMAGES: Duration = Duration::from_secs(300);
+
+/// Dropping it ends the rounds, and leaves the copy.
+pub(super) struct Keeping {
+    order: watch::Sender<Standby>,
+    error: watch::Receiver<String>,
+    _task: AbortOnDropHandle<()>,
+}
+
+struct Keeper {
+    moves: Moves,
+    state: Arc<StandbyState>,
+    order: watch::Receiver<Standby>,
+    error: watch::Sender<String>,
+}
+
+impl Keeping {
+    pub(super) fn start(moves: &Moves, state: &Arc<StandbyState>, order: Standby) -> Keeping {
+        let (order, (failed, error)) = (watch::Sender::new(order), watch::channel(String::new()));
+        let keeper = Keeper {
+            moves: moves.clone(),
+            state: Arc::clone(state),
+            order: order.subscribe(),
+            error: failed,
+        };
+        let task = isolation::plain::spawn(async move {
+            tokio::join!(keeper.keep_working(), keeper.keep_images());
+        });
+        Keeping {
+            order,
+            error,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+
+    pub(super) fn update(&self, order: Standby) {
+        self.order.send_replace(order);
+    }
+
+    pub(super) fn error(&self) -> String {
+        self.error.borrow().clone()
+    }
+}
+
+impl Keeper {
+    async fn keep_images(&self) {
+        let mut orders = self.order.clone();
+        while orders.has_changed().is_ok() {
+            let images = orders.borrow().images.clone();
+            if let Err(error) = self.moves.copies.prefetch(&images).await {
+                tracing::warn!(
+                    error,
+                    "a standby lacks an image, which would delay a failover"
+                );
+            }
+            drop(timeout(CHECK_IMAGES, orders.wait_for(|it| it.images != images)).await);
+        }
+    }
+
+    /// A new order interrupts rounds and waits, but no change of the reservation: its thread could undo a later one.
+    async fn keep_working(&self) {
+        let mut retry = FIRST_RETRY;
+        while self.order.has_changed().is_ok() {
+            let order = self.order.borrow().clone();
+            let done = match &order.job {
+                Job::Follow => self.follow(&order).await,
+                Job::Move { id, pass } => {
+                    self.receive_move(&order, id, *pass).await;
+                    Ok(())
+                }
+                Job::Reserve(id) => self.reserve(&order, id).await,
+            };
+            let error = done.err().map(|it| it.to_string()).unwrap_or_default();
+            if self.error.send_replace(error.clone()) != error && !error.is_empty() {
+                tracing::warn!(
+                    volumes = order.volumes.join(","),
+                    error,
+                    "cannot update a standby copy"
+                );
+            }
+            self.state.news.notify_one();
+            if error.is_empty() {
+                retry = FIRST_RETRY;
+                if matches!(order.job, Job::Reserve(_)) {
+                    self.while_ordered(&order, std::future::pending::<()>())
+                        .await;
+                }
+            } else {
+                retry = match self.while_ordered(&order, sleep(retry)).await {
+                    Some(()) => (retry * 2)
+                        .min(order.every)
+                        .clamp(FIRST_RETRY, LONGEST_RETRY),
+                    None => FIRST_RETRY,
+                };
+            }
+        }
+    }
+
+    /// Returns `None` as soon as `order` is replaced.
+    async fn while_ordered<T>(&self, order: &Standby, work: impl Future<Output = T>) -> Option<T> {
+        let mut orders = self.order.clone();
+        let differs = |it: &Standby| {
+            (&it.job, &it.term, &it.primary, it.every)
+                != (&order.job, &order.term, &order.primary, order.every)
+        };
+        tokio::select! {
+            biased;
+            () = async { drop(orders.wait_for(differs).await) } => None,
+            done = work => Some(done),
+        }
+    }
+
+    /// Reads the copy, and ends its reservation unless that is for `kept`.
+    async fn prepare(
+        &self,
+        order: &Standby,
+        kept: Option<&MoveId>,
+    ) -> io::Result<Option<StandbyCopy>> {
+        let (id, kept) = (order.primary.copy.to_string(), kept.map(MoveId::to_string));
+        blocking(&self.moves.engine, move |engine| {
+            let mut copy = engine.standby_copies()?.into_iter().find(|it| it.id == id);
+            let other = copy.as_mut().filter(|it| it.reserved_for != kept);
+            if let Some(mark) = other.and_then(|it| it.reserved_for.take()) {
+                engine.release_standby(&id, &mark)?;
+            }
+            Ok(copy)
+        })
+        .await
+    }
+
+    async fn reserve(&self, order: &Standby, mark: &MoveId) -> io::Result<()> {
+        let (id, mark) = (order.primary.copy.clone(), mark.clone());
+        blocking(&self.moves.engine, move |engine| {
+            engine.reserve_standby(id.as_str(), mark.as_str())
+        })
+        .await
+    }
+
+    /// Fetches the next round when it is due.
+    async fn follow(&self, order: &Standby) -> io::Result<()> {
+        let pause = match self.prepare(order, None).await?.and_then(|it| it.snapshot) {
+            None => Duration::ZERO,
+            Some(it) if it.term == order.term => order.every.saturating_sub(it.age),
+            // One of the two nodes may not have heard of the new term yet.
+            Some(_) => FIRST_RETRY,
+        };
+        let round = async {
+            sleep(pause).await;
+            self.round(order, &Arc::default()).await
+        };
+        self.while_ordered(order, round).await.unwrap_or(Ok(()))
+    }
+
+    /// Makes a pass, and repeats its result until the order is replaced.
+    async fn receive_move(&self, order: &Standby, id: &MoveId, pass: Pass) {
+        let transfer = Arc::default();
+        let news = match self.pass(order, id, pass, &transfer).await {
+            Ok(false) => return,
+            Ok(true) => copied(pass, &transfer),
+            Err(error) => News::Failed(error.to_string()),
+        };
+        let keys = Vec::from_iter(order.volumes.iter().map(|it| (id.clone(), it.clone())));
+        let mut reports = Vec::new();
+        for key in &keys {
+            // The first volume stands for the bytes of all.
+            let is_further = !reports.is_empty() && matches!(news, News::Copied { .. });
+            let news = if is_further {
+                copied(pass, &Transfer::default())
+            } else {
+                news.clone()
+            };
+            reports.push(self.moves.repeat(key, news));
+        }
+        self.while_ordered(order, join_all(reports)).await;
+    }
+
+    /// Returns whether the pass is complete, which it is unless the order was replaced.
+    async fn pass(
+        &self,
+        order: &Standby,
+        id: &MoveId,
+        pass: Pass,
+        transfer: &Arc<Transfer>,
+    ) -> io::Result<bool> {
+        if self
+            .prepare(order, Some(id))
+            .await?
+            .is_some_and(|it| it.reserved_for.is_some())
+        {
+            return Ok(true);
+        }
+        let round = async {
+            if pass == Pass::First {
+                self.moves
+                    .copies
+                    .prefetch(&order.images)
+                    .await
+                    .map_err(io::Error::other)?;
+            }
+            self.round(order, transfer).await
+        };
+        if self
+            .while_ordered(order, round)
+            .await
+            .transpose()?
+            .is_none()
+        {
+            return Ok(false);
+        }
+        if pass == Pass::Last {
+            self.reserve(order, id).await?;
+        }
+        Ok(true)
+    }
+
+    /// Dropping the future closes the socket, which ends the engine's thread.
+    async fn round(&self, order: &Standby, transfer: &Arc<Transfer>) -> io::Result<()> {
+        let moving = match &order.job {
+            Job::Move { id, pass } => Some((id, *pass)),
+            Job::Follow | Job::Reserve(_) => None,
+        };
+        let request = RoundRequest {
+            copy: order.primary.copy.to_string(),
+            move_id: moving.map(|it| it.0.to_string()),
+            is_last: moving.is_some_and(|it| it.1 == Pass::Last),
+        };
+        let (id, volumes, shared) = (
+            request.copy.clone(),
+            order.volumes.clone(),
+            Arc::clone(transfer),
+        );
+        let opened = self.moves.peers.open_round(&order.primary, request).await;
+        let connection = opened.map_err(|why| {
+            io::Error::other(format!("cannot get a snapshot from the primary: {why}"))
+        })?;
+        let (socket, relayed) = socket_pair()?;
+        let mut relay = AbortOnDropHandle::new(isolation::plain::spawn(connection.relay(relayed)));
+        let receive = move |engine: &Engine| engine.receive_round(&id, &volumes, socket, shared);
+        match moving.zip(order.volumes.first()) {
+            Some(((id, pass), first)) => {
+                self.moves
+                    .with_progress(&(id.clone(), first.clone()), pass, transfer, receive)
+                    .await?
+            }
+            None => blocking(&self.moves.engine, receive).await?,
+        }
+        // The primary should still get the last bytes.
+        drop(timeout(FIRST_RETRY, &mut relay).await);
+        Ok(())
+    }
+}

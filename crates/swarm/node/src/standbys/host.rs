@@ -1,0 +1,246 @@
+//! The orders in force: they are passed to the engine as leases, and decide what other nodes get.
+
+use super::stored;
+use crate::moves::{Grants, ORDER_WAIT, blocking, socket_pair};
+use async_trait::async_trait;
+use engine::{Engine, Lease, RoundOptions, StandbySource, VolumeMark, boot_time};
+use futures_util::future::join_all;
+use model::standby::lease::Leases;
+use model::standby::{Orders, Primary};
+use model::{NodeId, StandbyId};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::net::UnixStream;
+use tokio::sync::{Notify, RwLock, watch};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+use wire::pb::peers::RoundRequest;
+
+pub(crate) struct StandbyState {
+    engine: Engine,
+    node: NodeId,
+    grants: Arc<Grants>,
+    file: PathBuf,
+    /// What the file has, if that is known.
+    stored: Mutex<Option<Orders>>,
+    /// Its receivers wake up for new orders.
+    pub(super) leases: watch::Sender<Leases>,
+    /// A copy has something to report.
+    pub(super) news: Notify,
+    /// Orders change only under its write lock, so the engine never gets a lease after the order that ends it.
+    enforcing: RwLock<()>,
+    /// By the term of their group.
+    sources: Mutex<BTreeMap<String, Source>>,
+}
+
+struct Source {
+    snapshots: StandbySource,
+    /// One for each standby. A new request ends the round before.
+    rounds: BTreeMap<StandbyId, AbortOnDropHandle<()>>,
+}
+
+/// Checks that this host has the claimed volumes, so that no other content replaces a standby's. Blocks.
+pub(super) fn check_volumes(engine: &Engine, group: &Primary) -> io::Result<()> {
+    group.volumes.iter().try_for_each(|volume| {
+        match (engine.volume_mark(&volume.name)?, &volume.mark) {
+            (VolumeMark::Marked(has), Some(mark)) if has == *mark => Ok(()),
+            (VolumeMark::Marked(_) | VolumeMark::Unmarked, None) => Ok(()),
+            _ => Err(io::Error::other(format!(
+                "its volume {} is missing or was replaced",
+                volume.name
+            ))),
+        }
+    })
+}
+
+impl StandbyState {
+    pub(crate) fn open(
+        engine: Engine,
+        node: NodeId,
+        grants: Arc<Grants>,
+        data_root: &Path,
+    ) -> StandbyState {
+        let file = data_root.join(stored::NAME);
+        let orders = stored::read(&file, &node);
+        StandbyState {
+            leases: watch::Sender::new(Leases::restarted(orders.clone().unwrap_or_default())),
+            stored: Mutex::new(orders),
+            engine,
+            node,
+            grants,
+            file,
+            news: Notify::new(),
+            enforcing: RwLock::default(),
+            sources: Mutex::default(),
+        }
+    }
+
+    /// Ends all rounds, and deletes their snapshots.
+    pub(crate) fn close(&self) {
+        isolation::lock(&self.sources).clear();
+    }
+
+    /// Changes the leases without waking anyone.
+    pub(super) fn change<T: Default>(&self, change: impl FnOnce(&mut Leases) -> T) -> T {
+        let mut result = T::default();
+        self.leases.send_if_modified(|it| {
+            result = change(it);
+            false
+        });
+        result
+    }
+
+    /// Takes the leader's answer to a call that began at `asked`. Fails, without effect, if older orders stay on disk.
+    pub(super) async fn follow(&self, mut orders: Orders, asked: Duration) -> io::Result<()> {
+        self.leases.borrow().complete(&mut orders);
+        self.store(stored::lasting(&orders)).await?;
+        let exclusive = self.enforcing.write().await;
+        self.leases
+            .send_modify(|it| it.follow(orders.clone(), asked));
+        drop(exclusive);
+        isolation::lock(&self.sources).retain(|term, source| {
+            let group = orders.primaries.iter().find(|it| it.term == *term);
+            let standbys = group.map_or(&[][..], |it| &it.standbys);
+            source
+                .rounds
+                .retain(|id, _| standbys.iter().any(|it| it.copy == *id));
+            !standbys.is_empty()
+        });
+        let ended = orders.release.iter().map(|it| (it, Lease::Unlimited));
+        let ended = ended.chain(orders.revoke.iter().map(|it| (it, Lease::Revoked)));
+        let ended =
+            Vec::from_iter(ended.map(|(volume, lease)| self.engine.set_lease(volume, lease)));
+        let renewed = Vec::from_iter(
+            orders
+                .primaries
+                .iter()
+                .map(|it| self.enforce_or_warn(&it.term)),
+        );
+        let (ended, _) = tokio::join!(join_all(ended), join_all(renewed));
+        for error in ended.into_iter().filter_map(Result::err) {
+            tracing::warn!(%error, "cannot end the lease of a volume");
+        }
+        Ok(())
+    }
+
+    async fn store(&self, orders: Orders) -> io::Result<()> {
+        let known = isolation::lock(&self.stored).take();
+        let (file, node, new) = (self.file.clone(), self.node.clone(), orders.clone());
+        let is_stored = known.as_ref() == Some(&orders)
+            || blocking(&self.engine, move |_| stored::write(&file, &node, &new)).await?;
+        *isolation::lock(&self.stored) = is_stored.then_some(orders);
+        Ok(())
+    }
+
+    /// Gives the engine the lease of a group. Returns whether it has one.
+    async fn enforce(&self, term: &str) -> io::Result<bool> {
+        let _unchanged = self.enforcing.read().await;
+        let lease = {
+            let leases = self.leases.borrow();
+            let group = leases.orders().primaries.iter().find(|it| it.term == term);
+            group.and_then(|it| Some((leases.end(it)?, it.volumes.clone())))
+        };
+        let Some((end, volumes)) = lease else {
+            return Ok(false);
+        };
+        let mut result = Ok(true);
+        for volume in volumes {
+            result = self
+                .engine
+                .set_lease(&volume.name, Lease::Until(end))
+                .await
+                .and(result);
+        }
+        result
+    }
+
+    pub(super) async fn enforce_or_warn(&self, term: &str) {
+        if let Err(error) = self.enforce(term).await {
+            tracing::warn!(%error, "cannot renew the lease of a volume");
+        }
+    }
+
+    /// Waits for the orders that allow the request, which may reach the standby first.
+    async fn admit(
+        &self,
+        node: &NodeId,
+        id: &StandbyId,
+        request: &RoundRequest,
+    ) -> Option<Primary> {
+        let mut leases = self.leases.subscribe();
+        let group = leases
+            .wait_for(|it| it.served_to(node, id).is_some())
+            .await
+            .ok()?
+            .served_to(node, id)?
+            .clone();
+        if let Some(moved) = &request.move_id {
+            for volume in &group.volumes {
+                let key = (moved.as_str().into(), volume.name.clone());
+                self.grants.await_pass(node, &key, request.is_last).await?;
+            }
+        }
+        Some(group)
+    }
+
+    async fn begin_round(&self, node: &NodeId, request: RoundRequest) -> io::Result<UnixStream> {
+        let id = StandbyId::from(request.copy.as_str());
+        let unordered = || io::Error::other("it has no order to send these volumes to this node");
+        let admitted = timeout(ORDER_WAIT, self.admit(node, &id, &request)).await;
+        let group = admitted.ok().flatten().ok_or_else(unordered)?;
+        let group = blocking(&self.engine, move |engine| {
+            check_volumes(engine, &group).map(|()| group)
+        })
+        .await?;
+        // The term in a snapshot tells the leader that the writers stop without a lease.
+        if group.needs_lease && !self.enforce(&group.term).await? {
+            return Err(io::Error::other("it has no lease"));
+        }
+        let options = RoundOptions {
+            max_pause: group.max_pause,
+            // Standbys share a snapshot, and none can cause pauses at will.
+            max_age: if request.move_id.is_some() {
+                Duration::ZERO
+            } else {
+                group.every / 2
+            },
+            term: group.term.clone(),
+            is_last: request.is_last,
+        };
+        let (socket, relayed) = socket_pair()?;
+        let mut sources = isolation::lock(&self.sources);
+        if self.leases.borrow().served_to(node, &id).is_none() {
+            return Err(unordered());
+        }
+        let source = sources.entry(group.term).or_insert_with(|| Source {
+            snapshots: self
+                .engine
+                .standby_source(group.volumes.into_iter().map(|it| it.name).collect()),
+            rounds: BTreeMap::new(),
+        });
+        let (serving, node) = (source.snapshots.serve(socket, options), node.clone());
+        let round = isolation::plain::spawn(async move {
+            if let Err(error) = serving.await {
+                tracing::warn!(%node, %error, "cannot send a snapshot to a standby");
+            }
+        });
+        source.rounds.insert(id, AbortOnDropHandle::new(round));
+        Ok(relayed)
+    }
+}
+
+#[async_trait]
+impl peers::StandbyHost for StandbyState {
+    async fn round(&self, node: &NodeId, request: RoundRequest) -> Result<UnixStream, String> {
+        self.begin_round(node, request)
+            .await
+            .map_err(|it| it.to_string())
+    }
+
+    fn grant(&self, node: &NodeId, copy: &StandbyId) -> bool {
+        self.change(|it| it.grant(node, copy, boot_time()))
+    }
+}

@@ -1,0 +1,97 @@
+//! `<data root>/standby-orders`: the last orders, so that rounds and leases go on after a restart without a leader.
+//!
+//! The file has the newest orders that the node has acted on, or is absent. That is how a standby durably stops
+//! granting, and how a primary never forgets a standby.
+
+use model::NodeId;
+use model::standby::Orders;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+pub(super) const NAME: &str = "standby-orders";
+
+/// The first line, which ties the orders to their format and their node.
+fn header(node: &NodeId, body: &[u8]) -> String {
+    format!(
+        "starling-standby-orders 1 {node} {:08x}\n",
+        crc32c::crc32c(body)
+    )
+}
+
+/// The part that is stored. Images have credentials, and the rest holds only for the moment.
+pub(super) fn lasting(orders: &Orders) -> Orders {
+    let (mut primaries, mut standbys) = (orders.primaries.clone(), orders.standbys.clone());
+    primaries.iter_mut().for_each(|it| it.is_granted = false);
+    standbys.iter_mut().for_each(|it| it.images.clear());
+    Orders {
+        primaries,
+        standbys,
+        ..Orders::default()
+    }
+}
+
+/// Without orders, a node grants nothing and gets its leases only from the leader, which is safe.
+pub(super) fn read(path: &Path, node: &NodeId) -> Option<Orders> {
+    let content = std::fs::read(path).ok()?;
+    let (first, body) = content.split_at_checked(header(node, &[]).len())?;
+    wire::standbys::decode_orders(body).filter(|_| first == header(node, body).as_bytes())
+}
+
+/// Returns whether the file has the orders. On a full disk, it is removed instead.
+pub(super) fn write(path: &Path, node: &NodeId, orders: &Orders) -> io::Result<bool> {
+    let body = wire::standbys::encode_orders(orders);
+    match disk::replace(path, disk::PRIVATE).write([header(node, &body).as_bytes(), &body].concat())
+    {
+        Ok(()) => Ok(true),
+        Err(_) => remove(path).map(|()| false),
+    }
+}
+
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| disk::sync_parent(path)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::moves::Image;
+    use model::service::RegistryAuth;
+    use model::standby::{Job, Peer, Standby};
+
+    #[test]
+    fn stored_orders_have_no_credentials_and_count_only_whole_and_for_their_node() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, node) = (directory.path().join(NAME), NodeId::from("n1"));
+        let standby = Standby {
+            primary: Peer {
+                copy: "c1".into(),
+                node: "n2".into(),
+                addr: "192.0.2.1:2378".parse().ok(),
+            },
+            term: "t1".into(),
+            volumes: vec!["data".into()],
+            every: std::time::Duration::from_secs(60),
+            job: Job::Reserve("f1".into()),
+            images: vec![Image {
+                reference: "db".into(),
+                id: None,
+                registry_auth: Some(RegistryAuth("password".into())),
+            }],
+        };
+        let orders = lasting(&Orders {
+            standbys: vec![standby],
+            ..Orders::default()
+        });
+        assert!(write(&path, &node, &orders).unwrap());
+        assert_eq!(read(&path, &node), Some(orders));
+        assert_eq!(read(&path, &"n3".into()), None);
+        let mut content = std::fs::read(&path).unwrap();
+        assert!(!String::from_utf8_lossy(&content).contains("password"));
+        *content.last_mut().unwrap() ^= 1;
+        std::fs::write(&path, content).unwrap();
+        assert_eq!(read(&path, &node), None);
+    }
+}

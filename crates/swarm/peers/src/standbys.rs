@@ -1,0 +1,84 @@
+//! Connects a volume's primary and its standbys, for rounds and for leases.
+
+use crate::channel::Connection;
+use crate::{Peers, VolumeConnection};
+use async_trait::async_trait;
+use model::standby::Peer;
+use model::{NodeId, StandbyId};
+use std::io;
+use std::sync::Arc;
+use tokio::net::UnixStream;
+use wire::pb::peers::reply::Kind as Answer;
+use wire::pb::peers::request::Kind as Asked;
+use wire::pb::peers::{Reply, RoundRequest, Signal};
+
+/// Decides who gets snapshots and leases from this node.
+#[async_trait]
+pub trait StandbyHost: Send + Sync {
+    /// The stream of one round, or the reason why `node` does not get it.
+    async fn round(&self, node: &NodeId, request: RoundRequest) -> Result<UnixStream, String>;
+    /// Whether the standby `copy` grants `node` a lease.
+    fn grant(&self, node: &NodeId, copy: &StandbyId) -> bool;
+}
+
+fn address(peer: &Peer) -> io::Result<String> {
+    let addr = peer.addr.map(|it| it.to_string());
+    addr.ok_or_else(|| io::Error::other("it has not told the leader its address"))
+}
+
+impl Peers {
+    /// Also answers for `host`.
+    #[must_use]
+    pub fn with_standbys(mut self, host: Arc<dyn StandbyHost>) -> Peers {
+        self.standbys = Some(host);
+        self
+    }
+
+    /// Asks a primary for a round.
+    pub async fn open_round(
+        &self,
+        primary: &Peer,
+        request: RoundRequest,
+    ) -> io::Result<VolumeConnection> {
+        self.open_stream(&primary.node, &address(primary)?, Asked::Round(request))
+            .await
+    }
+
+    /// Returns whether a standby has granted a lease.
+    pub async fn ask_lease(&self, standby: &Peer) -> io::Result<bool> {
+        let asked = Asked::Lease(standby.copy.to_string());
+        let (_, answer) = self
+            .request(&standby.node, &address(standby)?, asked)
+            .await?;
+        Ok(matches!(answer, Some(Answer::Granted(_))))
+    }
+
+    pub(crate) async fn serve_round(
+        &self,
+        connection: Connection,
+        request: RoundRequest,
+    ) -> io::Result<()> {
+        let node = connection.peer().clone();
+        let opened = match &self.standbys {
+            Some(host) => host.round(&node, request).await,
+            None => Err("it serves no standbys".into()),
+        };
+        self.serve_stream(connection, opened).await
+    }
+
+    pub(crate) async fn serve_lease(
+        &self,
+        mut connection: Connection,
+        copy: StandbyId,
+    ) -> io::Result<()> {
+        let answer = match self
+            .standbys
+            .as_ref()
+            .is_some_and(|it| it.grant(connection.peer(), &copy))
+        {
+            true => Answer::Granted(Signal {}),
+            false => Answer::Refused("it grants this node no lease".into()),
+        };
+        connection.send(&Reply { kind: Some(answer) }).await
+    }
+}

@@ -1,0 +1,100 @@
+//! Changes of standbys, and the steps of a failover. The conditions here keep a stale decision from switching a claim.
+
+use super::Run;
+use crate::guard::ensure;
+use model::standby::{Failover, StandbyChange};
+use model::{Claim, MoveId, NodeState, Refusal, StandbyId};
+use std::time::Duration;
+
+fn ensure_idle(claim: &Claim) -> Result<(), Refusal> {
+    claim
+        .objection_of_move()
+        .map_or(Ok(()), |why| Err(Refusal::NotNow(why)))
+}
+
+impl Run<'_> {
+    pub(super) fn change_standbys(&mut self, change: &StandbyChange) -> Result<(), Refusal> {
+        match change {
+            StandbyChange::Set {
+                volume,
+                mark,
+                standbys,
+            } => {
+                let (mut claim, mut new) = (self.known_claim(volume)?, standbys.clone());
+                ensure(claim.task == *mark, "the volume has another claim by now")?;
+                ensure_idle(&claim)?;
+                new.failover = claim.standbys.and_then(|it| it.failover);
+                claim.standbys = Some(new);
+                self.put(claim);
+                Ok(())
+            }
+            StandbyChange::Begin {
+                id,
+                standby,
+                is_forced,
+            } => self.begin_failover(id, standby, *is_forced),
+            StandbyChange::Promote { id, age } => self.end_failover(id, Ok(*age)),
+            StandbyChange::Fail { id, error } => self.end_failover(id, Err(error)),
+        }
+    }
+
+    fn begin_failover(
+        &mut self,
+        id: &MoveId,
+        standby: &StandbyId,
+        is_forced: bool,
+    ) -> Result<(), Refusal> {
+        let mut changed = Vec::new();
+        for claim in self.tables.claims.values() {
+            let mut members = claim.standbys.iter().flat_map(|it| &it.members);
+            let Some(member) = members.find(|it| it.id == *standby) else {
+                continue;
+            };
+            ensure_idle(claim)?;
+            let mut new = Claim::clone(claim);
+            new.standbys.get_or_insert_default().failover = Some(Failover {
+                id: id.clone(),
+                from: claim.host.clone(),
+                to: member.clone(),
+                is_forced,
+                since: self.at,
+                age: None,
+                error: String::new(),
+            });
+            changed.push(new);
+        }
+        ensure(!changed.is_empty(), "the standby no longer exists")?;
+        for claim in changed {
+            self.put(claim);
+        }
+        Ok(())
+    }
+
+    fn end_failover(&mut self, id: &MoveId, age: Result<Duration, &str>) -> Result<(), Refusal> {
+        let claims = Vec::from_iter(self.tables.claims.values().filter_map(|claim| {
+            let it = claim.failing_over().filter(|it| it.id == *id)?;
+            Some((Claim::clone(claim), it.clone()))
+        }));
+        ensure(!claims.is_empty(), "the failover has ended")?;
+        for (mut claim, mut it) in claims {
+            match age {
+                Ok(age) => {
+                    let primary = self.tables.nodes.get(&claim.node);
+                    let is_down = primary.is_none_or(|it| it.status.state == NodeState::Down);
+                    ensure(
+                        is_down || !self.tables.is_in_use(&claim),
+                        "the primary is using the volume",
+                    )?;
+                    claim.fail_backup("a standby has taken over", self.at);
+                    self.switch_claim(&mut claim, id, &it.from, (&it.to.node, &it.to.host))?;
+                    it.age = Some(age);
+                }
+                Err(error) => it.error = error.into(),
+            }
+            it.since = self.at;
+            claim.standbys.get_or_insert_default().failover = Some(it);
+            self.put(claim);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Standbys of volumes.
+
+use super::volume_backups::nanos;
+use super::{id, text, texts, time};
+use model::standby::*;
+use proptest::collection::vec;
+use proptest::option::of;
+use proptest::prelude::*;
+
+fn member() -> BoxedStrategy<Member> {
+    (id(), id(), text())
+        .prop_map(|(id, node, host)| Member { id, node, host })
+        .boxed()
+}
+
+pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
+    let policy = (any::<(u32, bool)>(), nanos(), nanos(), nanos()).prop_map(|it| Policy {
+        copies: it.0.0,
+        is_automatic: it.0.1,
+        every: it.1,
+        max_loss: it.2,
+        max_pause: it.3,
+    });
+    let failover = (
+        id(),
+        text(),
+        member(),
+        any::<bool>(),
+        time(),
+        of(nanos()),
+        text(),
+    )
+        .prop_map(|it| Failover {
+            id: it.0,
+            from: it.1,
+            to: it.2,
+            is_forced: it.3,
+            since: it.4,
+            age: it.5,
+            error: it.6,
+        });
+    (
+        texts(),
+        policy,
+        text(),
+        vec(member(), 0..3),
+        vec(id(), 0..3),
+        of(failover),
+    )
+        .prop_map(|it| {
+            Box::new(Standbys {
+                volumes: it.0,
+                policy: it.1,
+                term: it.2,
+                members: it.3,
+                dropped: it.4,
+                failover: it.5,
+            })
+        })
+        .boxed()
+}
+
+pub fn change() -> BoxedStrategy<StandbyChange> {
+    prop_oneof![
+        (text(), id(), of_claim()).prop_map(|(volume, mark, standbys)| StandbyChange::Set {
+            volume,
+            mark,
+            standbys
+        }),
+        (id(), id(), any::<bool>()).prop_map(|(id, standby, is_forced)| StandbyChange::Begin {
+            id,
+            standby,
+            is_forced
+        }),
+        (id(), nanos()).prop_map(|(id, age)| StandbyChange::Promote { id, age }),
+        (id(), text()).prop_map(|(id, error)| StandbyChange::Fail { id, error }),
+    ]
+    .boxed()
+}
