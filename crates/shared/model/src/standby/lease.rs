@@ -135,3 +135,46 @@ impl Leases {
         now.saturating_sub(grant.at)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::standby::Standby;
+
+    #[test]
+    fn only_the_ordered_nodes_get_snapshots_and_leases() {
+        let peer = |copy: &str, node: &str| Peer {
+            copy: copy.into(),
+            node: node.into(),
+            addr: None,
+        };
+        let mut orders = Orders::default();
+        orders.primaries.push(Primary {
+            term: "t1".into(),
+            volumes: Vec::new(),
+            standbys: vec![peer("sent", "a")],
+            every: LEASE,
+            max_pause: LEASE,
+            needs_lease: true,
+            is_granted: true,
+        });
+        orders.standbys.push(Standby {
+            primary: peer("kept", "b"),
+            term: "t2".into(),
+            volumes: Vec::new(),
+            every: LEASE,
+            job: Job::Follow,
+            images: Vec::new(),
+        });
+        let mut leases = Leases::restarted(orders.clone());
+        assert_eq!(leases.end(&orders.primaries[0]), None);
+        for asked in [("a", "sent"), ("a", "kept"), ("b", "sent"), ("b", "kept")] {
+            let (node, copy) = (asked.0.into(), asked.1.into());
+            assert_eq!(
+                leases.served_to(&node, &copy).is_some(),
+                asked == ("a", "sent")
+            );
+            assert_eq!(leases.grant(&node, &copy, LEASE), asked == ("b", "kept"));
+        }
+    }
+}
