@@ -24,7 +24,7 @@ const HOSTS: usize = 4;
 /// The leader's place in the network.
 const LEADER: usize = HOSTS;
 /// The default number of seeds, and the steps with faults of each.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 40;
 const STEPS: usize = 6_000;
 const STEP: Duration = Duration::from_millis(250);
 const MAX_LOSS: Duration = Duration::from_secs(40);

@@ -32,8 +32,8 @@ pub struct Standbys {
     pub term: String,
     /// The standbys.
     pub members: Vec<Member>,
-    /// The former members whose copies may be deleted, newest first.
-    pub dropped: Vec<StandbyId>,
+    /// The former members whose copies are to be deleted, newest first.
+    pub dropped: Vec<Member>,
     /// The current or last failover.
     pub failover: Option<Failover>,
 }

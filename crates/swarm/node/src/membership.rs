@@ -202,6 +202,9 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
             if now.is_none() && (routing.has_joined() || is_outside()) {
                 routing.release().await;
             }
+            if now.is_none() && running.is_none() && is_outside() {
+                crate::standbys::leave(&parts.engine, &parts.host.settings().data_root).await;
+            }
             if let Some(running) = running.take() {
                 let removed = now.is_none() && running.agent.status().borrow().refused;
                 if now.is_none() {
@@ -271,9 +274,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
     let engine = tasks.engine();
     engine.images().set_pinned(Default::default());
     presence::close(engine).await;
-    if let Err(error) = crate::standbys::leave(engine, &host.settings().data_root).await {
-        tracing::warn!(%error, "some leases or standby copies are left");
-    }
+    crate::standbys::leave(engine, &host.settings().data_root).await;
     let dir = host.settings().exec_root.join("networks");
     if let Err(error) = networks::clear(&dir, host, engine).await {
         tracing::warn!(

@@ -10,7 +10,7 @@ pub(crate) use send::{Grants, ORDER_WAIT, socket_pair};
 use crate::copies::{Copies, back_off};
 use crate::orders::{self, CALL_AGAIN, Call, REPORT_LIMIT};
 use agent::AgentStatus;
-use engine::Engine;
+use engine::{Engine, Lease, VolumeMark};
 use futures_util::stream::{StreamExt, TryStreamExt, try_unfold};
 use manager::Connector;
 use model::MoveId;
@@ -196,10 +196,18 @@ impl Moves {
                 name,
             } => {
                 let key = (id, volume.clone());
-                let retire = move |engine: &Engine| engine.retire_volume(&volume, &mark, &name);
+                let retire = move |engine: &Engine| {
+                    let has_it = engine.volume_mark(&volume)? == VolumeMark::Marked(mark.clone());
+                    let was_leased = has_it && engine.leased_volumes()?.contains(&volume);
+                    Ok((engine.retire_volume(&volume, &mark, &name)?, was_leased))
+                };
                 // This replaces a refusal that came too late to stop the move.
                 jobs.remove(&key);
-                if !blocking(&self.engine, retire).await? {
+                let (exists, was_leased) = blocking(&self.engine, retire).await?;
+                if was_leased {
+                    self.engine.set_lease(&key.1, Lease::Revoked).await?;
+                }
+                if !exists {
                     let job = self.reporting(&key, News::Gone);
                     jobs.insert(key, job);
                 }

@@ -26,6 +26,9 @@ use tokio::time::{sleep, timeout};
 /// The time limit of a call to the leader or to a standby. Two attempts fit into what is left of a lease.
 const CALL_LIMIT: Duration = Duration::from_secs(4);
 
+/// A report and its answer.
+type Exchange = (Report, Orders);
+
 struct Standbys {
     moves: Moves,
     state: Arc<StandbyState>,
@@ -35,7 +38,7 @@ struct Standbys {
 pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let standbys = Standbys { moves, state };
-        let (fresh, orders) = watch::channel(Orders::default());
+        let (fresh, orders) = watch::channel(Exchange::default());
         tokio::join!(
             standbys.keep_asking(&fresh),
             standbys.keep_renewing(),
@@ -45,9 +48,16 @@ pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'stati
 }
 
 /// Ends the leases of a host that has left its swarm and removed its tasks, and makes its copies ordinary volumes.
-pub(crate) async fn leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
+pub(crate) async fn leave(engine: &Engine, data_root: &Path) {
+    if let Err(error) = try_leave(engine, data_root).await {
+        tracing::warn!(%error, "some leases or standby copies are left");
+    }
+}
+
+async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
+    // A standby takes over, or has done so.
     for volume in blocking(engine, Engine::leased_volumes).await? {
-        engine.set_lease(&volume, Lease::Unlimited).await?;
+        engine.set_lease(&volume, Lease::Revoked).await?;
     }
     let file = data_root.join(stored::NAME);
     blocking(engine, move |engine| {
@@ -62,7 +72,7 @@ pub(crate) async fn leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
 
 impl Standbys {
     /// Calls the leader in each period, unless this node has nothing to do with standbys.
-    async fn keep_asking(&self, fresh: &watch::Sender<Orders>) {
+    async fn keep_asking(&self, fresh: &watch::Sender<Exchange>) {
         let (mut leaders, mut versions) = (
             self.moves.leader.subscribe(),
             self.moves.standby_version.subscribe(),
@@ -88,7 +98,7 @@ impl Standbys {
                 pause = RENEWAL.min(pause * 2);
                 if let Ok(Ok(orders)) = answer {
                     match self.state.follow(orders.clone(), asked).await {
-                        Ok(()) => drop(fresh.send_replace(orders)),
+                        Ok(()) => drop(fresh.send_replace((report, orders))),
                         Err(error) => {
                             tracing::warn!(%error, "cannot store the orders about standbys")
                         }
@@ -195,19 +205,35 @@ impl Standbys {
     }
 
     /// This may wait for a round, which no lease can. The next orders repeat whatever fails.
-    async fn keep_disposing(&self, mut orders: watch::Receiver<Orders>) {
+    async fn keep_disposing(&self, mut orders: watch::Receiver<Exchange>) {
         while orders.changed().await.is_ok() {
-            let Orders { delete, retire, .. } = orders.borrow_and_update().clone();
-            for copy in delete.iter().chain(&retire) {
-                let (id, is_dropped) = (copy.clone(), delete.contains(copy));
-                let disposed = blocking(&self.moves.engine, move |engine| match is_dropped {
-                    true => engine.remove_standby(id.as_str()),
-                    false => engine.retire_standby(id.as_str()),
-                });
-                if let Err(error) = disposed.await {
-                    tracing::warn!(%copy, %error, "cannot give up a standby copy");
+            let (report, Orders { delete, retire, .. }) = orders.borrow_and_update().clone();
+            for copy in report.copies {
+                let (id, is_dropped) = (copy.id.clone(), delete.contains(&copy.id));
+                if (is_dropped || retire.contains(&id))
+                    && let Err(error) =
+                        blocking(&self.moves.engine, move |it| dispose(it, &copy, is_dropped)).await
+                {
+                    tracing::warn!(%id, %error, "cannot give up a standby copy");
                 }
             }
         }
+    }
+}
+
+fn dispose(engine: &Engine, reported: &CopyReport, is_dropped: bool) -> io::Result<()> {
+    let (id, reserved_for) = (
+        reported.id.as_str(),
+        reported.reserved_for.as_ref().map(ToString::to_string),
+    );
+    // A move may have made it the volume since the report.
+    let is_as_reported = engine
+        .standby_copies()?
+        .iter()
+        .any(|it| it.id == id && it.reserved_for == reserved_for);
+    match is_dropped {
+        true => engine.remove_standby(id),
+        false if is_as_reported => engine.retire_standby(id),
+        false => Ok(()),
     }
 }

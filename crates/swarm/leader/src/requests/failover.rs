@@ -2,7 +2,7 @@
 
 use super::moves::{known_claim, refuse_if};
 use super::{Planned, RequestContext, precondition};
-use crate::standbys::unsuited;
+use crate::standbys::{misfit, unsuited};
 use model::control::Written;
 use model::standby::{STANDBY_LABEL, StandbyChange};
 use model::{Change, MoveId, NodeId, NodeState};
@@ -27,10 +27,7 @@ pub(super) fn begin(
     };
     refuse_if(claim.objection_of_move().or_else(|| unsuited(node)))?;
     let mounters = scheduler::mounters(view, &state.volumes.iter().cloned().collect());
-    let writers = mounters
-        .iter()
-        .filter(|it| state.volumes.iter().any(|name| it.written.contains(name)));
-    refuse_if(scheduler::misfit_of(view, &Vec::from_iter(writers), node))?;
+    refuse_if(misfit(view, mounters.iter(), node))?;
     let (from, to) = (&claim.host, &member.host);
     let is_up = view
         .node(&claim.node)

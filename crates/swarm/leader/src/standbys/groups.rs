@@ -23,9 +23,10 @@ impl<'a> Group<'a> {
     }
 }
 
-/// The state of a claim that has standbys or should have.
+/// The state of a claim that has standbys, should have, or has yet to delete some.
 pub(super) fn active(claim: &Claim) -> Option<&Standbys> {
-    (claim.standbys.as_deref()).filter(|it| it.policy.copies > 0 || !it.members.is_empty())
+    (claim.standbys.as_deref())
+        .filter(|it| it.policy.copies > 0 || !it.members.is_empty() || !it.dropped.is_empty())
 }
 
 pub(super) fn recorded(view: &Store) -> Vec<Group<'_>> {

@@ -4,8 +4,9 @@ use super::Coordinator;
 use super::groups::{Group, Wanted, active};
 use crate::moves::{absence, images, unavailability};
 use model::feature::Outdated;
-use model::standby::{Member, Policy, StandbyChange, Standbys};
+use model::standby::{Member, Policy, STANDBY_LABEL, StandbyChange, Standbys};
 use model::{Change, Claim, Feature, IdSource, Node, NodeId, NodeState, StandbyId, Timestamp};
+use scheduler::Mounter;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -37,6 +38,16 @@ pub(crate) fn unsuited(node: &Node) -> Option<String> {
         .or_else(away)
 }
 
+/// Why `node` could not run those of `mounters` that ask for standbys. Others, such as old jobs, must not stop a failover.
+pub(crate) fn misfit<'a>(
+    view: &Store,
+    mounters: impl Iterator<Item = &'a Mounter<'a>>,
+    node: &Node,
+) -> Option<String> {
+    let labelled = mounters.filter(|it| it.service.spec.labels.contains_key(STANDBY_LABEL));
+    scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
+}
+
 fn outdated(node: &Node) -> Option<String> {
     (!node.has(Feature::Standbys))
         .then(|| Outdated::Node(node.hostname()).refusal(Feature::Standbys.name()))
@@ -65,7 +76,7 @@ impl<'a> Round<'a> {
 
     /// Why `node` could not run the group's services now, if so.
     pub(super) fn misfit(&self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
-        unsuited(node).or_else(|| scheduler::misfit_of(self.view, &wanted.mounters, node))
+        unsuited(node).or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
     }
 
     fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member) -> bool {
@@ -77,7 +88,8 @@ impl<'a> Round<'a> {
             })
     }
 
-    /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks.
+    /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks. Workers come first,
+    /// because they still grant leases when the managers are lost.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view.node(primary).and_then(|it| outdated(it)) {
@@ -87,6 +99,7 @@ impl<'a> Round<'a> {
         let mut nodes = Vec::from_iter(view.nodes().filter(|it| is_free(&it.id)));
         nodes.sort_by_cached_key(|it| {
             (
+                it.manager.is_some(),
                 self.load.get(&it.id).copied(),
                 view.node_usage(&it.id).active,
             )
@@ -147,6 +160,8 @@ impl Coordinator {
         if old == Some(&new) {
             return Vec::new();
         }
+        // A dropped copy is deleted only if the primary has outlived this decision.
+        notes.intact = None;
         let set = |claim: &&Claim| StandbyChange::Set {
             volume: claim.volume.clone(),
             mark: claim.task.clone(),
@@ -164,10 +179,11 @@ impl Coordinator {
         is_intact: bool,
     ) -> String {
         let (view, now, copies) = (round.view, round.now, state.policy.copies as usize);
-        let has_copy = |it: &Member| {
-            (self.current_report(view, it, now)).is_some_and(|it| it.snapshot.is_some())
-        };
+        let has_copy = |it: &Member| self.has_copy(view, it, now);
         state.members.retain(|it| view.node(&it.node).is_some());
+        state
+            .dropped
+            .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
         let mut kept = state.members.clone();
         kept.retain(|it| !round.needs_replacing(wanted, it));
         kept.sort_by_key(|it| !has_copy(it));
@@ -175,7 +191,7 @@ impl Coordinator {
         let is_complete = kept.len() == copies && kept.iter().all(has_copy);
         if is_intact && (is_complete || state.members.len() >= MAX_MEMBERS) {
             let others = state.members.extract_if(.., |it| !kept.contains(it));
-            state.dropped.splice(..0, others.map(|it| it.id));
+            state.dropped.splice(..0, others);
             state.dropped.truncate(MAX_DROPPED);
         }
         let room = MAX_MEMBERS.saturating_sub(state.members.len());
@@ -192,11 +208,11 @@ impl Coordinator {
 /// The state of claims that were in other groups or in none. Their former copies have other volumes.
 fn regrouped(claims: &[&Claim]) -> Standbys {
     let states = claims.iter().filter_map(|it| it.standbys.as_deref());
-    let members = states.clone().flat_map(|it| &it.members).map(|it| &it.id);
+    let members = states.clone().flat_map(|it| &it.members);
     let mut dropped = Vec::new();
-    for id in members.chain(states.flat_map(|it| &it.dropped)) {
-        if dropped.len() < MAX_DROPPED && !dropped.contains(id) {
-            dropped.push(id.clone());
+    for member in members.chain(states.flat_map(|it| &it.dropped)) {
+        if dropped.len() < MAX_DROPPED && !dropped.contains(member) {
+            dropped.push(member.clone());
         }
     }
     let volumes = claims.iter().map(|it| it.volume.clone()).collect();

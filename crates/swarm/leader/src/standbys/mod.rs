@@ -8,14 +8,14 @@ mod groups;
 mod members;
 mod orders;
 
-pub(crate) use members::unsuited;
+pub(crate) use members::{misfit, unsuited};
 pub use orders::versions;
 
 use groups::Group;
 use model::moves::Image;
 use model::standby::{CopyReport, CopyStatus, Member, STANDBY_LABEL, Status};
 use model::{Change, Feature, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
@@ -26,6 +26,8 @@ const DECIDE_AGAIN: Duration = Duration::from_secs(5);
 /// The same while a failover is under way or may begin, which it delays.
 const DECIDE_SOON: Duration = Duration::from_millis(200);
 
+const REGROUPED: &str = "the services have changed since the last copy";
+
 /// What one leader has heard and granted.
 #[derive(Debug, Default)]
 pub struct Coordinator {
@@ -33,6 +35,8 @@ pub struct Coordinator {
     groups: BTreeMap<String, Notes>,
     /// The last report of each member, with its time.
     copies: BTreeMap<StandbyId, (Duration, CopyReport)>,
+    /// The dropped members whose nodes no longer have their copies.
+    deleted: BTreeSet<StandbyId>,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +90,11 @@ impl Coordinator {
         decided.again_in = Some(DECIDE_AGAIN);
         if is_recovering(view) || !view.has(Feature::Standbys) {
             return decided;
+        }
+        for group in &groups {
+            // This remains for a group that the services no longer ask for.
+            let is_waiting = group.state.needs_lease() && is_down(view, group.node());
+            self.notes(group).obstacle = if is_waiting { REGROUPED } else { "" }.into();
         }
         let mounters = scheduler::all_mounters(view);
         let mut round = members::Round::new(view, &groups, now, wall, ids);
@@ -144,6 +153,12 @@ impl Coordinator {
         let mut old = std::mem::take(self);
         for Group { state, .. } in groups {
             self.groups.extend(old.groups.remove_entry(&state.term));
+            self.deleted.extend(
+                state
+                    .dropped
+                    .iter()
+                    .filter_map(|it| old.deleted.take(&it.id)),
+            );
             self.copies.extend(
                 state
                     .members
@@ -172,6 +187,11 @@ impl Coordinator {
             snapshot.age += passed;
         }
         Some(report)
+    }
+
+    fn has_copy(&self, view: &Store, member: &Member, now: Duration) -> bool {
+        self.current_report(view, member, now)
+            .is_some_and(|it| it.snapshot.is_some())
     }
 
     fn current_report(&self, view: &Store, member: &Member, now: Duration) -> Option<CopyReport> {

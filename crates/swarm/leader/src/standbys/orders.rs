@@ -68,6 +68,9 @@ pub fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
     let mut all = BTreeMap::<&NodeId, DefaultHasher>::new();
     for group in groups::recorded(view) {
         primary(view, ports, &group).hash(all.entry(group.node()).or_default());
+        for member in &group.state.dropped {
+            member.id.hash(all.entry(&member.node).or_default());
+        }
         for member in &group.state.members {
             let order = (
                 peer(view, ports, &member.id, group.node()),
@@ -100,10 +103,16 @@ impl Coordinator {
         let (mut orders, intact) = (Orders::default(), BTreeSet::from_iter(report.intact));
         let mut copies =
             BTreeMap::from_iter(report.copies.into_iter().map(|it| (it.id.clone(), it)));
-        for group in groups::recorded(view) {
+        let groups = groups::recorded(view);
+        for group in &groups {
             let state = group.state;
+            let gone = state
+                .dropped
+                .iter()
+                .filter(|it| it.node == *node && !copies.contains_key(&it.id));
+            self.deleted.extend(gone.map(|it| it.id.clone()));
             if group.node() == node {
-                let (order, notes) = (primary(view, ports, &group), self.notes(&group));
+                let (order, notes) = (primary(view, ports, group), self.notes(group));
                 notes.intact = intact.contains(&state.term).then_some(now);
                 if order.is_granted {
                     notes.granted = now;
@@ -119,8 +128,8 @@ impl Coordinator {
                     term: state.term.clone(),
                     volumes: state.volumes.clone(),
                     every: state.policy.every,
-                    job: job(&group, member),
-                    images: self.notes(&group).images.clone(),
+                    job: job(group, member),
+                    images: self.notes(group).images.clone(),
                 });
             }
         }
@@ -132,9 +141,48 @@ impl Coordinator {
             }
         }
         if !copies.is_empty() {
-            dispose(view, copies, &mut orders);
+            self.dispose(view, &groups, copies, now, &mut orders);
         }
         Some(orders)
+    }
+
+    /// Decides about the copies of a node that is not their member.
+    fn dispose(
+        &self,
+        view: &Store,
+        groups: &[Group<'_>],
+        copies: BTreeMap<StandbyId, CopyReport>,
+        now: Duration,
+        orders: &mut Orders,
+    ) {
+        let marks = BTreeSet::from_iter(view.claims().map(|it| it.task.as_str()));
+        // The volumes of one copy may be in several groups by now.
+        let mut dropped_by = BTreeMap::<_, Vec<_>>::new();
+        for group in groups {
+            for member in &group.state.dropped {
+                dropped_by.entry(&member.id).or_default().push(group);
+            }
+        }
+        let is_protected = |group: &&Group<'_>| {
+            let state = group.state;
+            self.is_intact(view, group.node(), &state.term, now)
+                && (state.members.is_empty()
+                    || state.members.iter().any(|it| self.has_copy(view, it, now)))
+        };
+        for (id, copy) in copies {
+            // A promoted copy is about to be installed.
+            if copy
+                .reserved_for
+                .is_some_and(|it| marks.contains(it.as_str()))
+            {
+                continue;
+            }
+            match dropped_by.get(&id) {
+                Some(all) if all.iter().all(is_protected) => orders.delete.push(id),
+                Some(all) if !all.iter().any(|it| is_down(view, it.node())) => {}
+                _ => orders.retire.push(id),
+            }
+        }
     }
 }
 
@@ -146,31 +194,4 @@ fn bounded(mut copy: CopyReport) -> CopyReport {
         snapshot.term = reason(&snapshot.term);
     }
     copy
-}
-
-/// Decides about the copies of a node that is not their member.
-fn dispose(view: &Store, copies: BTreeMap<StandbyId, CopyReport>, orders: &mut Orders) {
-    let marks = BTreeSet::from_iter(view.claims().map(|it| it.task.as_str()));
-    // One volume of a copy may have left its group before the others.
-    let (mut dropped, mut needed) = (BTreeSet::new(), BTreeSet::new());
-    for claim in view.claims() {
-        let list = if is_down(view, &claim.node) {
-            &mut needed
-        } else {
-            &mut dropped
-        };
-        list.extend(claim.standbys.iter().flat_map(|it| &it.dropped));
-    }
-    for (id, copy) in copies {
-        if copy
-            .reserved_for
-            .is_some_and(|it| marks.contains(it.as_str()))
-        {
-            // It was promoted, and is about to be installed.
-        } else if dropped.contains(&id) && !needed.contains(&id) {
-            orders.delete.push(id);
-        } else {
-            orders.retire.push(id);
-        }
-    }
 }

@@ -8,6 +8,7 @@ use model::moves::{Order, Pass};
 use model::standby::{
     CopyReport, Job, Orders, Report, STANDBY_LABEL, Snapshot, StandbyChange, Standbys, Status,
 };
+use model::task::{RestartCondition, RestartPolicy};
 use model::{Claim, Feature, StandbyId};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -95,11 +96,17 @@ impl Swarm {
             },
             ..copy(&it.primary.copy)
         });
+        let dropped = self
+            .claim()
+            .standbys
+            .iter()
+            .flat_map(|it| &it.dropped)
+            .filter(|it| it.node.as_str() == node);
         let intact = orders.primaries.into_iter().filter(|_| self.is_intact);
         Report {
             intact: intact.map(|it| it.term).collect(),
             leased: vec!["data".into()],
-            copies: copies.collect(),
+            copies: copies.chain(dropped.map(|it| copy(&it.id))).collect(),
         }
     }
 
@@ -278,10 +285,54 @@ fn a_copy_is_deleted_only_while_its_primary_has_the_volume() {
     assert_eq!(s.orders["a"].release, ["data"]);
     s.is_intact = true;
     s.pass(1);
-    assert_eq!((s.nodes().as_str(), s.fate(standby.clone())), ("a", (1, 0)));
-    assert_eq!(s.fate(copy(&"unknown".into())), (0, 1));
+    assert_eq!((s.nodes().as_str(), s.fate(standby.clone())), ("a", (0, 0)));
+    s.pass(2);
+    assert_eq!(s.fate(standby.clone()), (1, 0));
     s.lose("a", 10);
     assert_eq!(s.fate(standby), (0, 1));
+    assert_eq!(s.fate(copy(&"unknown".into())), (0, 1));
+    s.pass(1);
+    assert!(s.state().dropped.is_empty());
+}
+
+#[test]
+fn the_copy_of_a_former_group_stays_until_the_new_one_is_complete() {
+    let mut s = Swarm::with(AUTO);
+    let standby = copy(&s.state().members[0].id);
+    s.age = None;
+    s.deploy(labelled(mounting(&db(1), "wal", false), AUTO));
+    assert_eq!(s.fate(standby.clone()), (0, 0));
+    s.age = Some(SECOND);
+    s.pass(1);
+    let report = s.report("b");
+    assert_eq!(s.exchange("b", report).delete, [standby.id]);
+    s.lose("a", 5);
+    s.h.execute(Write::RemoveService(s.db.clone())).unwrap();
+    s.pass(20);
+    assert!(s.status().obstacle.contains("services have changed"));
+}
+
+#[test]
+fn an_operator_waits_for_the_lease_too_and_no_restart_policy_or_other_service_is_in_the_way() {
+    let mut s = Swarm::with(AUTO);
+    let restart = RestartPolicy {
+        condition: RestartCondition::OnFailure,
+        ..RestartPolicy::default()
+    };
+    s.deploy(labelled(
+        changed(&db(1), |task| task.restart = Some(restart)),
+        AUTO,
+    ));
+    s.h.start(on(
+        &mounting(&replicated("migration", 0), "data", false),
+        "a",
+    ));
+    s.lose("a", 10);
+    assert_eq!(s.fail_over("b", true), "");
+    s.pass(6);
+    assert_eq!(s.nodes(), "ab");
+    s.pass(1);
+    assert_eq!(s.h.placements(&s.db), "b:1");
 }
 
 #[test]

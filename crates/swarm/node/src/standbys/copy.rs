@@ -2,7 +2,7 @@
 
 use super::StandbyState;
 use crate::moves::{Moves, blocking, copied, socket_pair};
-use engine::{Engine, StandbyCopy, Transfer};
+use engine::{Engine, StandbyCopy, Transfer, VolumeMark};
 use futures_util::future::join_all;
 use model::MoveId;
 use model::moves::{News, Pass};
@@ -62,6 +62,14 @@ impl Keeping {
     pub(super) fn error(&self) -> String {
         self.error.borrow().clone()
     }
+}
+
+/// Tells in advance what would stop a promotion: only a volume that once had a claim is retired to make room.
+fn check_names(engine: &Engine, volumes: &[String]) -> io::Result<()> {
+    volumes.iter().try_for_each(|name| match engine.volume_mark(name)? {
+VolumeMark::Unmarked => Err(io::Error::other(format!("the copy cannot be promoted while its host has another volume named {name}: remove that one"))),
+VolumeMark::Missing | VolumeMark::Marked(_) => Ok(()),
+})
 }
 
 impl Keeper {
@@ -168,7 +176,9 @@ impl Keeper {
         };
         let round = async {
             sleep(pause).await;
-            self.round(order, &Arc::default()).await
+            self.round(order, &Arc::default()).await?;
+            let volumes = order.volumes.clone();
+            blocking(&self.moves.engine, move |it| check_names(it, &volumes)).await
         };
         self.while_ordered(order, round).await.unwrap_or(Ok(()))
     }

@@ -44,7 +44,7 @@ pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
         policy,
         text(),
         vec(member(), 0..3),
-        vec(id(), 0..3),
+        vec(member(), 0..3),
         of(failover),
     )
         .prop_map(|it| {
