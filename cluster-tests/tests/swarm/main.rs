@@ -44,6 +44,7 @@ mod schedules;
 mod services_further;
 mod services_in_full;
 mod stacks;
+mod standbys;
 mod transfers;
 mod upgrade;
 mod users;

@@ -1,0 +1,8 @@
+//! The cases of `scripts/try-standbys faults`.
+
+mod daemons;
+mod leases;
+mod promotions;
+mod sums;
+
+const AUTOMATIC: &str = "--label starling.standby=copies=1,every=2s,failover=auto,max-loss=5m";
