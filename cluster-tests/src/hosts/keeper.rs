@@ -53,7 +53,9 @@ pub(super) fn claim_dir() -> Result<PathBuf> {
         std::thread::current().id()
     ));
     fs::create_dir_all(&draft)?;
-    owner.record(&draft.join("owner"))?;
+    // A sweep would take an empty file for an owner that is gone.
+    owner.record(&draft.join("owner.new"))?;
+    fs::rename(draft.join("owner.new"), draft.join("owner"))?;
     for number in 0.. {
         let dir = base.join(format!("{}-{number}", owner.pid));
         match fs::rename(&draft, &dir) {
