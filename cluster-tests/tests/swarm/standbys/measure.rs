@@ -21,8 +21,6 @@ const PAGE: u64 = 8192;
 const NEVER: u64 = 86_400;
 /// The limit of a round, which may copy the whole volume.
 const ROUND_LIMIT: Duration = Duration::from_secs(600);
-/// The seconds by which pgbench ends before the interval, so that a second round does not begin.
-const MARGIN: u64 = 3;
 
 fn set_interval(swarm: &Swarm, seconds: u64) -> Result<()> {
     let labels = format!(
@@ -124,7 +122,7 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
         setting("STARLING_SCALE", 50)?,
         setting("STARLING_SECONDS", 60)?,
     );
-    ensure!(seconds > MARGIN, "set STARLING_SECONDS above {MARGIN}");
+    ensure!(seconds >= 3, "set STARLING_SECONDS to 3 or more");
     let swarm = Swarm::without_image(1, 2, 5000 + 100 * scale)?;
     swarm.load_postgres("bare")?;
     let flags = "--mount src=data,dst=/var/lib/postgresql/data postgres:17";
@@ -135,12 +133,6 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
     })?;
     in_task(primary, &format!("pgbench -i -q -s {scale}"))?;
     in_task(primary, "psql -c checkpoint")?;
-    with_rounds(
-        &swarm,
-        &format!("the first copy at scale {scale}"),
-        NEVER,
-        &mut || Ok(()),
-    )?;
     let run = |rates: &mut Vec<f64>, seconds: u64| {
         let said = in_task(primary, &format!("pgbench -n -c 4 -T {seconds}"))?;
         let rate = said
@@ -150,16 +142,26 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
         anyhow::Ok(())
     };
     let (mut without, mut with) = (Vec::new(), Vec::new());
-    for _ in 0..2 {
-        run(&mut without, seconds)?;
-        // A round is due at once.
-        with_rounds(&swarm, "under pgbench", seconds, &mut || {
-            run(&mut with, seconds - MARGIN)
-        })?;
-    }
+    // Even between rounds, the last snapshot makes writes copy their blocks. So the comparison has no standby at all.
+    run(&mut without, seconds)?;
+    with_rounds(
+        &swarm,
+        &format!("the first copy at scale {scale}"),
+        NEVER,
+        &mut || Ok(()),
+    )?;
+    with_rounds(&swarm, "under pgbench", seconds, &mut || {
+        // After this, each run has one round in its middle.
+        run(&mut Vec::new(), seconds / 2)?;
+        (0..2).try_for_each(|_| run(&mut with, seconds))
+    })?;
+    swarm.cli("service update -d --label-rm starling.standby data")?;
+    // The copies are deleted meanwhile.
+    run(&mut Vec::new(), seconds / 3)?;
+    run(&mut without, seconds)?;
     let kept = 100.0 * with.iter().sum::<f64>() / without.iter().sum::<f64>();
     println!(
-        "transactions per second: {without:.0?} without rounds, {with:.0?} with them, which is {kept:.0}%"
+        "transactions per second: {without:.0?} without a standby, {with:.0?} with one, which is {kept:.0}%"
     );
     swarm.take_down()
 }
